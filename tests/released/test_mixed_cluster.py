@@ -11,9 +11,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pytest
+from dev_cluster import wait_for
 from released.build import CURRENT, Build
-from released.mixed_cluster import MixedCluster
+from released.mixed_cluster import MixedCluster, run_command
 from released.scene import Scene, audit
+from sequencer.cli.exits import ExitCode
+from sequencer.node.status import NodeStatus
 
 
 @contextlib.contextmanager
@@ -62,4 +65,39 @@ def test_members_are_upgraded_and_downgraded_one_after_another(tmp_path: Path, r
             cluster.replace(node, build)
             cluster.wait_until_caught_up(node)
             found.wait_for_more()
+        audit(cluster, found.stop(), found.payers, found.builds)
+
+
+def test_after_the_finalization_old_programs_go_on_but_no_old_member_starts(
+    tmp_path: Path, released: Build
+) -> None:
+    with scene(tmp_path, dict.fromkeys((1, 2, 3), released), released) as found:
+        cluster = found.cluster
+        finalize = ["finalize", "--node", ",".join(config.admin for config in cluster.configs.values())]
+        found.wait_for_more()
+        for node in (1, 2):
+            cluster.replace(node, CURRENT)
+            cluster.wait_until_caught_up(node)
+        cluster.hand_over(1)
+        # The released member ignores a checkpoint.
+        cluster.admin(1).send("POST", "/v1/checkpoint", {})
+        found.wait_for_more()
+        assert "supports cluster version 1, but not 2" in run_command(CURRENT, finalize).stderr
+        cluster.replace(3, CURRENT)
+        cluster.wait_until_caught_up(3)
+        done = run_command(CURRENT, finalize)
+        assert done.returncode == ExitCode.OK, done.stderr
+
+        def finalized() -> list[NodeStatus] | None:
+            statuses = [cluster.admin(node).status() for node in cluster.configs]
+            return statuses if all(one.cluster_version == 2 for one in statuses) else None
+
+        assert len({one.checkpoint for one in wait_for(finalized, "the finalization on all members")}) == 1
+        cluster.replace(3, released)
+        assert cluster.wait_for_end(3) != ExitCode.OK
+        assert "hardstate has format version 2" in cluster.log_text(3)
+        cluster.builds[3] = CURRENT
+        cluster.start(3)
+        cluster.hand_over(3)
+        found.wait_for_more()
         audit(cluster, found.stop(), found.payers, found.builds)

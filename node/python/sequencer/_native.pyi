@@ -11,6 +11,7 @@ from sequencer.types import NodeId, Position, Term
 
 __all__ = [
     "ALIGNMENT",
+    "CLUSTER_VERSION",
     "FRAME_BYTES_MAX",
     "HEADER_BYTES",
     "PAYLOAD_BYTES_MAX",
@@ -42,6 +43,7 @@ __all__ = [
 HEADER_BYTES: Final[int]
 FRAME_BYTES_MAX: Final[int]
 PAYLOAD_BYTES_MAX: Final[int]
+CLUSTER_VERSION: Final[int]
 ALIGNMENT: Final[int]
 SERVICE_KINDS: Final[int]
 

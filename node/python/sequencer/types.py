@@ -61,7 +61,7 @@ class FrameKind(IntEnum):
     ROLLBACK = 20
     """The previous version answers every cause again, from this position on."""
     CLUSTER_VERSION = 21
-    """Features that every member may use from this position on."""
+    """Version of the cluster from this position on; 0 has no effect. Members compare their ledgers here."""
     RETENTION = 22
     """Change of a hold on the trim floor: the position of an archive, a pin, or the removal of a hold."""
 

@@ -9,7 +9,7 @@ use mio::Waker;
 use sequencer_names::{Found, Names};
 use sequencer_protocol::{Command, Hello, NONCE_BYTES, Query, QueryAnswer, Record};
 use sequencer_sockets::{Network, Ready};
-use sequencer_wire::{NodeId, Position};
+use sequencer_wire::{ClusterVersion, NodeId, Position};
 
 use crate::connection::{Intake, Link};
 use crate::connection_state::Plan;
@@ -469,6 +469,7 @@ fn hello(settings: &Settings, system: &mut impl System) -> Result<Hello, Disconn
     system.fill_random(&mut nonce).map_err(Disconnect::Connect)?;
     Ok(Hello {
         role: settings.role,
+        supported: ClusterVersion::NEWEST,
         cluster: settings.cluster,
         node: NodeId(0),
         data: [0; 16],

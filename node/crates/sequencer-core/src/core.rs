@@ -5,7 +5,8 @@ mod queries;
 use std::collections::BTreeMap;
 
 use sequencer_wire::{
-    Claim, Envelope, HardState, LogEnd, Membership, NodeId, PeerMessage, Position, Term, TermTable,
+    Claim, ClusterVersion, Envelope, HardState, LogEnd, Membership, NodeId, PeerMessage, Position, Term,
+    TermTable,
 };
 
 use crate::claim::Inquiry;
@@ -23,6 +24,7 @@ use crate::snapshot_install::{Arriving, Taken};
 use crate::state::Restored;
 use crate::status::{Counters, Role};
 use crate::transfer::Transfer;
+use crate::versions::Checkpoint;
 
 /// Largest accepted distance between a peer's term and this node's term. At a thousand elections per second it takes centuries to get there.
 const TERMS_AHEAD_MAX: u64 = 1 << 45;
@@ -62,6 +64,9 @@ pub struct Core {
     pub(crate) has_vote: bool,
     /// Version of the member list from which `peers` and `voters` were derived.
     pub(crate) members_version: u64,
+    /// Newest cluster version that each peer supports. A peer may connect before it is listed.
+    pub(crate) announced: BTreeMap<NodeId, ClusterVersion>,
+    pub(crate) checkpoint: Option<Checkpoint>,
 
     /// State for admission, at the end of the log.
     pub(crate) ledger: Ledger,
@@ -87,6 +92,10 @@ pub struct Core {
     pub(crate) leader: Option<NodeId>,
     /// Monotonic time of the leader's last message; `None` before the first one, and after this node gave the leader up.
     pub(crate) leader_heard_ns: Option<u64>,
+    /// Monotonic time of the last message of any leader, until this node admits requests itself.
+    pub(crate) last_led_ns: Option<u64>,
+    /// See [`crate::Status::takeover_ns`].
+    pub(crate) takeover_ns: Option<u64>,
     /// Attempts to become leader that shall follow each other quickly, because the leader's connection has ended.
     pub(crate) quick_attempts: u8,
     pub(crate) election_deadline_ns: u64,
@@ -142,6 +151,8 @@ impl Core {
             voters: Voters::default(),
             has_vote: false,
             members_version: 0,
+            announced: BTreeMap::new(),
+            checkpoint: None,
             ledger,
             leadership: Leadership::default(),
             refusals: BTreeMap::new(),
@@ -154,6 +165,8 @@ impl Core {
             low_space: false,
             leader: None,
             leader_heard_ns: None,
+            last_led_ns: None,
+            takeover_ns: None,
             quick_attempts: 0,
             election_deadline_ns: 0,
             leader_matched: Position(0),
@@ -191,6 +204,12 @@ impl Core {
                 self.on_snapshot_read(peer, id, last, total_bytes, offset, bytes, effects);
             }
             Event::StorageFailed => self.halt(effects),
+        }
+        if self.role == Role::Leader
+            && self.is_ready()
+            && let Some(led_ns) = self.last_led_ns.take()
+        {
+            self.takeover_ns = Some(now.monotonic_ns.saturating_sub(led_ns));
         }
         self.save(effects);
     }
@@ -251,7 +270,12 @@ impl Core {
             PeerMessage::Append { previous, commit, round, frames } => {
                 self.on_append(from, term, previous, commit, round, frames, now, effects);
             }
-            PeerMessage::TimeoutNow { end } => self.on_timeout_now(from, term, end, now, effects),
+            PeerMessage::TimeoutNow { end } => {
+                if self.role == Role::Follower && term == self.term {
+                    self.last_led_ns = Some(now.monotonic_ns);
+                }
+                self.on_timeout_now(from, term, end, now, effects);
+            }
             PeerMessage::StatusRequest { nonce } => self.on_status_request(from, term, nonce, now, effects),
             PeerMessage::SnapshotChunk { last, total_bytes, offset, round, bytes } => {
                 self.on_snapshot_chunk(from, term, last, total_bytes, offset, round, bytes, now, effects);
@@ -359,6 +383,7 @@ impl Core {
             self.leader_heard_ns = None;
         }
         self.leader = leader;
+        self.takeover_ns = None;
         self.transfer = None;
         self.redraw_election_deadline(now);
         self.set_role(Role::Follower, effects);
@@ -388,7 +413,9 @@ impl Core {
 
     pub(crate) fn send_in_term(&mut self, to: NodeId, term: Term, message: Outgoing, effects: &mut Effects) {
         self.save(effects);
-        effects.push(Effect::Send { to, term, message });
+        if !self.is_too_new_for(to, &message) {
+            effects.push(Effect::Send { to, term, message });
+        }
     }
 
     /// Sends a message to the other voters.

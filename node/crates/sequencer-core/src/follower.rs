@@ -65,6 +65,7 @@ impl Core {
         assert!(!split, "nodes {from} and {:?} both lead term {term}", self.leader);
         self.become_follower(Some(from), now, effects);
         self.leader_heard_ns = Some(now.monotonic_ns);
+        self.last_led_ns = self.leader_heard_ns;
         self.quick_attempts = 0;
     }
 
@@ -159,8 +160,10 @@ impl Core {
         self.log.push(frame.bytes, self.written);
         self.clock.observe(frame.fields.timestamp_ns);
         self.last_frame_ns = frame.fields.timestamp_ns;
-        if frame.fields.kind == FrameKind::NewTerm {
-            self.terms.push(TermStart { term: frame.term, start: frame.at });
+        match frame.fields.kind {
+            FrameKind::NewTerm => self.terms.push(TermStart { term: frame.term, start: frame.at }),
+            FrameKind::ClusterVersion if frame.fields.epoch > 0 => self.take_checkpoint(),
+            _ => {}
         }
         true
     }

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
-    Body, BodyError, CloseReason, Frame, FrameFields, FrameKind, Member, Membership, NodeId, Position,
-    Retention as Hold, SnapshotStep,
+    Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
+    Position, Retention as Hold, SnapshotStep,
 };
 
 mod codec;
@@ -52,6 +52,7 @@ pub struct Ledger {
     members_end: Position,
     /// Increases whenever the list changes, including when a change is undone.
     members_version: u64,
+    version: ClusterVersion,
     journal: Journal,
     /// Frames that contradict the frames before them, which only a bug in a leader can cause. They were applied as far as possible.
     oddities: u64,
@@ -75,6 +76,7 @@ impl Ledger {
             members: None,
             members_end: Position::START,
             members_version: 0,
+            version: ClusterVersion::FIRST,
             journal: Journal::default(),
             oddities: 0,
         }
@@ -231,6 +233,12 @@ impl Ledger {
             Body::Message(_) | Body::Query(_) | Body::Output(_) => {
                 unreachable!("messages and outputs are recorded, not applied")
             }
+            Body::ClusterVersion(_) if epoch > self.version.0.into() => {
+                let unsupported =
+                    BodyError::Value { kind: fields.kind, field: "cluster version", found: epoch.into() };
+                let version = ClusterVersion::supported(epoch).ok_or(unsupported)?;
+                self.journal.push(at, Before::Version(std::mem::replace(&mut self.version, version)));
+            }
             Body::NewTerm(_) | Body::Tick | Body::ClusterVersion(_) => {}
         }
         Ok(())
@@ -363,6 +371,7 @@ impl Ledger {
                 self.members_version += 1;
             }
             Before::Retention(retention) => self.retention = *retention,
+            Before::Version(version) => self.version = version,
         }
     }
 
@@ -465,6 +474,11 @@ impl Ledger {
     /// State of a role group at the end of the log, including uncommitted frames.
     pub fn group(&self, id: u32) -> Option<&Group> {
         self.groups.get(&id)
+    }
+
+    /// Version of the cluster at the end of the log, including uncommitted frames.
+    pub fn version(&self) -> ClusterVersion {
+        self.version
     }
 
     /// Retention state at the end of the log.

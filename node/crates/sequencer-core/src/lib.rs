@@ -34,6 +34,7 @@ mod snapshot_install;
 mod state;
 mod status;
 mod transfer;
+mod versions;
 mod voting;
 
 pub use crate::admission::{ABANDON, ABANDON_IF_REPORTED, SUCCESSOR};
@@ -57,4 +58,5 @@ pub use crate::request::{MemberChange, Message, Open, Output, OutputEnd, Progres
 pub use crate::state::{ReplayError, Restored, Snapshot};
 pub use crate::status::{Counters, Role, Status};
 pub use crate::transfer::TransferError;
+pub use crate::versions::Checkpoint;
 pub use sequencer_wire::{Claim, HardState};

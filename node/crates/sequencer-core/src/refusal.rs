@@ -1,6 +1,6 @@
 //! Reasons for refusing a request. A refusal changes nothing, and carries the values that the caller needs to continue.
 
-use sequencer_wire::{BodyError, FrameKind, NodeId, Position, SchemaOwner, Term};
+use sequencer_wire::{BodyError, ClusterVersion, FrameKind, NodeId, Position, SchemaOwner, Term};
 use strum::IntoStaticStr;
 use thiserror::Error;
 
@@ -141,6 +141,12 @@ pub enum Refusal {
     NoMajority { voters: usize, alive: usize, silent: NodeId },
     #[error("the cluster has {limit} {what}, which is the maximum")]
     TooManyMembers { what: &'static str, limit: usize },
+
+    // Finalization.
+    #[error("node {id} does not answer, so its release is unknown; restart it, or remove it first")]
+    MemberSilent { id: NodeId },
+    #[error("node {id} supports cluster version {supported}, but not {version}; upgrade it first")]
+    MemberOutdated { id: NodeId, supported: ClusterVersion, version: ClusterVersion },
 }
 
 impl Refusal {
@@ -167,6 +173,7 @@ impl Refusal {
                 | Self::ChangePending { .. }
                 | Self::NotCaughtUp { .. }
                 | Self::NoMajority { .. }
+                | Self::MemberSilent { .. }
         )
     }
 }

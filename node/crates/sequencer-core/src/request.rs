@@ -1,6 +1,8 @@
 //! Requests to a leader.
 
-use sequencer_wire::{Divergence, FrameKind, NodeId, Position, Retention, Schema, Service, SnapshotMarker};
+use sequencer_wire::{
+    ClusterVersion, Divergence, FrameKind, NodeId, Position, Retention, Schema, Service, SnapshotMarker,
+};
 
 /// One request to a leader. The result is an [`crate::Answer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,6 +127,10 @@ pub enum Request<'a> {
     },
     /// Changes the member list.
     Member(MemberChange),
+    /// Raises the version of the cluster for good.
+    Finalize(ClusterVersion),
+    /// Makes all members compute the digest of their ledgers at one position.
+    Checkpoint,
     /// A request of an operator or tool with its body still encoded.
     Encoded {
         /// Kind of the frame.

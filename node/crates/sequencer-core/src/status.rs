@@ -44,6 +44,8 @@ pub struct Status {
     pub snapshot: Position,
     /// The successor, once the leader has asked it to campaign; admission is closed.
     pub handing_over_to: Option<NodeId>,
+    /// Leader: time from the last message of the previous leader until this one admitted requests, in ns; `None` if it followed no leader before.
+    pub takeover_ns: Option<u64>,
     /// Lag of the leader's timestamps behind its wall clock, in ns.
     pub clock_held_back_ns: u64,
     /// Lead of the leader's timestamps over its wall clock, in ns, because an earlier leader's clock was ahead.

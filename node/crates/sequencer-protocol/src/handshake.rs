@@ -7,7 +7,7 @@
 //! Invariant: an initiator with a secret requires a proof of the acceptor, so an attacker cannot disable the authentication.
 
 use hmac::{Hmac, KeyInit, Mac};
-use sequencer_wire::{ClusterId, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 use sha2::Sha256;
 
 use crate::hello::{
@@ -97,6 +97,7 @@ impl Acceptor {
                 }
                 let challenge = Challenge {
                     needs_proof: !keys.insecure,
+                    supported: ClusterVersion::NEWEST,
                     cluster: self.cluster,
                     node: self.node,
                     data: self.data,
@@ -146,6 +147,8 @@ pub struct Welcomed {
     pub node: NodeId,
     /// UUID of the node's data.
     pub data: [u8; 16],
+    /// Newest cluster version that the node supports.
+    pub supported: ClusterVersion,
     /// Size of the largest payload that the node accepts, in bytes.
     pub payload_bytes_max: u32,
 }
@@ -216,8 +219,8 @@ impl Initiator {
                     let text = "the node does not know the secret of this identity; do not send it any data";
                     return Err(Refused::new(RefusalCode::NotAuthorized, text));
                 }
-                let Challenge { node, data, .. } = challenge;
-                Ok(Some(Welcomed { node, data, payload_bytes_max: welcome.payload_bytes_max }))
+                let Challenge { node, data, supported, .. } = challenge;
+                Ok(Some(Welcomed { node, data, supported, payload_bytes_max: welcome.payload_bytes_max }))
             }
             (_, Greeting::Refused(refused)) => Err(refused),
             _ => Err(Refused::new(RefusalCode::Protocol, "unexpected message during the handshake")),

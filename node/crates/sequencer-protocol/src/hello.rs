@@ -9,7 +9,7 @@
 //! ```
 
 use sequencer_wire::bytes::{put, u16_at, u32_at};
-use sequencer_wire::{ClusterId, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 
 use crate::error::LinkError;
 use crate::message::{HEAD_BYTES, Kind};
@@ -46,6 +46,8 @@ pub enum Role {
 pub struct Hello {
     /// Purpose of the connection.
     pub role: Role,
+    /// Newest cluster version that the initiator supports.
+    pub supported: ClusterVersion,
     /// Cluster that the initiator expects.
     pub cluster: ClusterId,
     /// Id of the initiator, if it is a member.
@@ -65,6 +67,8 @@ pub struct Hello {
 pub struct Challenge {
     /// Whether the acceptor requires a proof.
     pub needs_proof: bool,
+    /// Newest cluster version that the acceptor supports.
+    pub supported: ClusterVersion,
     /// Cluster of the acceptor.
     pub cluster: ClusterId,
     /// Id of the acceptor.
@@ -163,6 +167,7 @@ impl Hello {
         let at = begin(into, Kind::Hello, 0, 80 + identity.len() + address.len());
         put(into, at, LINK_VERSION.to_le_bytes());
         into[at + 2] = self.role as u8;
+        into[at + 3] = self.supported.0;
         put(into, at + 4, self.node.0.to_le_bytes());
         put(into, at + 8, self.cluster.0);
         put(into, at + 24, self.data);
@@ -181,6 +186,7 @@ impl Challenge {
         let at = begin(into, Kind::Challenge, 0, 72);
         put(into, at, LINK_VERSION.to_le_bytes());
         into[at + 2] = u8::from(self.needs_proof);
+        into[at + 3] = self.supported.0;
         put(into, at + 4, self.node.0.to_le_bytes());
         put(into, at + 8, self.cluster.0);
         put(into, at + 24, self.data);
@@ -234,6 +240,7 @@ pub(crate) fn decode_greeting(message: &[u8]) -> Result<Greeting, Refused> {
             body.exactly(80 + identity + address)?;
             Greeting::Hello(Hello {
                 role: Role::from_repr(bytes[2]).ok_or_else(|| body.wrong("the role", u64::from(bytes[2])))?,
+                supported: ClusterVersion::announced(bytes[3]),
                 cluster: ClusterId(array(bytes, 8)),
                 node: NodeId(u32_at(bytes, 4)),
                 data: array(bytes, 24),
@@ -246,6 +253,7 @@ pub(crate) fn decode_greeting(message: &[u8]) -> Result<Greeting, Refused> {
             body.exactly(72)?;
             Greeting::Challenge(Challenge {
                 needs_proof: bytes[2] != 0,
+                supported: ClusterVersion::announced(bytes[3]),
                 cluster: ClusterId(array(bytes, 8)),
                 node: NodeId(u32_at(bytes, 4)),
                 data: array(bytes, 24),

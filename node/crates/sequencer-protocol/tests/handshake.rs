@@ -7,7 +7,7 @@ use sequencer_protocol::{
     Acceptor, Credential, Hello, Initiator, Introduced, Keys, RefusalCode, Refused, Role, Welcomed,
     peek_message,
 };
-use sequencer_wire::{ClusterId, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef";
@@ -20,6 +20,7 @@ fn keys(role: Role) -> Keys {
 fn hello() -> Hello {
     Hello {
         role: Role::Client,
+        supported: ClusterVersion::NEWEST,
         cluster: CLUSTER,
         node: NodeId(0),
         data: [0; 16],
@@ -70,7 +71,15 @@ fn the_right_secret_opens_the_connection_on_both_sides() {
     let (introduced, welcomed) =
         greet(&hello(), Some(NodeId(2)), Some(SECRET), &keys(Role::Client), |_, _| {}).expect("all is right");
     assert_eq!((introduced.hello, introduced.class), (hello(), 3));
-    assert_eq!(welcomed, Welcomed { node: NodeId(2), data: [9; 16], payload_bytes_max: 1000 });
+    assert_eq!(
+        welcomed,
+        Welcomed {
+            node: NodeId(2),
+            data: [9; 16],
+            supported: ClusterVersion::NEWEST,
+            payload_bytes_max: 1000
+        }
+    );
 }
 
 #[test]

@@ -62,5 +62,7 @@ mod _native {
     #[pymodule_export]
     const ALIGNMENT: usize = sequencer_wire::ALIGNMENT;
     #[pymodule_export]
+    const CLUSTER_VERSION: u8 = sequencer_wire::ClusterVersion::NEWEST.0;
+    #[pymodule_export]
     const SERVICE_KINDS: u64 = sequencer_wire::Subject::Service.kinds();
 }

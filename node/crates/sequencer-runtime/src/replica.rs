@@ -18,8 +18,8 @@ use sequencer_core::{
 use sequencer_storage::{Disk, Log, Recovered, RecoveryReport, StorageError};
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
-    Envelope, LogEnd, MEMBERS_MAX, NodeId, PeerMessage, Position, Term, TermTable, WireError, decode_peer,
-    encode_append_header, encode_peer,
+    ClusterVersion, Envelope, LogEnd, MEMBERS_MAX, NodeId, PeerMessage, Position, Term, TermTable, WireError,
+    decode_peer, encode_append_header, encode_peer,
 };
 
 use crate::error::ReplicaError;
@@ -128,6 +128,16 @@ impl<D: Disk> Replica<D> {
     /// [`PeerRefusal`] with the reason.
     pub fn check_peer(&mut self, id: NodeId, data: [u8; 16]) -> Result<(), PeerRefusal> {
         self.core.check_peer(id, data)
+    }
+
+    /// Records the version that a peer has announced; see [`Core::note_version`].
+    pub fn note_version(&mut self, peer: NodeId, version: ClusterVersion) {
+        self.core.note_version(peer, version);
+    }
+
+    /// Cluster version that a release must support to open the data of this member.
+    pub fn required_version(&self) -> ClusterVersion {
+        self.log.required_version()
     }
 
     /// Handles one request; see [`Core::request`]. The next [`Replica::turn`] sends and writes the appended frames.
@@ -341,6 +351,11 @@ impl<D: Disk> Replica<D> {
     }
 
     fn act(&mut self, effect: &Effect, bytes: &[u8], host: &mut impl Host) -> Result<(), StorageError> {
+        if matches!(effect, Effect::Write { .. } | Effect::Install { .. })
+            && !mutations::is_active(Bug::AllowDowngrade)
+        {
+            self.log.require_version(self.core.ledger().version())?;
+        }
         match *effect {
             Effect::SaveHardState(state) => self.log.save_hard_state(&state),
             Effect::Cut { to } if to < self.log.end() => {

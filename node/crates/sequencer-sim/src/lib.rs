@@ -16,6 +16,7 @@ mod network;
 mod node;
 mod node_lifecycle;
 mod profile;
+mod releases;
 mod report;
 mod seeds;
 mod state_checks;

@@ -33,6 +33,7 @@ impl World {
                 state.sync_scheduled = false;
                 state.paused_until_ns = 0;
                 state.traced = Traced { end: status.end.position, durable: status.durable.position };
+                self.choose_release(node);
                 self.on_started(node);
             }
             Err(error) => self.on_failure(node, &error),
@@ -178,7 +179,7 @@ impl World {
             state.disk.set_free_bytes(None);
             state.slow_until_ns = 0;
             state.paused_until_ns = 0;
-            if self.profile.restarts_all_at_end && self.nodes[node].is_up() {
+            if (self.profile.restarts_all_at_end || self.is_outdated(node)) && self.nodes[node].is_up() {
                 self.take_down(node, None);
             }
             self.schedule(0, Action::Resume { node });

@@ -14,6 +14,7 @@ use crate::effects::Outside;
 use crate::network::Network;
 use crate::node::{CLUSTER, NODES_MAX, SimNode, founder_data};
 use crate::profile::{ELECTION_TIMEOUT_NS, Fault, MS, Profile};
+use crate::releases::Releases;
 use crate::stats::Stats;
 use crate::trace::{self, Trace};
 
@@ -57,6 +58,8 @@ pub(crate) enum Action {
     },
     /// A burst of frames that need no session.
     Flood,
+    /// Next step of an upgrade to another release.
+    Upgrade,
     /// Turn of an actor.
     Act {
         actor: usize,
@@ -125,7 +128,8 @@ pub(crate) struct World {
     pub(crate) rng: SplitMix64,
     pub(crate) now_ns: u64,
     queue: BinaryHeap<Reverse<Due>>,
-    queued: u64,
+    pub(crate) queued: u64,
+    pub(crate) releases: Releases,
     pub(crate) nodes: Vec<SimNode>,
     pub(crate) actors: Vec<Box<dyn Actor>>,
     founders: Vec<NodeId>,
@@ -159,6 +163,7 @@ impl World {
             now_ns: 0,
             queue: BinaryHeap::new(),
             queued: 0,
+            releases: Releases::new(seed, is_plain),
             nodes,
             actors,
             founders: voters.clone(),
@@ -188,6 +193,7 @@ impl World {
         }
         self.wake_people();
         self.schedule(MS, Action::Flood);
+        self.schedule(MS, Action::Upgrade);
         for fault in Fault::ALL {
             self.schedule_strike(fault);
         }
@@ -279,7 +285,9 @@ impl World {
             if matches!(action, Action::CheckServing) && self.is_over() {
                 return;
             }
-            self.act(action);
+            if !matches!(action, Action::Deliver { to, .. } if self.releases.is_stale(to, count)) {
+                self.act(action);
+            }
         }
         self.now_ns = self.now_ns.max(end_ns);
     }
@@ -310,6 +318,7 @@ impl World {
             }
             Action::Resume { node } => self.resume(node),
             Action::Flood => self.flood(),
+            Action::Upgrade => self.upgrade(),
             Action::Act { actor } => self.act_for(actor),
             Action::Ask { actor, node, tag, asked } => self.ask(actor, node, tag, &asked),
             Action::Reply { actor, tag, reply } => self.deliver_reply(actor, tag, *reply),

@@ -89,6 +89,8 @@ fn a_few_hundred_seeds_break_no_rule_and_see_everything() {
     let seen = [
         "elections won",
         "transfers",
+        "upgrades finalized",
+        "downgrades refused",
         "epochs abandoned",
         "log truncations",
         "torn writes",

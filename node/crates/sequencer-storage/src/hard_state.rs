@@ -1,6 +1,6 @@
 //! The `hardstate` file: state that a node must keep across restarts.
 
-use sequencer_wire::{Claim, HardState, LogEnd, NodeId, Position, Term};
+use sequencer_wire::{Claim, ClusterVersion, HardState, LogEnd, NodeId, Position, Term};
 
 use crate::sector::{Fields, Record, SEQUENCE_MAX, Taken};
 use crate::slot_file::{SlotFile, SlotRecord};
@@ -30,10 +30,17 @@ pub(crate) struct Stored {
     pub(crate) memory_run: bool,
     pub(crate) boot_id: [u8; 16],
     pub(crate) damaged: Option<Position>,
+    /// Highest cluster version that the log has had. It is the format version of the record, which every release checks before it changes anything.
+    pub(crate) version: ClusterVersion,
 }
 
 impl Record for Stored {
     const MAGIC: [u8; 8] = *b"sqhardst";
+    const VERSION_MAX: u32 = ClusterVersion::NEWEST.0 as u32;
+
+    fn version(&self) -> u32 {
+        self.version.0.into()
+    }
 
     fn sequence(&self) -> u64 {
         self.sequence
@@ -61,6 +68,7 @@ impl Record for Stored {
     }
 
     fn take(fields: &mut Taken<'_>) -> Option<Self> {
+        let version = ClusterVersion::supported(fields.version())?;
         let sequence = fields.u64();
         let term = Term(fields.u64());
         let end = LogEnd { term: Term(fields.u64()), position: Position(fields.u64()) };
@@ -82,7 +90,7 @@ impl Record for Stored {
         meant.then(|| {
             let boot_id = fields.array();
             let damaged = fields.u64().checked_sub(1).map(Position);
-            Self { sequence, state, clean_stop, memory_run, boot_id, damaged }
+            Self { sequence, state, clean_stop, memory_run, boot_id, damaged, version }
         })
     }
 }

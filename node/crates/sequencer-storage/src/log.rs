@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use sequencer_wire::{HardState, LogEnd, Position, Term, TermTable};
+use sequencer_wire::{ClusterVersion, HardState, LogEnd, Position, Term, TermTable};
 
 use crate::append::AppendPlan;
 use crate::background_saves::{Saved, Saving};
@@ -195,6 +195,23 @@ impl<D: Disk> Log<D> {
         self.guarded(|log| log.store_hard_state(state, false))
     }
 
+    /// Cluster version that a release must support to open this log.
+    pub fn required_version(&self) -> ClusterVersion {
+        self.hard_state.newest.version
+    }
+
+    /// Raises the required version for good; durable when this returns.
+    ///
+    /// # Errors
+    /// `Disk`: the log is poisoned.
+    pub fn require_version(&mut self, version: ClusterVersion) -> Result<(), StorageError> {
+        if version <= self.required_version() {
+            return Ok(());
+        }
+        let next = Stored { version, ..self.hard_state.newest.clone() };
+        self.guarded(|log| log.hard_state.save(&mut log.disk, next))
+    }
+
     pub(crate) fn store_hard_state(
         &mut self,
         state: HardState,
@@ -210,8 +227,8 @@ impl<D: Disk> Log<D> {
         clean_stop: bool,
         memory_run: bool,
     ) -> Result<(), StorageError> {
-        let boot_id = self.options.boot_id;
-        let next = Stored { sequence: 0, state, clean_stop, memory_run, boot_id, damaged: self.damaged };
+        let (boot_id, damaged, version) = (self.options.boot_id, self.damaged, self.required_version());
+        let next = Stored { sequence: 0, state, clean_stop, memory_run, boot_id, damaged, version };
         self.hard_state.save(&mut self.disk, next)
     }
 

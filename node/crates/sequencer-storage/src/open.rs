@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use sequencer_wire::{HardState, LogEnd, LogHealth, Position, Term};
+use sequencer_wire::{ClusterVersion, HardState, LogEnd, LogHealth, Position, Term};
 
 use crate::anchor::{self, Anchor, TermsOf};
 use crate::append::AppendPlan;
@@ -63,7 +63,15 @@ impl<D: Disk> Log<D> {
 
         let memory_run = durability == Durability::Memory;
         let state = HardState::default();
-        let first = Stored { sequence: 1, state, clean_stop: true, memory_run, boot_id, damaged: None };
+        let first = Stored {
+            sequence: 1,
+            state,
+            clean_stop: true,
+            memory_run,
+            boot_id,
+            damaged: None,
+            version: ClusterVersion::FIRST,
+        };
         HardStateFile::create(disk, &first)?;
         SlotFile::create(disk, &LogStart::first())?;
         let segment = disk.create(&segment_name(Position::START), segment_bytes)?;

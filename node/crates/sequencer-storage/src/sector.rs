@@ -15,7 +15,7 @@ use crate::error::{CorruptionCause, StorageError};
 /// Size of a pair, in bytes.
 pub(crate) const PAIR_BYTES: usize = 2 * SECTOR_BYTES;
 
-/// Version of every on-disk structure except frames, which have their own.
+/// Version of every on-disk structure except frames and the hard state, which have their own.
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
 /// No counter reaches a sequence beyond this one, so a higher value is invalid.
@@ -32,6 +32,13 @@ pub(crate) type Sector = [u8; SECTOR_BYTES];
 pub(crate) trait Record: Sized + Clone {
     /// Identifies the kind of record.
     const MAGIC: [u8; 8];
+    /// Newest format version that this software reads.
+    const VERSION_MAX: u32 = FORMAT_VERSION;
+
+    /// Format version with which the record is written.
+    fn version(&self) -> u32 {
+        FORMAT_VERSION
+    }
 
     /// Determines which of two valid records is newer; 0 for records that are written once.
     fn sequence(&self) -> u64;
@@ -71,6 +78,11 @@ pub(crate) struct Taken<'a> {
 }
 
 impl Taken<'_> {
+    /// Format version of the record.
+    pub(crate) fn version(&self) -> u32 {
+        sequencer_wire::bytes::u32_at(self.sector, VERSION_AT)
+    }
+
     pub(crate) fn array<const N: usize>(&mut self) -> [u8; N] {
         let mut bytes = [0; N];
         bytes.copy_from_slice(&self.sector[self.at..self.at + N]);
@@ -103,7 +115,7 @@ pub(crate) enum Decoded<R> {
 pub(crate) fn encode<R: Record>(record: &R) -> Sector {
     let mut sector = [0; SECTOR_BYTES];
     sector[..CRC_AT].copy_from_slice(&R::MAGIC);
-    sector[VERSION_AT..FIELDS_AT].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+    sector[VERSION_AT..FIELDS_AT].copy_from_slice(&record.version().to_le_bytes());
     record.put(&mut Fields { sector: &mut sector, at: FIELDS_AT });
     let crc = checksum(&sector);
     sector[CRC_AT..VERSION_AT].copy_from_slice(&crc.to_le_bytes());
@@ -128,7 +140,7 @@ pub(crate) fn decode<R: Record>(sector: &Sector) -> Decoded<R> {
     if crc != checksum(sector) || magic != R::MAGIC {
         return Decoded::Damaged;
     }
-    if version != FORMAT_VERSION {
+    if !(FORMAT_VERSION..=R::VERSION_MAX).contains(&version) {
         return Decoded::Unsupported(version);
     }
     R::take(&mut head).map_or(Decoded::Damaged, Decoded::Valid)
@@ -172,7 +184,13 @@ pub(crate) fn decode_pair<R: Record>(file: &str, offset: u64, pair: &[u8]) -> Re
         match decode::<R>(copy) {
             Decoded::Absent => {}
             Decoded::Damaged => damaged.push(index),
-            Decoded::Unsupported(version) => return Err(unsupported(file, version)),
+            Decoded::Unsupported(version) => {
+                return Err(StorageError::UnsupportedFormat {
+                    file: file.to_owned(),
+                    version,
+                    supported: R::VERSION_MAX,
+                });
+            }
             Decoded::Valid(read) => {
                 if record.as_ref().is_none_or(|record| record.sequence() < read.sequence()) {
                     record = Some(read);

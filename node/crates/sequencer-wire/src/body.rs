@@ -112,8 +112,8 @@ frames! {
     19 Cancel "cancel" Service ("service; the cancelled epoch") => Cancel;
     /// The previous version answers every cause again, from this position on.
     20 Rollback "rollback" Service ("service; the new epoch") => Rollback(body: Rollback);
-    /// Features that every member may use from this position on.
-    21 ClusterVersion "cluster_version" Cluster ("–") => ClusterVersion(body: &'a [u8]);
+    /// Version of the cluster from this position on; 0 has no effect. Members compare their ledgers here.
+    21 ClusterVersion "cluster_version" Cluster ("–; the version") => ClusterVersion(body: &'a [u8]);
     /// Change of a hold on the trim floor: the position of an archive, a pin, or the removal of a hold.
     22 Retention "retention" Cluster ("–") => Retention(body: Retention);
 }

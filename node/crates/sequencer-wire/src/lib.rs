@@ -8,6 +8,7 @@
 
 mod body;
 pub mod bytes;
+mod cluster_version;
 mod error;
 mod frame;
 mod frame_decode;
@@ -30,6 +31,7 @@ pub use body::{
     Retention, RoleGranted, Rollback, Schema, SchemaOwner, Service, SessionClose, SessionOpen,
     SnapshotMarker, SnapshotStep, Subject, TrimFloor, VOTERS_MAX,
 };
+pub use cluster_version::ClusterVersion;
 pub use error::WireError;
 pub use frame::{
     ALIGNMENT, FRAME_BYTES_MAX, FRAME_VERSION, Frame, FrameFields, HEADER_BYTES, PAYLOAD_BYTES_MAX,

@@ -115,6 +115,12 @@ pub enum Bug {
     SwitchTwice,
     /// A replica changes its code after the first frame of the new epoch.
     ContinueLate,
+    /// A cluster version is finalized although a member does not support it.
+    FinalizeEarly,
+    /// A leader sends its log to a member that does not support the version of the cluster.
+    ReplicateToOutdated,
+    /// A member stores a finalization without marking its data, so an older release still opens them.
+    AllowDowngrade,
 }
 
 impl Bug {
@@ -173,6 +179,9 @@ impl Bug {
         Bug::StopWithoutRoom,
         Bug::SwitchTwice,
         Bug::ContinueLate,
+        Bug::FinalizeEarly,
+        Bug::ReplicateToOutdated,
+        Bug::AllowDowngrade,
     ];
 
     /// Returns the name for command lines and reports.
@@ -232,6 +241,9 @@ impl Bug {
             Bug::StopWithoutRoom => "stop-without-room",
             Bug::SwitchTwice => "switch-twice",
             Bug::ContinueLate => "continue-late",
+            Bug::FinalizeEarly => "finalize-early",
+            Bug::ReplicateToOutdated => "replicate-to-outdated",
+            Bug::AllowDowngrade => "allow-downgrade",
         }
     }
 

@@ -15,7 +15,7 @@ from sequencer.errors import SequencerError
 
 _COMMANDS = (
     *("node", "dev", "status", "publish", "subscribe", "top", "trace", "query", "gateway", "lint", "bench"),
-    *("stat", "trim", "replay"),
+    *("stat", "trim", "finalize", "replay"),
 )
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = ("service", "leader", "member", "backup", "log")

@@ -71,6 +71,12 @@ def headlines(asked: list[Asked]) -> list[str]:
     if leader is not None and leader.status is not None:
         found = leader.status
         lines.append(f"Node {found.node} is the leader of cluster {found.cluster} in term {found.term}.")
+        lines += [
+            f"Node {member.id} gets no log: its release is too old for cluster version {found.cluster_version}. "
+            "Upgrade it."
+            for member in found.members
+            if member.supported_version is not None and member.supported_version < found.cluster_version
+        ]
     elif statuses:
         lines.append(f"Cluster {statuses[0].cluster} has no leader.")
     if any(found.insecure for found in statuses):

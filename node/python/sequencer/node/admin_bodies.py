@@ -91,6 +91,22 @@ class Trim(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     lease: Lease | None = None
 
 
+class Finalize(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Finalize an upgrade. Afterwards, releases that do not support the version cannot run as members."""
+
+    version: Annotated[
+        Annotated[int, Meta(ge=1, le=255)] | None,
+        Meta(description="New version of the cluster; null for the newest one that the leader supports."),
+    ] = None
+    lease: Lease | None = None
+
+
+class CheckpointTake(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Make all members compute the digest of their ledgers at one position."""
+
+    lease: Lease | None = None
+
+
 class ServicePromote(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Promote a version that continues the state of the active one."""
 

@@ -18,7 +18,9 @@ from sequencer.errors import RejectedError, UnavailableError
 from sequencer.node import logs, metrics
 from sequencer.node.admin_bodies import (
     U32_MAX,
+    CheckpointTake,
     ClaimGiveUp,
+    Finalize,
     Lease,
     LeaseTake,
     LeaseTaken,
@@ -168,6 +170,16 @@ def trim_log(surface: Surface, data: Trim) -> Done:
     return _command(surface, "trim", data)
 
 
+def finalize_upgrade(surface: Surface, data: Finalize) -> Done:
+    """Raise the version of the cluster if all members answer and support it; returns when that is committed."""
+    return _command(surface, "finalize", data)
+
+
+def take_checkpoint(surface: Surface, data: CheckpointTake) -> Done:
+    """Append a checkpoint; the status of each member shows its digest once the frame has arrived there."""
+    return _command(surface, "checkpoint", data)
+
+
 def delete_service(surface: Surface, service_id: ServiceId, lease: Lease | None) -> Done:
     """Release the service's hold on the log; returns when the change is committed.
 
@@ -268,6 +280,8 @@ ROUTES: Final = (
     _change("POST", "/v1/members/{member_id}/promote", "Make a learner a voter.", promote_member),
     _change("DELETE", "/v1/members/{member_id}", "Remove a member.", remove_member),
     _change("POST", "/v1/trim", "Trim the log below a position.", trim_log),
+    _change("POST", "/v1/finalize", "Finalize an upgrade.", finalize_upgrade),
+    _change("POST", "/v1/checkpoint", "Compute the digests of all members at one position.", take_checkpoint),
     _change(
         "DELETE", "/v1/services/{service_id}", "Release a deleted service's hold on the log.", delete_service
     ),

@@ -65,6 +65,18 @@ class Member(Struct, frozen=True, kw_only=True):
         bool | None,
         Meta(description="Whether it has responded within the election timeout; only the leader knows it."),
     ] = None
+    supported_version: Annotated[
+        int | None,
+        Meta(description="Newest cluster version that it supports; null if it has not connected yet."),
+    ] = None
+
+
+class Checkpoint(Struct, frozen=True, kw_only=True):
+    """Digest of the node's ledger. Members with the same term and position must have the same digest."""
+
+    term: int
+    position: int
+    digest: str
 
 
 class Claim(Struct, frozen=True, kw_only=True):
@@ -262,6 +274,18 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     members: tuple[Member, ...] = ()
     handing_over_to: Annotated[
         int | None, Meta(description="Member to which the leadership is being transferred; null for none.")
+    ] = None
+    takeover_ns: Annotated[
+        int | None,
+        Meta(description="Time from the previous leader's last message until this leader accepted messages."),
+    ] = None
+    cluster_version: Annotated[
+        int, Meta(description="Finalized version of the cluster's formats and rules.")
+    ] = 1
+    supported_version: Annotated[int, Meta(description="Newest cluster version that this node supports.")] = 1
+    checkpoint: Annotated[
+        Checkpoint | None,
+        Meta(description="Newest checkpoint since the start of the process; null for none."),
     ] = None
     clock: Clock = Clock()
     disk: DiskRoom = DiskRoom()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sequencer_protocol::{
     Ask, Done, Leader, Positions, Record, Reply, Tell, Welcomed, decode_ask, encode_tell, peek_message,
 };
-use sequencer_wire::{NodeId, Position, Term};
+use sequencer_wire::{ClusterVersion, NodeId, Position, Term};
 use serde_json::{Map, Value};
 
 use super::node::MS;
@@ -60,7 +60,12 @@ impl Bench {
     pub(super) fn connect(&mut self, purpose: Purpose) -> String {
         let Plan::Dial(address) = self.engine.plan(purpose, self.now_ns) else { panic!("no dial") };
         self.engine.greeting(purpose, self.now_ns);
-        let welcomed = Welcomed { node: NodeId(1), data: [0; 16], payload_bytes_max: 1000 };
+        let welcomed = Welcomed {
+            node: NodeId(1),
+            data: [0; 16],
+            supported: ClusterVersion::NEWEST,
+            payload_bytes_max: 1000,
+        };
         self.engine.connected(purpose, &welcomed, self.now_ns, &mut |_| {});
         address
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sequencer_protocol::{Record, Welcomed, peek_message};
-use sequencer_wire::{FrameKind, Position};
+use sequencer_wire::{ClusterVersion, FrameKind, Position};
 
 use super::node::{MS, ModelNode, NODE};
 use crate::connection_state::Plan;
@@ -150,7 +150,12 @@ impl World {
                         Wire { connection, to_node: Vec::new(), to_client: Vec::new(), received: Vec::new() };
                     self.wires[purpose as usize] = Some(wire);
                     self.engine.greeting(purpose, self.now_ns);
-                    let welcomed = Welcomed { node: NODE, data: [0; 16], payload_bytes_max: 1 << 20 };
+                    let welcomed = Welcomed {
+                        node: NODE,
+                        data: [0; 16],
+                        supported: ClusterVersion::NEWEST,
+                        payload_bytes_max: 1 << 20,
+                    };
                     self.engine
                         .connected(purpose, &welcomed, self.now_ns, &mut |event| told.push(Told::of(&event)));
                 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use sequencer_client::{Client, Event, Role, Settings};
 use sequencer_protocol::{Hello, Initiator};
 use sequencer_runtime::node::Node;
-use sequencer_wire::{ClusterId, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -76,6 +76,7 @@ impl Cluster {
         let mut stream = TcpStream::connect(&self.addresses()[index]).expect("it listens");
         let hello = Hello {
             role: Role::Client,
+            supported: ClusterVersion::NEWEST,
             cluster: CLUSTER,
             node: NodeId(0),
             data: [0; 16],

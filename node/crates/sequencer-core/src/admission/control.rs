@@ -42,6 +42,8 @@ impl Core {
             Request::Retain(retention) => self.admit_retention(&retention, now),
             Request::Trim { floor } => self.admit_trim(floor, now),
             Request::DeleteService { id } => self.delete_service(id, now),
+            Request::Finalize(version) => self.admit_finalization(version, now),
+            Request::Checkpoint => self.append_version(self.ledger.version(), now),
             Request::Encoded { kind, source_id, epoch, cause, body } => {
                 let decoded = decode(kind, source_id, epoch, cause, body)?;
                 self.admit_control(&decoded, now)

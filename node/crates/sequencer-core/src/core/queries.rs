@@ -110,6 +110,7 @@ impl Core {
                 .as_ref()
                 .filter(|transfer| transfer.told)
                 .map(|transfer| transfer.target),
+            takeover_ns: self.takeover_ns,
             clock_held_back_ns: if self.role == Role::Leader { self.clock.held_back_ns() } else { 0 },
             clock_ahead_ns: if self.role == Role::Leader { self.clock.ahead_ns() } else { 0 },
             counters,

@@ -6,8 +6,12 @@
 //! ```
 //! Fixed-width numbers are little endian. Lengths, counts and numbers that are usually small are LEB128. Lists are ordered by id, so equal ledgers give equal
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
+//!
+//! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized.
 
-use sequencer_wire::{Body, FrameKind, LogEnd, Position, SchemaOwner, Term, TermStart, TermTable};
+use sequencer_wire::{
+    Body, ClusterVersion, FrameKind, LogEnd, Position, SchemaOwner, Term, TermStart, TermTable,
+};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -20,7 +24,6 @@ use crate::bytes::{Reader, Writer};
 use crate::state::Snapshot;
 
 const MAGIC: [u8; 8] = *b"sqledger";
-const VERSION: u16 = 1;
 const DIGEST_BYTES: usize = 8;
 
 /// Reason why a core snapshot cannot be decoded. Nothing has changed.
@@ -28,7 +31,8 @@ const DIGEST_BYTES: usize = 8;
 pub enum SnapshotError {
     /// The bytes are not a core snapshot, or one of another version.
     #[error(
-        "the data is not a core snapshot of version {VERSION} (found version {found:?}); fetch another snapshot"
+        "the data is not a core snapshot of a version up to {} (found version {found:?}); upgrade this program, or fetch another snapshot",
+        ClusterVersion::NEWEST
     )]
     Unsupported {
         /// Version in the header, if the bytes are a core snapshot.
@@ -61,7 +65,7 @@ pub(crate) fn encode_snapshot(
     let start = into.len();
     let mut writer = Writer::new(into);
     writer.raw(&MAGIC);
-    writer.u16(VERSION);
+    writer.u16(ledger.version.0.into());
     writer.u64(end.term.0);
     writer.u64(end.position.0);
     writer.u64(last_timestamp_ns);
@@ -79,15 +83,14 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, SnapshotError> {
     if reader.raw(MAGIC.len()) != Some(&MAGIC) {
         return Err(SnapshotError::Unsupported { found: None });
     }
-    let version = reader.u16();
-    if version != Some(VERSION) {
-        return Err(SnapshotError::Unsupported { found: version });
-    }
+    let found = reader.u16();
+    let version = found.and_then(|number| ClusterVersion::supported(number.into()));
+    let version = version.ok_or(SnapshotError::Unsupported { found })?;
     let (expected, found) = (xxh3_64(body), Reader::new(tail).u64().unwrap_or(0));
     if expected != found {
         return Err(SnapshotError::Digest { expected, found });
     }
-    let snapshot = take_snapshot(&mut reader).filter(|_| reader.is_empty());
+    let snapshot = take_snapshot(&mut reader, version).filter(|_| reader.is_empty());
     snapshot.ok_or(SnapshotError::Content { at: reader.at() })
 }
 
@@ -96,6 +99,9 @@ impl Ledger {
     pub fn digest(&self) -> u64 {
         let mut bytes = Vec::new();
         put_ledger(&mut Writer::new(&mut bytes), self);
+        if self.version > ClusterVersion::FIRST {
+            bytes.push(self.version.0);
+        }
         xxh3_64(&bytes)
     }
 }
@@ -139,11 +145,11 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
     }
 }
 
-fn take_snapshot(reader: &mut Reader<'_>) -> Option<Snapshot> {
+fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Snapshot> {
     let end = LogEnd { term: Term(reader.u64()?), position: Position(reader.u64()?) };
     let last_timestamp_ns = reader.u64()?;
     let terms = take_terms(reader)?;
-    let mut ledger = Ledger::new();
+    let mut ledger = Ledger { version, ..Ledger::new() };
     take_members(reader, &mut ledger, end.position)?;
     take_retention(reader, &mut ledger)?;
     for _ in 0..reader.count(9)? {

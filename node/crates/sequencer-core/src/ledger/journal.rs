@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 
-use sequencer_wire::{Membership, Position};
+use sequencer_wire::{ClusterVersion, Membership, Position};
 
 use super::groups::Group;
 use super::retention::Retention;
@@ -35,6 +35,8 @@ pub(crate) enum Before {
     Members { members: Option<Box<Membership>>, members_end: Position },
     /// Trim floor, archive and pins.
     Retention(Box<Retention>),
+    /// Version of the cluster.
+    Version(ClusterVersion),
 }
 
 #[derive(Debug, Clone)]

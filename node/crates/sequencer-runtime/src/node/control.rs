@@ -3,11 +3,12 @@
 use std::sync::mpsc::SyncSender;
 
 use sequencer_core::{
-    Answer, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, ServiceState, TransferError,
+    Answer, Checkpoint, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, ServiceState,
+    TransferError,
 };
 use sequencer_sockets::Network;
 use sequencer_storage::Disk;
-use sequencer_wire::{LogEnd, LogVersion, MemberRole, NodeId, Position, Term};
+use sequencer_wire::{ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, Term};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -60,6 +61,8 @@ enum Do {
     MemberPromote { id: u32 },
     MemberRemove { id: u32 },
     Trim { floor: u64 },
+    Finalize { version: Option<u8> },
+    Checkpoint {},
     ServiceDelete { id: u32 },
     ServicePromote { id: u32, version: u32, run_by: Option<u32>, epoch: u32, at: u64 },
     GiveUpClaim { term: u64, position: u64 },
@@ -142,6 +145,10 @@ pub(crate) fn carry_out<D: Disk, N: Network>(
             let (service, at, seen) = (*id, Position(*at), *epoch);
             replica.request(&Request::Continue { service, version, at, seen }, now)
         }
+        Do::Finalize { version } => {
+            replica.request(&Request::Finalize(version.map_or(ClusterVersion::NEWEST, ClusterVersion)), now)
+        }
+        Do::Checkpoint {} => replica.request(&Request::Checkpoint, now),
         Do::Trim { floor } => replica.request(&Request::Trim { floor: Position(*floor) }, now),
         Do::LeaseTake { name, timeout_ms } => {
             let open = Open {
@@ -241,6 +248,7 @@ pub(crate) fn status<D: Disk, N: Network>(
                 "matched": if is_self { Some(status.durable.position) } else { core.acknowledged(member.id) },
                 "is_connected": is_self || links.is_connected(member.id),
                 "is_alive": core.has_answered(member.id),
+                "supported_version": core.version_of(member.id),
             })
         })
         .collect();
@@ -262,6 +270,9 @@ pub(crate) fn status<D: Disk, N: Network>(
         }
         _ => false,
     };
+    let checkpoint = core.checkpoint().map(|Checkpoint { end, digest }| {
+        json!({"term": end.term, "position": end.position, "digest": format!("{digest:016x}")})
+    });
     json!({
         "cluster": show_uuid(config.cluster.0),
         "node": config.node,
@@ -288,6 +299,10 @@ pub(crate) fn status<D: Disk, N: Network>(
         })),
         "members": members,
         "handing_over_to": status.handing_over_to,
+        "takeover_ns": status.takeover_ns,
+        "cluster_version": core.ledger().version(),
+        "supported_version": ClusterVersion::NEWEST,
+        "checkpoint": checkpoint,
         "clock": {"held_back_ns": status.clock_held_back_ns, "ahead_ns": status.clock_ahead_ns},
         "disk": {
             "free_bytes": disk.0,

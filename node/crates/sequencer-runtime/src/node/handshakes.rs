@@ -9,7 +9,7 @@ use sequencer_core::Now;
 use sequencer_protocol::{Acceptor, RefusalCode, Refused, Role as LinkRole, peek_message};
 use sequencer_sockets::Listener;
 use sequencer_storage::Disk;
-use sequencer_wire::{MEMBERS_MAX, NodeId};
+use sequencer_wire::{ClusterVersion, MEMBERS_MAX, NodeId};
 
 use crate::error::ReplicaError;
 use crate::node::connections::{ClientLink, Stage};
@@ -24,7 +24,7 @@ const PEERS_MAX: usize = 2 * MEMBERS_MAX;
 
 enum Greeted {
     Accepted(sequencer_protocol::Introduced),
-    Dialed { id: NodeId, data: [u8; 16] },
+    Dialed { id: NodeId, data: [u8; 16], supported: ClusterVersion },
 }
 
 impl<N: Listener, D: Disk> Hot<N, D> {
@@ -90,7 +90,11 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             Stage::Dialing { initiator, target, .. } => {
                 let target = *target;
                 initiator.receive(&message, &mut bytes).map(|welcomed| {
-                    welcomed.map(|welcomed| Greeted::Dialed { id: target, data: welcomed.data })
+                    welcomed.map(|welcomed| Greeted::Dialed {
+                        id: target,
+                        data: welcomed.data,
+                        supported: welcomed.supported,
+                    })
                 })
             }
             Stage::Peer | Stage::Client(_) => unreachable!("the handshake is over"),
@@ -137,8 +141,8 @@ impl<N: Listener, D: Disk> Hot<N, D> {
 
     /// Ends the handshake; the other side is identified.
     fn welcome(&mut self, index: usize, greeted: Greeted, now: Now) {
-        let (id, data) = match greeted {
-            Greeted::Dialed { id, data } => (id, data),
+        let (id, data, supported) = match greeted {
+            Greeted::Dialed { id, data, supported } => (id, data, supported),
             Greeted::Accepted(known) if known.hello.role == LinkRole::Peer => {
                 let id = known.hello.node;
                 if id.0 == 0 || id == self.peers.own {
@@ -146,7 +150,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     return self.refuse(index, &Refused { code: RefusalCode::WrongNode, message });
                 }
                 self.peers.learn(id, &known.hello.address);
-                (id, known.hello.data)
+                (id, known.hello.data, known.hello.supported)
             }
             Greeted::Accepted(known) => {
                 let client = ClientLink {
@@ -165,7 +169,10 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             }
         };
         match self.replica.check_peer(id, data) {
-            Ok(()) => self.links.become_peer(index, id, now.monotonic_ns),
+            Ok(()) => {
+                self.replica.note_version(id, supported);
+                self.links.become_peer(index, id, now.monotonic_ns);
+            }
             Err(refusal) => {
                 let code = match refusal {
                     sequencer_core::PeerRefusal::WrongData { .. } => RefusalCode::WrongData,

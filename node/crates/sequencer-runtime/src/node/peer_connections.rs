@@ -6,7 +6,7 @@
 
 use sequencer_protocol::{Hello, Role};
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{ClusterId, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
 
 /// Shortest and longest delay between two attempts, in ns. The limit is low, so that a returning member or network is used without delay.
 const RETRY_NS: std::ops::RangeInclusive<u64> = 10_000_000..=250_000_000;
@@ -115,6 +115,7 @@ impl Peers {
     pub(crate) fn hello(&self, nonce: [u8; 32]) -> Hello {
         Hello {
             role: Role::Peer,
+            supported: ClusterVersion::NEWEST,
             cluster: self.cluster,
             node: self.own,
             data: self.data,

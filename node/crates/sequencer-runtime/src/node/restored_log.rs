@@ -29,7 +29,7 @@ impl Node {
         let config = NodeConfig::parse(config)?;
         let options = config.storage()?;
         config.settings(0)?.validate().map_err(ReplicaError::from)?;
-        let end = Snapshot::decode(snapshot).map_err(ReplicaError::from)?.end;
+        let Snapshot { end, ledger, .. } = Snapshot::decode(snapshot).map_err(ReplicaError::from)?;
         let (directory, temporary) = (config.log_directory(), config.directory.join(TEMPORARY));
         if directory.join(IDENTITY_FILE).exists() {
             let mut disk = FileDisk::open(&directory).map_err(storage)?;
@@ -43,6 +43,7 @@ impl Node {
         let mut disk = FileDisk::open(&temporary).map_err(storage)?;
         Log::format(&mut disk, &options, config.data.0).map_err(ReplicaError::from)?;
         let (mut log, _) = Log::open(disk, options).map_err(ReplicaError::from)?;
+        log.require_version(ledger.version()).map_err(ReplicaError::from)?;
         log.install(end, snapshot).map_err(ReplicaError::from)?;
         drop(log.close().map_err(ReplicaError::from)?);
         fs::rename(&temporary, &directory).map_err(failed("rename", &temporary))?;

@@ -10,7 +10,7 @@ use sequencer_client::{
 use sequencer_protocol::{Ask, Hello, Initiator, NONCE_BYTES, encode_ask, peek_message};
 use sequencer_sockets::{Network, Ready};
 use sequencer_storage::SplitMix64;
-use sequencer_wire::{NodeId, Position};
+use sequencer_wire::{ClusterVersion, NodeId, Position};
 
 use super::member::{Lookups, Member, resolver};
 use super::record::{HEAD_BYTES, Record};
@@ -254,6 +254,7 @@ impl DeafProgram {
             self.network.watch(&mut stream, 1)?;
             let hello = Hello {
                 role: Role::Client,
+                supported: ClusterVersion::NEWEST,
                 cluster: Member::cluster(),
                 node: NodeId(0),
                 data: [0; 16],
