@@ -46,7 +46,7 @@ SOAK_FUZZ_SECONDS ?= 600
 SOAK_MUTATIONS_FROM ?= 1 10001 20001 30001 40001
 SOAK_CHAOS ?= 1 2 3 4 5 6
 SOAK_EXCHANGES ?= 1 2 3 4 5 6 7 8 9 10
-SUITES ?= check test-rust test-python test-process test-released chaos sim second-opinion sim-mutations e2e
+SUITES ?= check test-rust test-python test-process test-released chaos chaos-released sim second-opinion sim-mutations e2e
 
 # Options of the chaos suite, such as CHAOS='--seed 7'.
 CHAOS ?=
@@ -54,7 +54,7 @@ CHAOS ?=
 # Word in the names of the end-to-end tests to run; all tests by default.
 K ?=
 
-.PHONY: help setup build check fix gen unit test test-rust test-python test-process test-released chaos sim \
+.PHONY: help setup build check fix gen unit test test-rust test-python test-process test-released chaos chaos-released sim \
 	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-down images clean
 
 help:  ## List the targets.
@@ -115,6 +115,9 @@ test-released: setup  ## Run the released build together with this one: in one c
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos $(CHAOS)
 
+chaos-released: setup  ## Run the chaos suite with nodes that change between the released build and this one at each restart.
+	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --released --seconds 40 $(CHAOS)
+
 sim: setup  ## Simulate SEEDS=2000 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
 	$(CARGO) run $(SIMULATOR) -- run --first $(FIRST) --seeds $(SEEDS)
 	$(CARGO) run $(SIMULATOR) -- run --world streams --first $(FIRST) --seeds $(STREAM_SEEDS)
@@ -135,7 +138,7 @@ bench: setup  ## Run the benchmarks of this project, and of other systems if the
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
 	$(BIN)/python scripts/bench.py $(BENCH)
 
-soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries on Kubernetes.
+soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes.
 	$(CARGO) run $(SIMULATOR) -- run --seeds $(SOAK_SEEDS)
 	$(CARGO) run $(SIMULATOR) -- run --world streams --seeds $(SOAK_SEEDS)
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
@@ -146,6 +149,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/test_example_gateway.py
 	PYTHONPATH=.:tests $(BIN)/python scripts/bench_backup.py transfer --mib 2048
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
+	"$(MAKE)" chaos-released CHAOS="--seconds 300"
 	$(BIN)/python -m e2e -m soak
 
 replay: setup  ## Replay one seed of the simulator, SEED=1, and print every event.

@@ -1,6 +1,6 @@
 """`make chaos`: an exchange runs while its network, processes and disks fail; then an audit checks every message.
 
-    python -m process.chaos [--seed N] [--seconds S]
+    python -m process.chaos [--seed N] [--seconds S] [--released]
 
 It needs Linux, `ip`, and root or the right to create user namespaces. Where it cannot run, the exit status is 1 and the
 reason is printed. If the variable SUITE_NOT_RUN names a file, the exit status is 0 and the reason is written to that
@@ -19,6 +19,7 @@ from typing import Final
 
 from process.chaos.apart import apart, environment, missing
 from process.chaos.plan import seed_of_commit
+from released.build import released_build
 
 ROOT: Final = Path(__file__).parents[3]
 SECONDS: Final = 120.0
@@ -30,15 +31,19 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="process.chaos")
     parser.add_argument("--seed", type=int, help="chooses the faults; by default the commit does")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="how long faults happen")
+    parser.add_argument("--released", action="store_true", help="mix the released build with this one")
     wishes = parser.parse_args()
     seed = seed_of_commit(ROOT) if wishes.seed is None else wishes.seed
     reason = missing()
     if reason is not None:
         return _not_run(reason)
-    sys.stdout.write(f"chaos with seed {seed}; `make chaos CHAOS='--seed {seed}'` repeats its faults\n")
+    target = "chaos-released" if wishes.released else "chaos"
+    sys.stdout.write(f"chaos with seed {seed}; `make {target} CHAOS='--seed {seed}'` repeats its faults\n")
     sys.stdout.flush()
     directory = tempfile.mkdtemp(prefix="chaos-")
     words = ["--directory", directory, "--seed", str(seed), "--seconds", str(wishes.seconds)]
+    if wishes.released:
+        words += ["--released", str(released_build().python)]
     command = [*apart(), sys.executable, "-m", "process.chaos.story", *words]
     code = subprocess.run(command, env=environment(), check=False).returncode
     if code == 0:

@@ -6,7 +6,9 @@ interrupted. The nodes have small disks that can be filled.
 
 import contextlib
 import heapq
+import itertools
 import os
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -58,6 +60,15 @@ class Victim(Protocol):
         """Return the log output of the process."""
 
 
+class _ChangingCluster(Cluster):
+    """Nodes that start with the next of their builds each time."""
+
+    builds: dict[int, Iterator[Path]]
+
+    def python(self, node: int) -> Path:
+        return next(self.builds[node])
+
+
 class _Node:
     """A node as the target of a fault."""
 
@@ -86,27 +97,34 @@ class World:
     Args:
         directory: Directory for all files.
         seconds: Duration of the run, which determines the size of the disks.
+        released: Interpreter of the released build. Each start of a node then changes between both builds.
 
     Attributes:
         cluster: The nodes.
         exchange: Services and gateways.
     """
 
-    def __init__(self, directory: Path, stack: contextlib.ExitStack, *, seconds: float) -> None:
+    def __init__(
+        self, directory: Path, stack: contextlib.ExitStack, *, seconds: float, released: Path | None = None
+    ) -> None:
         self._network = Network([*(f"{_NODE}{node}" for node in _NODE_IDS), *OTHERS])
         places = self._network.places
         hosts = {node: places[f"{_NODE}{node}"] for node in _NODE_IDS}
         size_bytes = round(_DISK_MIB + _DISK_MIB_PER_S * seconds) * MIB
         for node in _NODE_IDS:
             stack.enter_context(small_disk(data_path(directory, node), size_bytes))
-        self.cluster = stack.enter_context(
-            Cluster(
-                directory,
-                limits=_LIMITS,
-                change=lambda config: listen_at(config, hosts),
-                wrap=lambda node: hosts[node].wrap,
-            )
+        self.cluster = _ChangingCluster(
+            directory,
+            limits=_LIMITS,
+            change=lambda config: listen_at(config, hosts),
+            wrap=lambda node: hosts[node].wrap,
         )
+        current = Path(sys.executable)
+        builds = [released or current, current]
+        self.cluster.builds = {
+            node: itertools.cycle(builds if node % 2 else builds[::-1]) for node in _NODE_IDS
+        }
+        stack.enter_context(self.cluster)
         self.exchange = Exchange(
             self.cluster,
             stack,
@@ -195,7 +213,7 @@ def _fill(path: Path) -> None:
 
 
 @contextlib.contextmanager
-def world(directory: Path, *, seconds: float) -> Iterator[World]:
+def world(directory: Path, *, seconds: float, released: Path | None = None) -> Iterator[World]:
     """Run the exchange, and stop all its processes afterwards; only files remain."""
     with contextlib.ExitStack() as stack:
-        yield World(directory, stack, seconds=seconds)
+        yield World(directory, stack, seconds=seconds, released=released)
