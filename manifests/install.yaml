@@ -225,7 +225,8 @@ spec:
                     maxLength: 20
                     pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|Ki|Mi|Gi|Ti)?$
                     x-kubernetes-int-or-string: true
-                    description: 'With type `Claim`: size of each volume, in bytes.'
+                    description: 'With type `Claim`: minimum size of each volume, in bytes. Smaller volumes grow if their
+                      storage class allows it; none shrinks.'
                   className:
                     maxLength: 253
                     minLength: 1
@@ -237,8 +238,9 @@ spec:
                   rule: self.type != 'Claim' || has(self.size)
                 - message: storage.size and storage.className require storage.type Claim
                   rule: self.type != 'Host' || (!has(self.size) && !has(self.className))
-                - message: 'storage is immutable: create a new cluster'
-                  rule: self == oldSelf
+                - message: 'storage is immutable, except for its size: create a new cluster'
+                  rule: self.type == oldSelf.type && self.path == oldSelf.path && has(self.className) == has(oldSelf.className)
+                    && (!has(self.className) || self.className == oldSelf.className)
                 default:
                   type: Host
                   path: /var/lib/sequencer
@@ -406,11 +408,27 @@ spec:
                     description: 'With `backup`: whether the stores must have the log up to the beginning of the upgrade before
                       a member stops.'
                     type: boolean
+                  finalize:
+                    description: Who finalizes an upgrade. Afterwards, the members cannot return to an older release.
+                    enum:
+                    - Automatic
+                    - Manual
+                    type: string
+                    default: Automatic
+                  finalizeAfterSeconds:
+                    default: 600
+                    description: Seconds for which all members must have been ready with the new release before the operator
+                      finalizes it.
+                    maximum: 2592000
+                    minimum: 0
+                    type: integer
                 type: object
                 default:
                   onFailure: Return
                   memberTimeoutSeconds: 600
                   needsBackup: true
+                  finalize: Automatic
+                  finalizeAfterSeconds: 600
               terminationGraceSeconds:
                 default: 30
                 description: Seconds that a stopping member has to transfer leadership and sync its log.
@@ -562,6 +580,7 @@ spec:
                     - Pulling
                     - Restarting
                     - CatchingUp
+                    - Comparing
                     - Transferring
                     - Joining
                     - Leaving
@@ -582,6 +601,13 @@ spec:
                   logPosition:
                     type: integer
                     description: Commit position when the operation began. The object stores must have the log up to here.
+                  term:
+                    description: Raft term when the operation began.
+                    type: integer
+                  longestGapMs:
+                    type: integer
+                    description: Longest time so far from the last message of one leader until the next one accepted messages,
+                      in milliseconds.
                 required:
                 - type
                 - member
@@ -627,6 +653,10 @@ spec:
                       description: End time.
                       format: date-time
                       type: string
+                    longestGapMs:
+                      type: integer
+                      description: Longest time from the last message of one leader until the next one accepted messages,
+                        in milliseconds.
                   required:
                   - type
                   - result
@@ -653,6 +683,21 @@ spec:
                 required:
                 - image
                 - running
+                type: object
+              versions:
+                description: Versions of the formats and rules that the members share.
+                properties:
+                  finalized:
+                    description: Version in use. The operator refuses images that do not support it.
+                    type: integer
+                  supported:
+                    description: Newest version that all members support. While it is above `finalized`, they can return to
+                      the older release.
+                    type: integer
+                  finalizeAt:
+                    format: date-time
+                    type: string
+                    description: Time at which the operator finalizes that version, if all members stay ready.
                 type: object
               backup:
                 description: State of the copies in object storage; absent without `spec.backup`.
@@ -1484,6 +1529,7 @@ rules:
   - persistentvolumeclaims
   verbs:
   - list
+  - patch
   - delete
 - apiGroups:
   - ''

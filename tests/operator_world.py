@@ -18,10 +18,12 @@ from sequencer_operator.plan import Action, ClusterFacts, judge_cluster, plan_cl
 from sequencer_operator.plan.actions import (
     ApplyObject,
     ChangeMember,
+    CompareMembers,
     CreateCredentials,
     CreateObject,
     DeleteObject,
     DeletePod,
+    FinalizeVersion,
     MemberChange,
     PatchObject,
     SetFinalizer,
@@ -29,7 +31,15 @@ from sequencer_operator.plan.actions import (
     TransferLeadership,
 )
 from sequencer_operator.plan.cluster_objects import quorum
-from sequencer_operator.plan.facts import BackupFacts, KubeNode, NodeFacts, Owner, PodFacts, SetFacts
+from sequencer_operator.plan.facts import (
+    BackupFacts,
+    Checkpoint,
+    KubeNode,
+    NodeFacts,
+    Owner,
+    PodFacts,
+    SetFacts,
+)
 from sequencer_operator.plan.identity import parse_identity
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
@@ -46,6 +56,10 @@ CRASHING = "node:crashing"
 """Can be pulled, but a member ends at once."""
 LAGGING = "node:lagging"
 """Starts, but a member never catches up."""
+DIVERGING = "node:diverging"
+"""Runs, but computes another state."""
+RELEASED = "node:released"
+"""Supports only the first cluster version, and computes no digests."""
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
@@ -79,6 +93,8 @@ class Pod:
     machine: str
     age: int = 0
     """Steps since the pod started."""
+    created_at: datetime = START
+    checkpoint: Checkpoint | None = None
 
 
 @dataclass
@@ -116,6 +132,8 @@ class World:
     refusal: Refusal | None = None
     """Refusal that ended the last plan, if any."""
     backup: BackupFacts | None = None
+    version: int = 1
+    takeover_ms: int = 7
 
     def facts(self) -> ClusterFacts:
         """Return the facts that `observe` would read."""
@@ -229,6 +247,7 @@ class World:
                     template=template["metadata"]["labels"][TEMPLATE_LABEL],
                     image=template["spec"]["containers"][0]["image"],
                     machine=_pin(template["spec"]),
+                    created_at=self.now,
                 )
             elif self.machine(member) not in self.down:
                 self.pods[member].age += 1
@@ -324,10 +343,22 @@ class World:
                 assert self.is_well(action.to)
                 if not self.ignores_transfers:
                     self.leader, self.term = action.to, self.term + 1
+            case CompareMembers():
+                self._take_checkpoint()
+            case FinalizeVersion():
+                assert all(self.is_well(one) and self.pods[one].image != RELEASED for one in self.roster)
+                self.version = action.version
             case SwitchVersion():
                 raise AssertionError("a cluster has no versions of services")
             case _:
                 assert_never(action)
+
+    def _take_checkpoint(self) -> None:
+        assert self.leader is None or self.pods[self.leader].image != RELEASED
+        for member, pod in self.pods.items():
+            if self.is_well(member) and pod.image != RELEASED:
+                digest = "bad" if pod.image == DIVERGING else "good"
+                pod.checkpoint = Checkpoint(end=(self.term, self.writes), digest=digest)
 
     def _change_member(self, action: ChangeMember) -> None:
         member = action.member
@@ -356,6 +387,7 @@ class World:
             template=pod.template,
             kube_node=self.machine(member),
             is_ready=is_up and self.is_well(member),
+            ready_at=max(pod.created_at, self.ready_at) if self.is_well(member) else None,
             trouble={BROKEN: "ImagePullBackOff", CRASHING: "CrashLoopBackOff"}.get(pod.image, ""),
         )
 
@@ -370,6 +402,10 @@ class World:
             is_voter=self.roster.get(member, True),
             is_caught_up=self.is_well(member),
             members=dict(self.roster),
+            cluster_version=self.version,
+            supported_version=1 if self.pods[member].image == RELEASED else 2,
+            checkpoint=self.pods[member].checkpoint,
+            takeover_ms=self.takeover_ms if is_leader else None,
         )
 
     def configs(self) -> set[str]:
@@ -423,6 +459,10 @@ def words(action: Action) -> str:
             return f"lead {action.leader} -> {action.to}"
         case ChangeMember():
             return f"{action.change} member {action.member}"
+        case CompareMembers():
+            return "compare members"
+        case FinalizeVersion():
+            return f"finalize version {action.version}"
         case SwitchVersion():
             return f"switch to version {action.version}"
         case SetFinalizer():

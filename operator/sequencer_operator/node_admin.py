@@ -7,6 +7,7 @@ nothing.
 
 import asyncio
 import logging
+import math
 from dataclasses import dataclass
 from datetime import datetime
 from typing import assert_never
@@ -19,6 +20,7 @@ from sequencer_operator.plan.actions import ChangeMember, MemberChange, SwitchVe
 from sequencer_operator.plan.facts import (
     BackupFacts,
     CanaryFacts,
+    Checkpoint,
     LoggedService,
     NewerSchema,
     NodeFacts,
@@ -52,6 +54,10 @@ class NodeLease:
     session: int
     epoch: int
     next_operation: int
+
+    def to_json(self) -> JsonObject:
+        """Return the field `lease` of the next command."""
+        return {"session": self.session, "epoch": self.epoch, "operation": self.next_operation}
 
 
 class NodeAdmin:
@@ -104,8 +110,25 @@ class NodeAdmin:
         Raises:
             OrderRefusedError: The leader refused or did not answer.
         """
-        part = {"session": lease.session, "epoch": lease.epoch, "operation": lease.next_operation}
-        await self._order("POST", address, "/v1/leader/transfer", token, {"to": to, "lease": part})
+        await self._order("POST", address, "/v1/leader/transfer", token, {"to": to, "lease": lease.to_json()})
+
+    async def take_checkpoint(self, address: str, token: str, *, lease: NodeLease) -> None:
+        """Make all members compute the digest of their ledgers at one position.
+
+        Raises:
+            OrderRefusedError: The leader refused or did not answer.
+        """
+        await self._order("POST", address, "/v1/checkpoint", token, {"lease": lease.to_json()})
+
+    async def finalize(self, address: str, token: str, version: int, *, lease: NodeLease) -> None:
+        """Raise the version of the cluster.
+
+        Raises:
+            OrderRefusedError: The leader refused or did not answer.
+        """
+        await self._order(
+            "POST", address, "/v1/finalize", token, {"version": version, "lease": lease.to_json()}
+        )
 
     async def change_member(
         self, address: str, token: str, change: ChangeMember, *, lease: NodeLease
@@ -115,9 +138,7 @@ class NodeAdmin:
         Raises:
             OrderRefusedError: The leader refused or did not answer.
         """
-        body: JsonObject = {
-            "lease": {"session": lease.session, "epoch": lease.epoch, "operation": lease.next_operation}
-        }
+        body: JsonObject = {"lease": lease.to_json()}
         path = f"/v1/members/{change.member}"
         match change.change:
             case MemberChange.ADD:
@@ -138,8 +159,12 @@ class NodeAdmin:
         Raises:
             OrderRefusedError: The leader refused or did not answer.
         """
-        part = {"session": lease.session, "epoch": lease.epoch, "operation": lease.next_operation}
-        body = {"version": switch.version, "run_by": switch.run_by, "epoch": switch.epoch, "lease": part}
+        body = {
+            "version": switch.version,
+            "run_by": switch.run_by,
+            "epoch": switch.epoch,
+            "lease": lease.to_json(),
+        }
         await self._order("POST", address, f"/v1/services/{switch.service}/promote", token, body)
 
     async def read_canary(self, address: str, gates: dict[str, str]) -> CanaryFacts | None:
@@ -222,6 +247,7 @@ class NodeAdmin:
 
 def _node_facts(status: JsonObject) -> NodeFacts:
     leader, retention = status["leader"], status.get("retention") or {}
+    point, takeover_ns = status.get("checkpoint"), status.get("takeover_ns")
     return NodeFacts(
         id=int(status["node"]),
         data=str(status["data"]),
@@ -242,6 +268,12 @@ def _node_facts(status: JsonObject) -> NodeFacts:
             )
             for one in status.get("services", ())
         ),
+        cluster_version=int(status.get("cluster_version", 1)),
+        supported_version=int(status.get("supported_version", 1)),
+        checkpoint=None
+        if point is None
+        else Checkpoint(end=(int(point["term"]), int(point["position"])), digest=str(point["digest"])),
+        takeover_ms=None if takeover_ns is None else math.ceil(takeover_ns / 1e6),
         is_disk_low=bool((status.get("disk") or {}).get("is_low")),
         is_replaced=bool(retention.get("is_replaced")),
         are_gateways_off=bool(retention.get("are_gateways_off")),

@@ -41,6 +41,15 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
             await change(MemberChange.REMOVE, first, 5)
             nodes = await NodeAdmin(session).read_all(admin, token="")
             assert nodes[first].members == {1: True, 2: True, 3: True}
+            assert nodes[first].takeover_ms is not None
+
+            await orders.compare(first)
+            await asyncio.to_thread(cluster.wait_until_all_agree)
+            nodes = await NodeAdmin(session).read_all(admin, token="")
+            assert nodes[first].checkpoint is not None
+            assert [node.checkpoint for node in nodes.values()] == [nodes[first].checkpoint] * 3
+            await orders.finalize(leader=first, version=nodes[first].supported_version)
+            assert (await NodeAdmin(session).read_all(admin, token=""))[first].cluster_version == 2
 
     with Cluster(tmp_path) as cluster:
         asyncio.run(story(cluster))

@@ -49,7 +49,7 @@ rules:
     verbs: [get, list, watch, create, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [list, delete]
+    verbs: [list, patch, delete]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list]

@@ -105,7 +105,7 @@ class Placement(Model):
 
 
 class Storage(Model):
-    """Storage of each member's log. Immutable."""
+    """Storage of each member's log. Only `size` can change."""
 
     model_config = ConfigDict(
         json_schema_extra=rules(
@@ -115,6 +115,12 @@ class Storage(Model):
             rule(
                 "self.type != 'Host' || (!has(self.size) && !has(self.className))",
                 "storage.size and storage.className require storage.type Claim",
+            ),
+            rule(
+                "self.type == oldSelf.type && self.path == oldSelf.path"
+                " && has(self.className) == has(oldSelf.className)"
+                " && (!has(self.className) || self.className == oldSelf.className)",
+                "storage is immutable, except for its size: create a new cluster",
             ),
         )
     )
@@ -126,7 +132,8 @@ class Storage(Model):
     )
     """With type `Host`: directory on the Kubernetes node. Each member uses a subdirectory."""
     size: Quantity | None = None
-    """With type `Claim`: size of each volume, in bytes."""
+    """With type `Claim`: minimum size of each volume, in bytes. Smaller volumes grow if their storage class allows
+    it; none shrinks."""
     class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """With type `Claim`: storage class; empty selects the default class."""
 
@@ -219,6 +226,15 @@ class UpgradeFailure(StrEnum):
     """The other members keep the previous image, and the operator waits for a change of the resource."""
 
 
+class Finalization(StrEnum):
+    """Who finalizes an upgrade. Afterwards, the members cannot return to an older release."""
+
+    AUTOMATIC = "Automatic"
+    """The operator, after `finalizeAfterSeconds`."""
+    MANUAL = "Manual"
+    """A user, with `kubectl sequencer finalize`."""
+
+
 class Upgrade(Model):
     """How the members change to another image."""
 
@@ -228,6 +244,10 @@ class Upgrade(Model):
     """Seconds that a member has to restart and catch up. Then it has failed."""
     needs_backup: bool = True
     """With `backup`: whether the stores must have the log up to the beginning of the upgrade before a member stops."""
+    finalize: Finalization = Finalization.AUTOMATIC
+    """Who finalizes an upgrade. Afterwards, the members cannot return to an older release."""
+    finalize_after_seconds: Annotated[int, Field(ge=0, le=2_592_000)] = 600
+    """Seconds for which all members must have been ready with the new release before the operator finalizes it."""
 
 
 class Restore(Model):
@@ -300,9 +320,7 @@ class SequencerClusterSpec(Model):
     """Kubernetes nodes for the members."""
     resources: Resources = Resources()
     """CPU and memory of each member."""
-    storage: Annotated[
-        Storage, Field(json_schema_extra=immutable("storage is immutable: create a new cluster"))
-    ] = Storage()
+    storage: Storage = Storage()
     """Storage of each member's log."""
     consensus: Consensus = Consensus()
     """Raft timeouts."""
@@ -368,6 +386,7 @@ class OperationStatus(Model):
         "Pulling",
         "Restarting",
         "CatchingUp",
+        "Comparing",
         "Transferring",
         "Joining",
         "Leaving",
@@ -384,6 +403,10 @@ class OperationStatus(Model):
     """Number of members that are up to date."""
     log_position: int | None = None
     """Commit position when the operation began. The object stores must have the log up to here."""
+    term: int = 0
+    """Raft term when the operation began."""
+    longest_gap_ms: int | None = None
+    """Longest time so far from the last message of one leader until the next one accepted messages, in milliseconds."""
 
 
 class PastOperation(Model):
@@ -404,6 +427,19 @@ class PastOperation(Model):
     """Start time."""
     ended_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})]
     """End time."""
+    longest_gap_ms: int | None = None
+    """Longest time from the last message of one leader until the next one accepted messages, in milliseconds."""
+
+
+class Versions(Model):
+    """Versions of the formats and rules that the members share."""
+
+    finalized: int = 1
+    """Version in use. The operator refuses images that do not support it."""
+    supported: int = 1
+    """Newest version that all members support. While it is above `finalized`, they can return to the older release."""
+    finalize_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
+    """Time at which the operator finalizes that version, if all members stay ready."""
 
 
 class RejectedImage(Model):
@@ -459,6 +495,8 @@ class SequencerClusterStatus(Model):
     """Past operations, the newest first."""
     rejected: RejectedImage | None = None
     """Image with which a member has failed, if `spec.image` still names it."""
+    versions: Versions | None = None
+    """Versions of the formats and rules that the members share."""
     backup: BackupState | None = None
     """State of the copies in object storage; absent without `spec.backup`."""
     conditions: Annotated[

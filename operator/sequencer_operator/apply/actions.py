@@ -13,10 +13,12 @@ from sequencer_operator.plan.actions import (
     Action,
     ApplyObject,
     ChangeMember,
+    CompareMembers,
     CreateCredentials,
     CreateObject,
     DeleteObject,
     DeletePod,
+    FinalizeVersion,
     PatchObject,
     Reason,
     SetFinalizer,
@@ -79,14 +81,15 @@ class Applier:
             case SetFinalizer():
                 await self._set_finalizer(owner, resource_version, is_present=action.is_present)
             case TransferLeadership():
-                assert orders is not None, "only clusters have leaders"  # noqa: S101  # a bug of ours
-                await orders.transfer(leader=action.leader, to=action.to)
+                await _given(orders).transfer(leader=action.leader, to=action.to)
             case ChangeMember():
-                assert orders is not None, "only clusters have members"  # noqa: S101  # a bug of ours
-                await orders.change_member(action)
+                await _given(orders).change_member(action)
+            case CompareMembers():
+                await _given(orders).compare(action.leader)
+            case FinalizeVersion():
+                await _given(orders).finalize(leader=action.leader, version=action.version)
             case SwitchVersion():
-                assert orders is not None, "the leader was observed"  # noqa: S101  # a bug of ours
-                await orders.switch_version(action)
+                await _given(orders).switch_version(action)
             case _:
                 assert_never(action)
 
@@ -95,6 +98,11 @@ class Applier:
         finalizers = [*others, FINALIZER] if is_present else others
         body = {"metadata": {"resourceVersion": resource_version, "finalizers": finalizers}}
         await self._api.merge(owner.kind, owner.namespace, owner.name, body)
+
+
+def _given(orders: Orders | None) -> Orders:
+    assert orders is not None, "commands are planned only if a leader was observed"  # noqa: S101  # a bug of ours
+    return orders
 
 
 def describe(action: Action) -> str:
@@ -113,6 +121,10 @@ def describe(action: Action) -> str:
             return f"TransferLeadership {action.leader} to {action.to} ({action.reason})"
         case ChangeMember():
             return f"{action.change} member {action.member} ({action.reason})"
+        case CompareMembers():
+            return f"CompareMembers ({action.reason})"
+        case FinalizeVersion():
+            return f"FinalizeVersion {action.version} ({action.reason})"
         case SwitchVersion():
             runner = "" if action.run_by is None else f", run by version {action.run_by}"
             return f"SwitchVersion to {action.version}{runner} after epoch {action.epoch} ({action.reason})"
@@ -153,7 +165,14 @@ def _object_of(owner: Owner, action: Action) -> tuple[str, str]:
             return action.kind, action.name
         case DeletePod():
             return "Pod", action.name
-        case SetFinalizer() | TransferLeadership() | ChangeMember() | SwitchVersion():
+        case (
+            SetFinalizer()
+            | TransferLeadership()
+            | ChangeMember()
+            | CompareMembers()
+            | FinalizeVersion()
+            | SwitchVersion()
+        ):
             return owner.kind, owner.name
         case _:
             assert_never(action)

@@ -90,6 +90,28 @@ class Orders:
             lambda lease: self._admin.transfer(self._endpoints[leader], self._token, to=to, lease=lease),
         )
 
+    async def compare(self, leader: int) -> None:
+        """Make all members compute the digest of their ledgers at one position.
+
+        Raises:
+            OrderRefusedError: As for `transfer`.
+        """
+        address = self._endpoints[leader]
+        await self._order(
+            leader, lambda lease: self._admin.take_checkpoint(address, self._token, lease=lease)
+        )
+
+    async def finalize(self, *, leader: int, version: int) -> None:
+        """Raise the version of the cluster.
+
+        Raises:
+            OrderRefusedError: As for `transfer`.
+        """
+        address = self._endpoints[leader]
+        await self._order(
+            leader, lambda lease: self._admin.finalize(address, self._token, version, lease=lease)
+        )
+
     async def change_member(self, action: ChangeMember) -> None:
         """Add, promote or remove a member.
 

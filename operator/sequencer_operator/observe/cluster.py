@@ -12,6 +12,7 @@ from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.events import read_refused_pods
 from sequencer_operator.observe.objects import (
+    claim_size,
     kube_node_facts,
     owner_of,
     pod_facts,
@@ -116,7 +117,7 @@ async def observe_cluster(
         # Ignore a node that answers at the address of another member.
         nodes={member: node for member, node in nodes.items() if node.id == member},
         kube_nodes=tuple(kube_node_facts(one, taken) for one in machines),
-        claims=tuple(sorted(one["metadata"]["name"] for one in claims)),
+        claims=dict(sorted((one["metadata"]["name"], claim_size(one)) for one in claims)),
         wipes=_pods(pods, "wipe"),
         pulls=_pods(pods, "pull"),
         backup_pod=None if copier is None else pod_facts(copier),

@@ -76,11 +76,17 @@ def set_facts(found: JsonObject, refused: str = "") -> SetFacts:
         template=annotations.get(TEMPLATE_LABEL, ""),
         config=annotations.get(CONFIG_ANNOTATION, ""),
         image=_image(found),
+        claim_size=next(map(claim_size, found.get("spec", {}).get("volumeClaimTemplates") or []), None),
         replicas=int(found.get("spec", {}).get("replicas", 0)),
         update_revision=found.get("status", {}).get("updateRevision", ""),
         refused=refused,
         retried_at=_time(annotations.get(RETRIED_ANNOTATION)),
     )
+
+
+def claim_size(claim: JsonObject) -> str:
+    """Return the size that a PersistentVolumeClaim requests."""
+    return str(claim["spec"]["resources"]["requests"]["storage"])
 
 
 def kube_node_facts(found: JsonObject, taken: dict[str, set[int]]) -> KubeNode:

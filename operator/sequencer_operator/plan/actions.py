@@ -123,6 +123,23 @@ class ChangeMember:
 
 
 @dataclass(frozen=True, kw_only=True)
+class CompareMembers:
+    """Make all members compute the digest of their ledgers at one position."""
+
+    leader: int
+    reason: Reason
+
+
+@dataclass(frozen=True, kw_only=True)
+class FinalizeVersion:
+    """Raise the version of the cluster for good."""
+
+    leader: int
+    version: int
+    reason: Reason
+
+
+@dataclass(frozen=True, kw_only=True)
 class SwitchVersion:
     """Have a version of a service answer from now on, with the state of the active one."""
 
@@ -154,6 +171,8 @@ Action = (
     | PatchObject
     | TransferLeadership
     | ChangeMember
+    | CompareMembers
+    | FinalizeVersion
     | SwitchVersion
     | SetFinalizer
 )

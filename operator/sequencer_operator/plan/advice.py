@@ -66,6 +66,19 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
         for part in ("The service halts: ", "differs from the log in ")
     ),
     (
+        "its state differs from",
+        Advice(
+            "StateDiffers",
+            "Keep a copy of this member's data for analysis, and use `kubectl sequencer replace`.",
+        ),
+    ),
+    (
+        "must support resize",
+        Advice(
+            "NotExpandable", "Set allowVolumeExpansion in the storage class, or set spec.storage.size back."
+        ),
+    ),
+    (
         "OOMKilled",
         Advice("OOMKilled", "The container exceeded its memory limit: raise spec.resources.memory."),
     ),

@@ -5,6 +5,7 @@ copy continues where it ended. Two such pods at the same time do no harm.
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from sequencer_operator.api.cluster import Backup, BackupState
@@ -43,13 +44,21 @@ def plan_backup(facts: ClusterFacts, identity: Identity) -> list[Action]:
             return []
         uid = found["metadata"].get("uid", "")
         return [DeleteObject(kind="StatefulSet", name=name, uid=uid, reason=Reason.UNUSED)]
-    wanted = backup_set(facts, facts.spec.backup, identity)
+    wanted = backup_set(_with_proved_image(facts, found), facts.spec.backup, identity)
     template = wanted["metadata"]["annotations"][TEMPLATE_LABEL]
     if found is None:
         return [ApplyObject(manifest=wanted, reason=Reason.MISSING)]
     if (found["metadata"].get("annotations") or {}).get(TEMPLATE_LABEL) != template:
         return [ApplyObject(manifest=wanted, reason=Reason.CHANGED)]
     return []
+
+
+def _with_proved_image(facts: ClusterFacts, found: JsonObject | None) -> ClusterFacts:
+    """Keep the image until all members have the new one. A faulty image must not end the backup that upgrades need."""
+    if found is None or all(held.image in ("", facts.spec.image) for held in facts.sets.values()):
+        return facts
+    image = found["spec"]["template"]["spec"]["containers"][0]["image"]
+    return replace(facts, spec=facts.spec.model_copy(update={"image": image}))
 
 
 def backup_set(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonObject:

@@ -8,6 +8,7 @@
 6. Pods are replaced in the order of `rollout`. A pod that has ended is deleted, so that its StatefulSet creates a new
    one.
 7. Configurations that no pod uses any more are deleted.
+8. Members are compared, an upgrade is finalized, and volumes grow. A refusal ends a round, so these come last.
 
 Invariant: a plan may be interrupted after any action. Planning again from the state at that time leads to the same
 result.
@@ -18,6 +19,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import (
     Action,
     ApplyObject,
+    CompareMembers,
     CreateCredentials,
     CreateObject,
     DeleteObject,
@@ -27,8 +29,10 @@ from sequencer_operator.plan.actions import (
 )
 from sequencer_operator.plan.backup import plan_backup
 from sequencer_operator.plan.cluster_objects import cluster_objects, config_manifest, credentials_manifest
+from sequencer_operator.plan.comparison import UNCOMPARED
 from sequencer_operator.plan.deletion import plan_deletion
 from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.finalization import plan_finalization
 from sequencer_operator.plan.health import judge_health
 from sequencer_operator.plan.identity import found_identity, identity_manifest, learnt, with_ports
 from sequencer_operator.plan.member_set import member_set, template_hash
@@ -38,6 +42,7 @@ from sequencer_operator.plan.operation import as_it_runs
 from sequencer_operator.plan.preparation import PREPARING, plan_clean_up
 from sequencer_operator.plan.retries import plan_retries
 from sequencer_operator.plan.rollout import is_outdated, plan_rollout
+from sequencer_operator.plan.volumes import plan_volumes
 
 
 def plan_cluster(facts: ClusterFacts) -> list[Action]:
@@ -83,7 +88,10 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     operation = facts.status.operation
     if operation is None or operation.state not in PREPARING:
         actions += plan_clean_up(facts)
-    return actions + _unused(facts, identity, templates)
+    actions += _unused(facts, identity, templates)
+    if UNCOMPARED in health.reasons.values() and health.leader is not None:
+        actions.append(CompareMembers(leader=health.leader, reason=Reason.CHANGED))
+    return actions + plan_finalization(facts, identity, health) + plan_volumes(facts, identity)
 
 
 def _finalizer(facts: ClusterFacts) -> list[Action]:

@@ -16,6 +16,7 @@ from sequencer_operator.plan.backup import backup_claims, backup_state
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
 from sequencer_operator.plan.deletion import awaits_backup, deletes_data, is_overdue
 from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.finalization import judge_versions
 from sequencer_operator.plan.health import Health, judge_health
 from sequencer_operator.plan.identity import addresses, found_identity, learnt, with_ports
 from sequencer_operator.plan.left_data import (
@@ -69,6 +70,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         operation=operation,
         history=judge_history(asked, operation, rejected),
         rejected=rejected,
+        versions=judge_versions(facts, identity, health),
         backup=backup_state(facts),
         conditions=_conditions(facts, identity, health, operation, rejected),
     )

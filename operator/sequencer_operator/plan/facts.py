@@ -124,6 +124,8 @@ class SetFacts:
     """Name of the ConfigMap that the template mounts."""
     image: str = ""
     """Image of its first container; empty if unknown."""
+    claim_size: str | None = None
+    """Size in its template for volumes, which Kubernetes does not allow to change; None without one."""
     replicas: int = 0
     update_revision: str = ""
     refused: str = ""
@@ -179,6 +181,15 @@ class CanaryFacts:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Checkpoint:
+    """Digest of a member's ledger."""
+
+    end: tuple[int, int]
+    """Term and position. Members with the same end must have the same digest."""
+    digest: str
+
+
+@dataclass(frozen=True, kw_only=True)
 class NodeFacts:
     """Status of a member, as reported by its admin endpoint."""
 
@@ -196,6 +207,12 @@ class NodeFacts:
     services: tuple[LoggedService, ...] = ()
     members: dict[int, bool] = field(default_factory=dict)
     """Members of the cluster that this node knows; the value says whether they vote."""
+    cluster_version: int = 1
+    supported_version: int = 1
+    checkpoint: Checkpoint | None = None
+    """Newest checkpoint since the start of its process."""
+    takeover_ms: int | None = None
+    """For a leader, the time from the last message of the previous one until it accepted messages."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -242,8 +259,8 @@ class ClusterFacts:
     nodes: dict[int, NodeFacts] = field(default_factory=dict)
     """Status of the members that answered, by member id."""
     kube_nodes: tuple[KubeNode, ...] = ()
-    claims: tuple[str, ...] = ()
-    """Names of the members' PersistentVolumeClaims."""
+    claims: dict[str, str] = field(default_factory=dict)
+    """Requested size of each PersistentVolumeClaim of the members, by its name."""
     wipes: dict[int, PodFacts] = field(default_factory=dict)
     """Pods that delete a member's data, by member."""
     pulls: dict[int, PodFacts] = field(default_factory=dict)

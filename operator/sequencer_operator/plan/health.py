@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from sequencer_operator.plan.cluster_objects import quorum
+from sequencer_operator.plan.comparison import why_unproved
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 
 NO_POD = "it has no pod"
@@ -96,4 +97,4 @@ def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> s
         return "it has not caught up" if node.leader is not None else "it has no leader"
     if not pod.is_ready:
         return "its pod is not ready"
-    return ""
+    return why_unproved(facts, member.id)

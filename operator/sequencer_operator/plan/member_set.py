@@ -53,8 +53,14 @@ def template_hash(spec: SequencerClusterSpec, identity: Identity, member: Member
     return digest([common, member.id, member.data, member.host])
 
 
-def member_set(owner: Owner, spec: SequencerClusterSpec, identity: Identity, member: Member) -> JsonObject:
-    """Build the StatefulSet of one member."""
+def member_set(
+    owner: Owner,
+    spec: SequencerClusterSpec,
+    identity: Identity,
+    member: Member,
+    claim_size: str | None = None,
+) -> JsonObject:
+    """Build the StatefulSet of one member. An existing one must keep its `claim_size`; see `volumes`."""
     template = template_hash(spec, identity, member)
     config = config_name(owner.name, template)
     labels = {**cluster_labels(owner.name), MEMBER_LABEL: str(member.id), PART_LABEL: "member"}
@@ -88,7 +94,7 @@ def member_set(owner: Owner, spec: SequencerClusterSpec, identity: Identity, mem
     if spec.storage.type is StorageType.CLAIM:
         claim: JsonObject = {
             "accessModes": ["ReadWriteOnce"],
-            "resources": {"requests": {"storage": spec.storage.size}},
+            "resources": {"requests": {"storage": claim_size or spec.storage.size}},
         }
         if spec.storage.class_name is not None:
             claim["storageClassName"] = spec.storage.class_name

@@ -81,7 +81,11 @@ def joining_members(facts: ClusterFacts, identity: Identity) -> list[Member]:
     A member with which the cluster began never joins: if the leader does not list it, somebody has removed it, and the
     log refuses its id.
     """
-    present = roster(facts)
+    present, operation = roster(facts), facts.status.operation
+    if not present:
+        # Between two leaders, only the status knows who is joining.
+        joining = operation.member if operation is not None and operation.state == "Joining" else None
+        return [one for one in identity.members if one.id == joining]
     return [
         one
         for one in identity.members

@@ -21,6 +21,7 @@ from sequencer_operator.api.cluster import (
     RejectedImage,
     UpgradeFailure,
 )
+from sequencer_operator.plan.comparison import DIFFERS, UNCOMPARED
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.health import Health
@@ -35,7 +36,9 @@ STUCK_S = 30.0
 HISTORY_MAX = 10
 _OF_MEMBERSHIP = frozenset({"Replace", "Scale"})
 
-State = Literal["Checking", "Backup", "Pulling", "Restarting", "CatchingUp", "Transferring", "Waiting"]
+State = Literal[
+    "Checking", "Backup", "Pulling", "Restarting", "CatchingUp", "Comparing", "Transferring", "Waiting"
+]
 
 
 def as_it_runs(facts: ClusterFacts) -> ClusterFacts:
@@ -54,7 +57,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
     """
     if facts.owner.deleted_at is not None or facts.spec.paused:
         return None
-    before = facts.status.operation
+    before = _with_gap(facts)
     if is_changing(facts, identity):
         return _membership(facts, identity, health, before)
     outdated = [member.id for member in identity.members if is_outdated(facts, identity, member)]
@@ -85,6 +88,7 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
             member=member,
             started_at=now,
             began_at=now,
+            term=max((node.term for node in facts.nodes.values()), default=0),
             state="Checking" if kind == "Upgrade" else "Restarting",
             image=facts.spec.image,
             previous_image=min(images, default=facts.spec.image),
@@ -128,14 +132,21 @@ def judge_rejection(
     machine = next((one for one in facts.kube_nodes if one.name == pod.kube_node), None)
     if machine is not None and not machine.is_ready:
         return None
+    if len(health.reasons) > 1 and not health.has_quorum and not pod.trouble:
+        # Without a quorum, no image could catch up.
+        return None
     since = parse_time(operation.started_at)
     if machine is not None and machine.changed_at is not None:
         since = max(since, machine.changed_at)
+    others = [
+        one.ready_at for key, one in facts.pods.items() if key != member.id and one.ready_at is not None
+    ]
+    since = max([since, *others])
     limit_s = STUCK_S if pod.trouble else float(facts.spec.upgrade.member_timeout_seconds)
     if (
         facts.spec.upgrade.on_failure is not UpgradeFailure.RETURN
         or not operation.previous_image
-        or facts.now - since < timedelta(seconds=limit_s)
+        or (facts.now - since < timedelta(seconds=limit_s) and not why.startswith(DIFFERS))
     ):
         return None
     return RejectedImage(
@@ -150,7 +161,7 @@ def judge_history(
     facts: ClusterFacts, operation: OperationStatus | None, rejected: RejectedImage | None
 ) -> list[PastOperation]:
     """Return the past operations, the newest first, with the one that has just ended."""
-    before, history = facts.status.operation, facts.status.history
+    before, history = _with_gap(facts), facts.status.history
     if before is None or before.began_at is None or facts.spec.paused or facts.owner.deleted_at is not None:
         return history
     if operation is not None and operation.began_at == before.began_at and operation.image == before.image:
@@ -161,7 +172,7 @@ def judge_history(
         message = f"The cluster has {facts.spec.replicas} members."
     if rejected is not None and rejected.image == before.image:
         result, message = "Returned", rejected.reason
-    elif operation is not None:
+    elif operation is not None or before.state in PREPARING:
         result, message = "Stopped", "The resource has changed again."
     ended = PastOperation(
         type=before.type,
@@ -171,6 +182,7 @@ def judge_history(
         message=message,
         began_at=before.began_at,
         ended_at=write_time(facts.now),
+        longest_gap_ms=before.longest_gap_ms,
     )
     return [ended, *history][:HISTORY_MAX]
 
@@ -194,6 +206,7 @@ def _membership(
             member=member,
             started_at=now,
             began_at=now,
+            term=max((node.term for node in facts.nodes.values()), default=0),
             image=facts.spec.image,
             previous_image=facts.spec.image,
         )
@@ -208,6 +221,19 @@ def _membership(
     )
 
 
+def _with_gap(facts: ClusterFacts) -> OperationStatus | None:
+    """Return the recorded operation, with the takeover of a leader that was elected since it began."""
+    operation = facts.status.operation
+    if operation is None:
+        return None
+    gaps = [
+        operation.longest_gap_ms,
+        *(node.takeover_ms for node in facts.nodes.values() if node.term > operation.term),
+    ]
+    longest_ms = max((gap for gap in gaps if gap is not None), default=None)
+    return operation.model_copy(update={"longest_gap_ms": longest_ms})
+
+
 def _rejection(facts: ClusterFacts) -> RejectedImage | None:
     rejected = facts.status.rejected
     if rejected is None or (rejected.image, rejected.restart) != (facts.spec.image, facts.spec.restart):
@@ -217,6 +243,8 @@ def _rejection(facts: ClusterFacts) -> RejectedImage | None:
 
 def _step(facts: ClusterFacts, health: Health, member: int, *, is_current: bool) -> tuple[State, str]:
     why = health.reasons.get(member)
+    if is_current and why is not None and why.startswith((UNCOMPARED, DIFFERS)):
+        return "Comparing", f"Member {member} has restarted, and {why}."
     if is_current and why is not None and member in facts.nodes:
         return "CatchingUp", f"Member {member} has restarted and catches up with the log."
     if is_current and why is not None:

@@ -4,7 +4,7 @@
 2. No member lacks disk space.
 3. The object stores, if there are any, have the log up to the beginning of the upgrade.
 4. A pod on the Kubernetes node of each member has pulled the new image and started its program, if the namespace
-   admits such pods.
+   admits such pods. After a finalization, the program must also support the version of the cluster.
 """
 
 from collections.abc import Iterator
@@ -83,6 +83,12 @@ def why_unprepared(
     return None
 
 
+def finalized_version(facts: ClusterFacts) -> int:
+    """Return the version of the cluster: the newest one of any member, or the last known one if none answers."""
+    known = 1 if facts.status.versions is None else facts.status.versions.finalized
+    return max((node.cluster_version for node in facts.nodes.values()), default=known)
+
+
 def is_preparing(facts: ClusterFacts) -> bool:
     """Return whether an upgrade must be prepared before members stop, according to the recorded operation."""
     if all(held.image in ("", facts.spec.image) for held in facts.sets.values()):
@@ -138,6 +144,18 @@ def _has_pulled(facts: ClusterFacts, member: int) -> bool:
     return pod is not None and pod.succeeded and pod.template == digest(facts.spec.image)
 
 
+def _check(version: int) -> list[str]:
+    """Return a command that fails unless the image can run as a member of a cluster with this version."""
+    if version == 1:
+        return ["sequencer", "node", "--help"]
+    # The first release does not have the command, and its message would not explain the refusal.
+    refusal = f"its release is too old, because cluster version {version} is finalized"
+    script = (
+        f"sequencer finalize --supports {version} || {{ sequencer node --help && echo '{refusal}'; exit 1; }}"
+    )
+    return ["sh", "-c", script]
+
+
 def _pull_pod(facts: ClusterFacts, member: int, machine: str, template: str) -> JsonObject:
     return {
         "apiVersion": "v1",
@@ -166,7 +184,7 @@ def _pull_pod(facts: ClusterFacts, member: int, machine: str, template: str) -> 
                     "name": "pull",
                     "image": facts.spec.image,
                     "imagePullPolicy": facts.spec.image_pull_policy.value,
-                    "command": ["sequencer", "node", "--help"],
+                    "command": _check(finalized_version(facts)),
                     "resources": amounts("50m", "128Mi"),
                     "terminationMessagePolicy": "FallbackToLogsOnError",
                     "securityContext": locked_down(),

@@ -89,9 +89,8 @@ def _has_waited(facts: ClusterFacts, member: int) -> bool:
 def _replace(facts: ClusterFacts, identity: Identity, member: Member, reason: Reason) -> list[Action]:
     actions: list[Action] = []
     if facts.sets[member.id].template != template_hash(facts.spec, identity, member):
-        actions.append(
-            ApplyObject(manifest=member_set(facts.owner, facts.spec, identity, member), reason=reason)
-        )
+        manifest = member_set(facts.owner, facts.spec, identity, member, facts.sets[member.id].claim_size)
+        actions.append(ApplyObject(manifest=manifest, reason=reason))
     pod = facts.pods.get(member.id)
     if pod is not None and not pod.is_deleting:
         actions.append(DeletePod(name=pod.name, uid=pod.uid, member=member.id, reason=reason))

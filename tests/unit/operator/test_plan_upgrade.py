@@ -6,7 +6,8 @@ Input: facts from `operator_world`; only the planner is real.
 from datetime import datetime, timedelta
 
 import pytest
-from operator_world import BROKEN, CRASHING, LAGGING, World, settle, settled, spec
+from operator_world import BROKEN, CRASHING, DIVERGING, LAGGING, RELEASED, World, settle, settled, spec
+from sequencer_operator.api.cluster import Versions
 from sequencer_operator.api.common import Condition
 from sequencer_operator.plan.actions import DeletePod
 from sequencer_operator.plan.facts import BackupFacts
@@ -41,13 +42,12 @@ def test_an_upgrade_is_prepared_and_then_goes_from_member_to_member() -> None:
     world = settled()
     world.spec = spec(image="node:2")
     states = run(world, 40)
-    assert states[:4] == [
-        "Upgrade 2 Checking",
-        "Upgrade 2 Pulling",
-        "Upgrade 2 Restarting",
-        "Upgrade 2 CatchingUp",
-    ] or (states[:2] == ["Upgrade 2 Pulling", "Upgrade 2 Restarting"])
-    assert "Upgrade 1 Transferring" in states
+    steps = ["Restarting", "CatchingUp", "Comparing"]
+    assert states == [
+        f"Upgrade {member} {state}"
+        for member, first in ((2, ["Pulling"]), (3, []), (1, ["Transferring"]))
+        for state in first + steps
+    ]
     assert images(world) == ["node:2"] * 3
     assert world.pulls == {}
     (past,) = world.status.history
@@ -71,9 +71,10 @@ def test_an_image_that_cannot_be_pulled_stops_no_member() -> None:
     assert {pod.uid for pod in world.pods.values()} == pods
     assert blocked(world).status == "False"
     assert world.pulls == {}
+    assert [past.result for past in world.status.history] == ["Stopped"]
 
 
-@pytest.mark.parametrize("image", [CRASHING, LAGGING])
+@pytest.mark.parametrize("image", [CRASHING, LAGGING, DIVERGING])
 def test_if_a_member_fails_with_the_new_image_all_return_to_the_old_one(image: str) -> None:
     world = settled()
     world.spec = spec(image=image, upgrade={"memberTimeoutSeconds": 60})
@@ -177,3 +178,79 @@ def test_a_member_that_is_sick_before_the_upgrade_does_not_block_it_for_ever() -
         world.step()
     settle(world)
     assert images(world) == ["node:2"] * 3
+
+
+def test_the_backup_keeps_its_image_until_the_members_have_proved_the_new_one() -> None:
+    def image_of_backup() -> str:
+        pod = world.objects["StatefulSet", "main-backup"]["spec"]["template"]["spec"]
+        return str(pod["containers"][0]["image"])
+
+    world = World(spec(backup=STORE), backup=stored(1000, 1000))
+    settle(world)
+    world.spec = spec(image=BROKEN, backup=STORE)
+    run(world, 10)
+    assert image_of_backup() == "node:1"
+    world.spec = spec(image="node:2", backup=STORE)
+    settle(world)
+    assert image_of_backup() == "node:2"
+
+
+def test_a_lost_quorum_is_not_the_fault_of_the_image() -> None:
+    world = settled()
+    world.spec = spec(image="node:2", upgrade={"memberTimeoutSeconds": 60})
+    while "node:2" not in images(world):
+        run(world, 1)
+    world.down |= {"kube-1", "kube-3"}
+    run(world, 60)
+    world.down.clear()
+    world.ready_at = world.now
+    settle(world)
+    assert images(world) == ["node:2"] * 3
+
+
+def test_a_moment_without_a_leader_does_not_end_the_upgrade_of_a_cluster_that_has_grown() -> None:
+    world = settled(replicas=1)
+    world.spec = spec()
+    settle(world)
+    world.spec = spec(image="node:2")
+    while "node:2" not in images(world):
+        run(world, 1)
+    world.leader = None
+    settle(world)
+    assert [past.result for past in world.status.history if past.type == "Upgrade"] == ["Succeeded"]
+
+
+def test_the_history_has_the_longest_gap_of_the_operation_and_no_earlier_one() -> None:
+    world = settled()
+    world.takeover_ms = 900
+    world.spec = spec(image="node:2")
+    run(world, 4)
+    world.takeover_ms = 7
+    settle(world)
+    assert world.status.history[0].longest_gap_ms == 7
+
+
+def test_an_upgrade_is_finalized_after_all_members_have_been_ready_for_a_while() -> None:
+    world = settled(image=RELEASED)
+    run(world, 130)
+    world.spec = spec(image="node:2")
+    settle(world)
+    run(world, 100)
+    # A member that restarts begins the time again.
+    del world.pods[3]
+    run(world, 100)
+    assert world.version == 1
+    run(world, 30)
+    assert world.status.versions == Versions(finalized=2, supported=2)
+    world.spec = spec(image=RELEASED)
+    run(world, 2)
+    assert "sequencer finalize --supports 2" in world.pulls[1]["spec"]["containers"][0]["command"][-1]
+
+
+@pytest.mark.parametrize("fields", [{"upgrade": {"finalize": "Manual"}}, {"image": BROKEN}, {"paused": True}])
+def test_nothing_is_finalized_while_the_user_may_want_to_go_back(fields: dict[str, object]) -> None:
+    world = settled()
+    world.spec = spec(**fields)
+    world.now += timedelta(days=1)
+    run(world, 10)
+    assert world.status.versions == Versions(finalized=1, supported=2)

@@ -221,7 +221,8 @@ spec:
                     maxLength: 20
                     pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|Ki|Mi|Gi|Ti)?$
                     x-kubernetes-int-or-string: true
-                    description: 'With type `Claim`: size of each volume, in bytes.'
+                    description: 'With type `Claim`: minimum size of each volume, in bytes. Smaller volumes grow if their
+                      storage class allows it; none shrinks.'
                   className:
                     maxLength: 253
                     minLength: 1
@@ -233,8 +234,9 @@ spec:
                   rule: self.type != 'Claim' || has(self.size)
                 - message: storage.size and storage.className require storage.type Claim
                   rule: self.type != 'Host' || (!has(self.size) && !has(self.className))
-                - message: 'storage is immutable: create a new cluster'
-                  rule: self == oldSelf
+                - message: 'storage is immutable, except for its size: create a new cluster'
+                  rule: self.type == oldSelf.type && self.path == oldSelf.path && has(self.className) == has(oldSelf.className)
+                    && (!has(self.className) || self.className == oldSelf.className)
                 default:
                   type: Host
                   path: /var/lib/sequencer
@@ -402,11 +404,27 @@ spec:
                     description: 'With `backup`: whether the stores must have the log up to the beginning of the upgrade before
                       a member stops.'
                     type: boolean
+                  finalize:
+                    description: Who finalizes an upgrade. Afterwards, the members cannot return to an older release.
+                    enum:
+                    - Automatic
+                    - Manual
+                    type: string
+                    default: Automatic
+                  finalizeAfterSeconds:
+                    default: 600
+                    description: Seconds for which all members must have been ready with the new release before the operator
+                      finalizes it.
+                    maximum: 2592000
+                    minimum: 0
+                    type: integer
                 type: object
                 default:
                   onFailure: Return
                   memberTimeoutSeconds: 600
                   needsBackup: true
+                  finalize: Automatic
+                  finalizeAfterSeconds: 600
               terminationGraceSeconds:
                 default: 30
                 description: Seconds that a stopping member has to transfer leadership and sync its log.
@@ -558,6 +576,7 @@ spec:
                     - Pulling
                     - Restarting
                     - CatchingUp
+                    - Comparing
                     - Transferring
                     - Joining
                     - Leaving
@@ -578,6 +597,13 @@ spec:
                   logPosition:
                     type: integer
                     description: Commit position when the operation began. The object stores must have the log up to here.
+                  term:
+                    description: Raft term when the operation began.
+                    type: integer
+                  longestGapMs:
+                    type: integer
+                    description: Longest time so far from the last message of one leader until the next one accepted messages,
+                      in milliseconds.
                 required:
                 - type
                 - member
@@ -623,6 +649,10 @@ spec:
                       description: End time.
                       format: date-time
                       type: string
+                    longestGapMs:
+                      type: integer
+                      description: Longest time from the last message of one leader until the next one accepted messages,
+                        in milliseconds.
                   required:
                   - type
                   - result
@@ -649,6 +679,21 @@ spec:
                 required:
                 - image
                 - running
+                type: object
+              versions:
+                description: Versions of the formats and rules that the members share.
+                properties:
+                  finalized:
+                    description: Version in use. The operator refuses images that do not support it.
+                    type: integer
+                  supported:
+                    description: Newest version that all members support. While it is above `finalized`, they can return to
+                      the older release.
+                    type: integer
+                  finalizeAt:
+                    format: date-time
+                    type: string
+                    description: Time at which the operator finalizes that version, if all members stay ready.
                 type: object
               backup:
                 description: State of the copies in object storage; absent without `spec.backup`.

@@ -45,7 +45,8 @@ def describe_past(past: PastOperation) -> str:
     result = {"Succeeded": "succeeded", "Returned": "went back", "Stopped": "was stopped"}.get(
         past.result, past.result
     )
-    return f"{past.type}{target} {result}. {sentence(past.message)}".rstrip()
+    gap = "" if past.longest_gap_ms is None else f" Longest time without a leader: {past.longest_gap_ms} ms."
+    return f"{past.type}{target} {result}. {sentence(past.message)}".rstrip() + gap
 
 
 def went_back(past: PastOperation, image: str | None) -> bool:

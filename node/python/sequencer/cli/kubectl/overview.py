@@ -13,6 +13,7 @@ from sequencer.cli.kubectl.resources import (
     PastOperation,
     Pod,
     Service,
+    Versions,
 )
 
 
@@ -51,6 +52,7 @@ class Overview(Part, frozen=True):
     members: list[Member]
     operation: Operation | None
     last_operation: PastOperation | None
+    versions: Versions
     services: list[ServicePart]
     gateways: list[ServicePart]
     backup: BackupPart | None
@@ -86,6 +88,7 @@ def make_overview(
         members=status.members,
         operation=status.operation,
         last_operation=newest(status.history),
+        versions=status.versions,
         services=[_part(one, None) for one in own if one.spec.kind == "Machine"],
         gateways=[_part(one, _active_pod(one, pods)) for one in own if one.spec.kind == "Gateway"],
         backup=backup,

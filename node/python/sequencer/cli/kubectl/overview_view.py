@@ -58,6 +58,9 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
         style=_STYLES.get(found.phase, "bold red"),
     )
     yield Text(f"Image: {found.image}")
+    if found.versions.supported > found.versions.finalized:
+        until = found.versions.finalize_at or "the finalization"
+        yield Text(f"The members can return to an older release until {until}.")
     if found.operation is not None:
         since = age(found.operation.began_at or found.operation.started_at)
         text = describe_operation(found.operation, found.replicas, found.members)

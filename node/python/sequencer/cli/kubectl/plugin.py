@@ -6,6 +6,7 @@ from collections.abc import Callable
 import typer
 
 from sequencer.cli.exits import ExitCode, exit_code
+from sequencer.cli.kubectl.finalize import finalize
 from sequencer.cli.kubectl.logs import logs
 from sequencer.cli.kubectl.pause import pause, resume
 from sequencer.cli.kubectl.replace import replace
@@ -18,7 +19,17 @@ from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
 _NAME = "kubectl sequencer"
-_CLUSTERS: tuple[Callable[..., None], ...] = (status, top, logs, upgrade, transfer, replace, pause, resume)
+_CLUSTERS: tuple[Callable[..., None], ...] = (
+    status,
+    top,
+    logs,
+    upgrade,
+    finalize,
+    transfer,
+    replace,
+    pause,
+    resume,
+)
 _VERSIONS: tuple[Callable[..., None], ...] = (canary, approve, abort, rollback)
 
 

@@ -77,6 +77,15 @@ class PastOperation(Part, frozen=True):
     previous_image: str = ""
     began_at: str = ""
     ended_at: str = ""
+    longest_gap_ms: int | None = None
+
+
+class Versions(Part, frozen=True):
+    """Versions of the formats and rules that the members share."""
+
+    finalized: int = 1
+    supported: int = 1
+    finalize_at: str | None = None
 
 
 class BackupState(Part, frozen=True):
@@ -127,6 +136,7 @@ class ClusterStatus(Part, frozen=True):
     members: list[Member] = []
     operation: Operation | None = None
     history: list[PastOperation] = []
+    versions: Versions = Versions()
     backup: BackupState | None = None
     conditions: list[Condition] = []
 

@@ -1,0 +1,21 @@
+"""`kubectl sequencer finalize`: ends an upgrade of the members for good."""
+
+from sequencer.cli.exits import FailedError
+from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.remote import admin_options, choose_pod
+from sequencer.cli.kubectl.resources import read_cluster, read_pods
+from sequencer.cli.output import print_text
+
+
+def finalize(name: ClusterArgument = None, namespace: NamespaceOption = None) -> None:
+    """Finalize the last upgrade now. The members cannot return to an older release afterwards."""
+    kubectl = Kubectl(namespace)
+    cluster, _ = read_cluster(kubectl, name)
+    if cluster.status.operation is not None:
+        raise FailedError(
+            f"The members of cluster {cluster.name} are being changed, and may have to return to their previous "
+            f"image. Wait until `kubectl sequencer status {cluster.name}` shows no operation."
+        )
+    remote = choose_pod(cluster, read_pods(kubectl))
+    words = ["sequencer", "finalize", *admin_options(cluster, remote)]
+    print_text(kubectl.execute(remote.pod, remote.container, *words).rstrip())

@@ -1,0 +1,60 @@
+"""Compares the state of a restarted or new member with that of the others, before the next member stops.
+
+The leader appends a checkpoint, at which each member computes the digest of its ledger. A process reports only
+checkpoints that it has received since its start. So an equal digest also proves that the member has the live log.
+Members of the first release compute no digest, and as leaders append no checkpoint.
+"""
+
+from collections import Counter
+
+from sequencer_operator.plan.facts import ClusterFacts
+from sequencer_operator.plan.member_set import template_hash
+
+UNCOMPARED = "its state has not been compared with that of the others yet"
+DIFFERS = "its state differs from that of the others"
+_WITH_CHECKPOINTS = 2
+"""Members that support this cluster version compute digests."""
+
+
+def why_unproved(facts: ClusterFacts, member: int) -> str:
+    """Return why the state of a member that answers cannot be trusted, as a clause; empty if it can."""
+    own = facts.nodes[member].checkpoint
+    digests = {
+        node.id: node.checkpoint.digest
+        for node in facts.nodes.values()
+        if own is not None and node.checkpoint is not None and node.checkpoint.end == own.end
+    }
+    if own is None or len(digests) == 1:
+        return UNCOMPARED if _has_restarted(facts, member) and _can_compare(facts, member) else ""
+    counts = Counter(digests.values())
+    # The majority decides. In a tie, the member that has just restarted is the suspect, and otherwise a follower.
+    trusted = max(
+        digests,
+        key=lambda one: (
+            counts[digests[one]],
+            not _has_restarted(facts, one),
+            facts.nodes[one].leader == one,
+        ),
+    )
+    if own.digest == digests[trusted]:
+        return ""
+    return f"{DIFFERS}: digest {own.digest} instead of {digests[trusted]} at position {own.end[1]}"
+
+
+def _has_restarted(facts: ClusterFacts, member: int) -> bool:
+    """Return whether the operation is at this member, and the member runs with its new template."""
+    operation, pod, identity = facts.status.operation, facts.pods.get(member), facts.identity
+    if operation is None or operation.member != member or pod is None or identity is None:
+        return False
+    spec = facts.spec.model_copy(update={"image": operation.image or facts.spec.image})
+    return any(
+        one.id == member and not one.is_leaving and pod.template == template_hash(spec, identity, one)
+        for one in identity.members
+    )
+
+
+def _can_compare(facts: ClusterFacts, member: int) -> bool:
+    able = {node.id for node in facts.nodes.values() if node.supported_version >= _WITH_CHECKPOINTS}
+    leader = facts.nodes[member].leader
+    # A leader that does not answer in this round may be able as well.
+    return member in able and len(able) > 1 and (leader in able or leader not in facts.nodes)
