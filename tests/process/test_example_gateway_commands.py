@@ -80,6 +80,25 @@ def test_more_than_may_be_in_flight_or_in_a_second_is_refused_by_number() -> Non
     asyncio.run(story())
 
 
+def test_a_refused_command_stays_refused_when_its_copy_arrives() -> None:
+    """After a second `welcome`, a client repeats commands whose first copies the gateway has not read yet."""
+
+    async def story() -> None:
+        async with door(in_flight_max=1) as one, raw(one) as client:
+            await client.log_in()
+            one.link.is_held = True
+            await client.say(**NEW)
+            await client.say(**{**NEW, "clOrdId": 2})
+            assert (await client.hear("error"))["code"] == "in_flight"
+            one.link.release()
+            await client.hear("execution")
+            await client.say(**{**NEW, "clOrdId": 2})
+            assert (await client.hear_any("error", "execution")).get("code") == "stale"
+            assert len(one.link.published) == 1
+
+    asyncio.run(story())
+
+
 def test_what_may_be_in_the_log_is_never_called_not_taken() -> None:
     async def story() -> None:
         async with door(burst=4, messages_per_s=0.001, kept=1) as one, raw(one) as client:

@@ -72,20 +72,20 @@ class Commands:
             if decided.seq <= connection.executions_to and self._link.may_speak:
                 connection.send(Repeat(cl_ord_id=key, execution=decided))
             return
-        highest = self.highest(number)
+        highest = max(self.highest(number), connection.refused_to)
         if key <= highest:
             text = f"clOrdId {key} is not above {highest}, the highest one of the account"
             if key <= account.forgotten:
                 text += ". It may have been decided, but this gateway no longer knows."
                 connection.send(Problem(code="forgotten", message=text, cl_ord_id=key))
             else:
-                text += ". It was skipped, and is not in the log."
-                connection.send(Problem(code="stale", message=text, cl_ord_id=key))
+                text += ". It was skipped or refused, and is not in the log."
+                connection.refuse(Problem(code="stale", message=text, cl_ord_id=key))
             return
         in_flight = len(under_way) + len(account.undecided)
         if in_flight >= self._config.in_flight_max:
             text = f"The account already has {in_flight} commands in flight."
-            connection.send(Problem(code="in_flight", message=text, cl_ord_id=key))
+            connection.refuse(Problem(code="in_flight", message=text, cl_ord_id=key))
             return
         try:
             future = self._link.publish(_command_of(said, number))
@@ -93,7 +93,7 @@ class Commands:
             # All clients are put on hold before the next message.
             return
         except (RetryableError, RejectedError) as error:
-            connection.send(Problem(code="not_taken", message=str(error), cl_ord_id=key))
+            connection.refuse(Problem(code="not_taken", message=str(error), cl_ord_id=key))
         else:
             under_way[key] = future
             future.add_done_callback(lambda done: self._on_published(connection, key, done))
@@ -114,7 +114,7 @@ class Commands:
             # `welcome`.
             return
         if connection.is_welcome and isinstance(error, RetryableError | RejectedError):
-            connection.send(Problem(code="not_taken", message=str(error), cl_ord_id=key))
+            connection.refuse(Problem(code="not_taken", message=str(error), cl_ord_id=key))
 
 
 def _command_of(said: Order, account: int) -> NewOrder | CancelOrder | ReplaceOrder:

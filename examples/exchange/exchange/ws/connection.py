@@ -15,7 +15,7 @@ from websockets.frames import Frame, Opcode
 from websockets.protocol import State
 
 from exchange.ws.config import WsConfig
-from exchange.ws.protocol import CloseCode, encode
+from exchange.ws.protocol import CloseCode, Problem, encode
 
 FLOOD_BURSTS: Final = 10
 CLOSE_S: Final = 1.0
@@ -38,6 +38,7 @@ class Connection:
             before it had to wait.
         executions_to: Number of the newest execution sent to the client.
         subscriptions: Instruments that the client follows.
+        refused_to: Highest key of a command that was refused here.
     """
 
     def __init__(self, socket: ServerConnection, config: WsConfig) -> None:
@@ -57,6 +58,7 @@ class Connection:
         self.was_welcome = False
         self.last_execution: int | None = None
         self.executions_to = 0
+        self.refused_to = 0
         self.subscriptions: set[int] = set()
 
     @property
@@ -85,6 +87,11 @@ class Connection:
     def send(self, *messages: msgspec.Struct) -> None:
         """Send messages in one write."""
         self.send_frame(b"".join(map(frame_of, messages)))
+
+    def refuse(self, problem: Problem) -> None:
+        """Refuse a command for good. A copy may follow, which the client has sent after a second `welcome`."""
+        self.refused_to = max(self.refused_to, problem.cl_ord_id)
+        self.send(problem)
 
     def send_frame(self, frame: bytes) -> None:
         """Send frames of `frame_of`. Frames of a server have no mask, so one frame can serve thousands of clients."""

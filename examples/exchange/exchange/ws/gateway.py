@@ -197,7 +197,7 @@ class WsGateway(Gateway):
             # A command that may already be in the log is not refused here, since the refusal might be wrong.
             self._counts["rate_limited"] += 1
             why = f"At most {self._config.messages_per_s:g} messages per second are accepted."
-            connection.send(Problem(code="rate_limited", message=why, cl_ord_id=key))
+            connection.refuse(Problem(code="rate_limited", message=why, cl_ord_id=key))
         elif self._audience.may_speak():
             await self._on_said(connection, said)
 

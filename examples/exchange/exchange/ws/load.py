@@ -26,6 +26,8 @@ OPEN_KEPT = 40
 TRIPS_KEPT = 100_000
 LOOK_EVERY_S = 0.05
 DECISIONS_KEPT = 1000
+PENDING_MAX = 2000
+"""Limit of pending commands. A client repeats them all after an outage, and a gateway takes too many for a flood."""
 
 
 class Trader(Protocol):
@@ -53,6 +55,7 @@ class WsLoad:
         dues_s: Due times of these commands, on the monotonic clock.
         gap_s: Longest time without a decision while a command was pending.
         refused: Number of commands that the gateway has refused.
+        skipped: Number of commands that were not sent, because too many were pending.
     """
 
     def __init__(self, client: Trader, seed: int) -> None:
@@ -67,6 +70,7 @@ class WsLoad:
         self.dues_s: deque[float] = deque(maxlen=TRIPS_KEPT)
         self.gap_s = 0.0
         self.refused = 0
+        self.skipped = 0
 
     async def run(self, rate: float, seconds: float, stopping: asyncio.Event) -> None:
         """Send for `seconds` (0: no limit) or until `stopping` is set, and then wait for pending commands."""
@@ -78,9 +82,12 @@ class WsLoad:
             if wait_s > 0:
                 await asyncio.sleep(min(wait_s, LOOK_EVERY_S))
                 continue
-            task = asyncio.create_task(self._one(due_s))
-            tasks.add(task)
-            task.add_done_callback(tasks.discard)
+            if len(tasks) < PENDING_MAX:
+                task = asyncio.create_task(self._one(due_s))
+                tasks.add(task)
+                task.add_done_callback(tasks.discard)
+            else:
+                self.skipped += 1
             due_s += 1 / rate
         await asyncio.gather(*tasks)
 
@@ -127,6 +134,7 @@ async def run(wishes: argparse.Namespace) -> dict[str, Any]:
         return {
             "decided": load.decided,
             "refused": load.refused,
+            "skipped": load.skipped,
             "welcomes": client.welcomes,
             "rtt_us": percentiles_us(load.trips_s),
             "longest_gap_ms": round(load.gap_s * 1000, 1),
