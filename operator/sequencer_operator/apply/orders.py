@@ -140,7 +140,7 @@ class Orders:
         except OrderRefusedError as error:
             if error.kind != "sequence_gap":
                 raise
-            # Commands that write nothing to the log, such as a transfer of the leadership, use up no number. The
+            # Idempotent commands, such as a transfer of the leadership or a checkpoint, use up no number. The
             # refused command has changed nothing, and a new lease tells the next number.
             self._leases.drop(self._cluster)
             await self._send(leader, send)

@@ -162,8 +162,10 @@ pub(crate) fn carry_out<D: Disk, N: Network>(
             replica.request(&Request::Open(open), now)
         }
     };
+    // These routine commands are idempotent. They use up no operation, so subscribers see no message of the lease.
+    let is_numbered = !matches!(command.what, Do::Finalize { .. } | Do::Checkpoint {});
     if let (Some(lease), Ok(Outcome::Admitted { .. } | Outcome::AlreadyAdmitted { .. })) =
-        (command.lease, &answer.result)
+        (command.lease.filter(|_| is_numbered), &answer.result)
     {
         // Append the lease's message after the operation. If only the operation is committed, the caller retries it and finds it done. In the other order the
         // operation could be lost.
