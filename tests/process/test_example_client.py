@@ -51,6 +51,25 @@ def test_who_is_sent_away_goes_to_the_next_gateway_at_once(monkeypatch: pytest.M
     asyncio.run(story())
 
 
+def test_it_leaves_a_gateway_that_takes_no_more_of_its_repeated_commands() -> None:
+    async def story() -> None:
+        async with door() as one, WsClient([one.url], "token-1", silence_s=0.5) as client:
+            one.link.is_held = True
+            order = asyncio.create_task(client.new(1, "buy", 1, 50))
+            await until(lambda: bool(one.link.published), "a command on its way")
+            first = client._socket
+            assert first is not None
+            # The transport reports a full buffer in this way, for example after the gateway's host has failed.
+            first.pause_writing()
+            one.link.demote(DemoteReason.SILENT)
+            one.link.renew()
+            await until(lambda: client._socket not in (None, first), "another connection")
+            one.link.release()
+            assert (await order).event == "accepted"
+
+    asyncio.run(story())
+
+
 def test_a_crowd_hears_every_increment_and_notices_its_end() -> None:
     async def story() -> None:
         async with door() as one:

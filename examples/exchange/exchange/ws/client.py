@@ -254,7 +254,12 @@ class WsClient:
                 await socket.send(
                     encode(Login(token=self._token, last_execution=self.last_execution)).decode()
                 )
-                return await self._listen(socket, url)
+                try:
+                    return await self._listen(socket, url)
+                except TimeoutError:
+                    # An orderly close would wait until the dead gateway has taken all pending bytes.
+                    socket.transport.abort()
+                    raise
         except (OSError, TimeoutError, InvalidHandshake):
             self._shun(url, self._silence_s)
             return ""
@@ -343,7 +348,8 @@ class WsClient:
         for instrument in self._asked:
             await self._say(Subscribe(instrument=instrument, after=self.markets[instrument].seq))
         for command, _ in tuple(self._undecided.values()):
-            await self._say(command)
+            async with asyncio.timeout(self._silence_s):
+                await self._say(command)
 
     def _on_execution(self, execution: Execution) -> None:
         if self.last_execution is None or execution.seq != self.last_execution + 1:
