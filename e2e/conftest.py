@@ -18,7 +18,7 @@ from e2e.cluster import Kubectl, KubeNode, Provider, choose_provider, programs
 from e2e.cluster.cache import REPOSITORY
 from e2e.evidence import collect
 from e2e.exchange import NAMESPACE as EXCHANGE_NAMESPACE
-from e2e.exchange import Exchange
+from e2e.exchange import READY_S, Exchange
 from e2e.images import IMAGES
 from e2e.installation import Installation
 from e2e.namespaces import Namespace, new_namespace
@@ -109,6 +109,8 @@ def place_of_exchange(
 ) -> Iterator[Namespace]:
     """Provide the namespace that the manifest of the exchange creates, and delete it after the test."""
     place = Namespace(EXCHANGE_NAMESPACE, kubectl)
+    # The namespace of the previous test may still be terminating.
+    kubectl.run("delete", "namespace", place.name, "--ignore-not-found", limit_s=READY_S)
     yield place
     _keep_evidence(request, place, provider, say)
     kubectl.run("delete", "namespace", place.name, "--ignore-not-found", "--wait=false")

@@ -106,9 +106,13 @@ def _pod() -> dict[str, Any]:
                 {
                     "name": "s3",
                     "image": image_named("sequencer-s3").reference,
+                    # On a busy host, several threads of Go spin while they wait for each other.
                     "env": [
-                        {"name": own, "valueFrom": {"secretKeyRef": {"name": SECRET, "key": key}}}
-                        for key, own in _KEYS.items()
+                        {"name": "GOMAXPROCS", "value": "1"},
+                        *(
+                            {"name": own, "valueFrom": {"secretKeyRef": {"name": SECRET, "key": key}}}
+                            for key, own in _KEYS.items()
+                        ),
                     ],
                     "readinessProbe": {"httpGet": {"path": "/health", "port": _PORT}, "periodSeconds": 1},
                     "volumeMounts": [

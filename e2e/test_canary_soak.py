@@ -17,12 +17,10 @@ from e2e.exchange import SERVICES, Exchange, Trading
 from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S
 from e2e.operated_cluster import Resource
+from e2e.soak import trade_and_audit
 
 pytestmark = pytest.mark.soak
 
-ACCOUNTS = (1, 2, 3)
-RATE_PER_S = 340
-"""Commands per second of each account; the gateway allows 500."""
 FAULTS = {
     "RarelyFaulty": r"NewOrder\(.*number=\d*0000, .*gets OrderAccepted",
     "Crashing": r"CrashLoopBackOff|has started \d+ times",
@@ -41,15 +39,6 @@ STRICT = {
 }
 LENIENT = {"approval": "Manual", "minMessages": 1000, "minSeconds": 15, "maxStarts": 0}
 PHASES = ("Starting", "Comparing", "AwaitingApproval")
-
-
-def finish(exchange: Exchange, disturb: Callable[[Trading], None]) -> None:
-    """Trade while `disturb` runs, and compare what the clients have seen with the log and with the code."""
-    trading, proof = exchange.trade(RATE_PER_S, disturb, accounts=ACCOUNTS)
-    exchange.wait_until_whole()
-    assert proof.faults == []
-    assert exchange.audit()["faults"] == []
-    assert proof.commands >= trading.decided > 0
 
 
 def test_no_faulty_version_ever_answers(exchange: Exchange, say: Callable[[str], None]) -> None:
@@ -72,7 +61,7 @@ def test_no_faulty_version_ever_answers(exchange: Exchange, say: Callable[[str],
             wait(service, "the canary is removed", lambda: not canary_of(service))
             trading.wait_for_more()
 
-    finish(exchange, disturb)
+    trade_and_audit(exchange, disturb)
 
 
 def test_a_good_version_takes_over_whatever_dies_meanwhile(
@@ -128,7 +117,7 @@ def test_a_good_version_takes_over_whatever_dies_meanwhile(
         matching.patch({"version": 2, "canary": LENIENT})
         wait(matching, "a canary of matching", lambda: canary_of(matching).get("phase") == "Comparing")
 
-    finish(exchange, disturb)
+    trade_and_audit(exchange, disturb)
     delete_midway(exchange, next(one for one in exchange.services if one.name == SERVICES[1]))
 
 

@@ -1,0 +1,59 @@
+"""Images of nodes for tests of upgrades: faulty ones, and the release."""
+
+import tempfile
+from pathlib import Path
+
+from released.build import released_build
+
+from e2e.cluster import Provider
+from e2e.images import build_all
+from e2e.images.variants import write_variant
+
+_PATCHES = {
+    "crashing": """
+import os, sys
+if "--config" in sys.orig_argv:
+    print("this build cannot run", flush=True)
+    os._exit(1)
+""",
+    # The node reaches no other member, and none reaches it.
+    "isolated": """
+import msgspec
+from sequencer.node import config_file
+read = config_file.read_config
+def isolated(*arguments, **options):
+    config = read(*arguments, **options)
+    peers = tuple(msgspec.structs.replace(peer, address=f"127.0.0.1:{29000 + peer.id}") for peer in config.peers)
+    return msgspec.structs.replace(config, listen=f"127.0.0.1:{29000 + config.node}", peers=peers)
+config_file.read_config = isolated
+""",
+    # Only the reported digest is wrong: another ledger would need another native build.
+    "diverging": """
+import re
+from sequencer.node import native
+decode = native.decode_status
+native.decode_status = lambda data: decode(re.sub(rb'"digest":"[^"]*"', b'"digest":"0bad"', data))
+""",
+}
+
+
+def load_faulty(provider: Provider, fault: str) -> str:
+    """Load an image with a fault onto all Kubernetes nodes, and return its name."""
+    with tempfile.TemporaryDirectory() as folder:
+        (Path(folder) / "sitecustomize.py").write_text(_PATCHES[fault], encoding="utf-8")
+        return _load(provider, Path(folder), fault)
+
+
+def load_released(provider: Provider) -> str:
+    """Load an image with the released build, and return its name. The image needs the Python version of this host."""
+    (packages,) = released_build().python.parents[1].glob("lib/python*/site-packages")
+    return _load(provider, packages, "released")
+
+
+def _load(provider: Provider, modules: Path, tag: str) -> str:
+    reference = f"localhost/sequencer-node:{tag}"
+    with tempfile.TemporaryDirectory() as folder:
+        archive = Path(folder) / "image.tar"
+        write_variant(build_all(["sequencer-node"], print)["sequencer-node"], modules, reference, archive)
+        provider.load(archive)
+    return reference
