@@ -66,7 +66,8 @@ impl Client {
     /// [`ClientError::Setting`], [`ClientError::System`].
     pub fn new(settings: Settings) -> Result<Self, ClientError> {
         settings.validate()?;
-        let os = Os::new().map_err(|source| ClientError::System { what: "cannot create epoll", source })?;
+        let os = Os::new(settings.tcp_only)
+            .map_err(|source| ClientError::System { what: "cannot create epoll", source })?;
         let wake = Arc::clone(&os.waker);
         // Waking fails only when the poll is gone, and then no thread waits for it.
         let names = Names::new(move || drop(wake.wake()));

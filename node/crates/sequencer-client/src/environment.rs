@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token, Waker};
-use sequencer_sockets::{Network, Ready, Tcp};
+use sequencer_sockets::{Network, Ready, Sockets};
 
 const WAKER: Token = Token(0);
 
@@ -35,7 +35,7 @@ pub trait System {
 
 /// The operating system.
 pub struct Os {
-    tcp: Tcp,
+    sockets: Sockets,
     pub(crate) poll: Poll,
     pub(crate) waker: Arc<Waker>,
     events: Events,
@@ -43,19 +43,20 @@ pub struct Os {
 }
 
 impl Os {
-    pub(crate) fn new() -> io::Result<Self> {
+    pub(crate) fn new(tcp_only: bool) -> io::Result<Self> {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
-        let tcp = Tcp::new(poll.registry().try_clone()?);
-        Ok(Self { tcp, poll, waker, events: Events::with_capacity(16), start: Instant::now() })
+        let registry = poll.registry().try_clone()?;
+        let sockets = if tcp_only { Sockets::tcp(registry) } else { Sockets::nearest(registry) };
+        Ok(Self { sockets, poll, waker, events: Events::with_capacity(16), start: Instant::now() })
     }
 }
 
 impl System for Os {
-    type Network = Tcp;
+    type Network = Sockets;
 
-    fn network(&mut self) -> &mut Tcp {
-        &mut self.tcp
+    fn network(&mut self) -> &mut Sockets {
+        &mut self.sockets
     }
 
     fn wait(&mut self, timeout: Option<Duration>, on_ready: &mut dyn FnMut(Ready)) -> io::Result<()> {

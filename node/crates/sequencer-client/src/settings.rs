@@ -20,6 +20,8 @@ pub struct Settings {
     /// `host:port` of one or more members. The system resolves host names on another thread, each time a connection is made. While no name server answers,
     /// the client uses the last known address.
     pub addresses: Vec<String>,
+    /// Whether to use TCP even for a node on this host, instead of its Unix socket.
+    pub tcp_only: bool,
     /// Name of the credentials.
     pub identity: String,
     /// Secret of the credentials; `None` only for nodes that require none.
@@ -36,6 +38,7 @@ impl Settings {
         Self {
             cluster,
             addresses,
+            tcp_only: false,
             identity: String::new(),
             secret: None,
             role: Role::Client,

@@ -3,6 +3,7 @@
 //! Invariant: the decoder verifies the checksum of a message before it uses the content, and checks each length before it uses that length.
 
 use sequencer_wire::bytes::{u16_at, u32_at, u64_at};
+use sequencer_wire::crc;
 use sequencer_wire::{ALIGNMENT, NodeId, Position, Term};
 
 use crate::batch::{BATCH_HEAD_BYTES, Batch, BatchKind};
@@ -51,7 +52,7 @@ fn check_seal(message: &[u8], byte: u8) -> Result<(), LinkError> {
     } else {
         &message[8..]
     };
-    let (expected, found) = (crc32c::crc32c(sealed), u32_at(message, 4));
+    let (expected, found) = (crc::append(0, sealed), u32_at(message, 4));
     if expected != found {
         return Err(LinkError::Checksum { expected, found });
     }

@@ -1,6 +1,7 @@
 //! Encodes messages at the end of a buffer.
 
 use sequencer_wire::bytes::put;
+use sequencer_wire::crc;
 use sequencer_wire::{Position, Term, padded};
 
 use crate::batch::BatchWriter;
@@ -21,7 +22,7 @@ pub(crate) fn begin(into: &mut Vec<u8>, kind: Kind, tag: u32, body: usize) -> us
 /// Fills in length and checksum of an otherwise complete message.
 pub(crate) fn seal(message: &mut [u8]) {
     put(message, 0, (message.len() as u32).to_le_bytes());
-    let crc = crc32c::crc32c(&message[8..]);
+    let crc = crc::append(0, &message[8..]);
     put(message, 4, crc.to_le_bytes());
 }
 
@@ -30,7 +31,7 @@ pub(crate) fn seal_split(head: &mut [u8], rest: &[&[u8]]) {
     let bytes = head.len() + rest.iter().map(|piece| piece.len()).sum::<usize>();
     assert!(bytes <= MESSAGE_BYTES_MAX, "the records do not fit into the message");
     put(head, 0, (bytes as u32).to_le_bytes());
-    let crc = rest.iter().fold(crc32c::crc32c(&head[8..]), |crc, piece| crc32c::crc32c_append(crc, piece));
+    let crc = rest.iter().fold(crc::append(0, &head[8..]), |crc, piece| crc::append(crc, piece));
     put(head, 4, crc.to_le_bytes());
 }
 

@@ -27,6 +27,7 @@ mod retention;
 mod sockets;
 mod stepped_node;
 mod timing;
+mod waits;
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel};
@@ -37,7 +38,7 @@ use std::time::Duration;
 use mio::net::TcpListener;
 use mio::{Interest, Poll, Token, Waker};
 use sequencer_names::Names;
-use sequencer_sockets::Tcp;
+use sequencer_sockets::{LocalListener, Sockets};
 use sequencer_storage::{FileDisk, Log, RecoveryReport, StorageError};
 use sequencer_wire::LogHealth;
 use serde_json::json;
@@ -136,6 +137,10 @@ impl Node {
             .register(&mut listener, Token(LISTENER), Interest::READABLE)
             .map_err(failed("epoll".to_owned()))?;
         let registry = poll.registry().try_clone().map_err(failed("epoll".to_owned()))?;
+        // Clients know a node that listens on all interfaces by its advertised address.
+        let public =
+            if address.ip().is_unspecified() { config.advertise.parse().ok() } else { Some(address) };
+        let local = public.and_then(|public| LocalListener::bind(public, &registry, LISTENER));
         let (controls, taken) = channel();
         let (tell_end, outcome) = sync_channel(1);
         let parts = Parts {
@@ -144,7 +149,7 @@ impl Node {
             config,
             keys,
             replica,
-            network: NodeSockets::new(Tcp::new(registry), listener),
+            network: NodeSockets::new(Sockets::tcp(registry), listener, local),
             address: address.to_string(),
             // The loop checks pending lookups by itself, many times a second while a member is not connected.
             names: Names::new(|| {}),

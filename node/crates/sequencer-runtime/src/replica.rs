@@ -53,6 +53,8 @@ pub struct Replica<D: Disk> {
     late_reads: Vec<PendingRead>,
     /// The disk had no room for frames that are still in the core's log buffer.
     is_full: bool,
+    /// An earlier end of the log, and the time from which the segments before it are synced with memory durability.
+    next_sync: (Position, u64),
     /// Earliest time of the next snapshot.
     snapshot_at_ns: u64,
     /// Size of the log between two snapshots of the core, in bytes.
@@ -84,6 +86,7 @@ impl<D: Disk> Replica<D> {
             late_reads: Vec::with_capacity(MEMBERS_MAX),
             is_full: false,
             snapshot_at_ns: 0,
+            next_sync: (Position::START, 0),
             snapshot_every_bytes: settings.snapshot_every_bytes,
             failed: false,
         };

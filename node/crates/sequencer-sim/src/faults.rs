@@ -169,7 +169,13 @@ impl World {
         let Some(replica) = self.nodes[node].replica.take() else { return };
         self.stats.hit("clean stops");
         match replica.close() {
-            Ok(()) => self.take_down(node, None),
+            Ok(()) => {
+                self.take_down(node, None);
+                if self.profile.durability == Durability::Memory {
+                    // After a clean stop, the page cache is not needed any more.
+                    self.nodes[node].disk.lose_power(&mut self.rng);
+                }
+            }
             Err(error) => {
                 self.on_failure(node, &error);
                 if self.nodes[node].down.is_none() {

@@ -1,4 +1,4 @@
-//! Connections of nodes and clients as traits, with a TCP implementation. The simulator implements the same traits with a network of its own, so it runs the
+//! Connections of nodes and clients as traits, implemented with TCP and Unix sockets. The simulator implements the same traits with a network of its own, so it runs the
 //! code that ships: connecting, the handshake, backpressure, and the handling of lost connections.
 //!
 //! What belongs here: the socket operations that both nodes and clients need. What does not: the bytes that are sent (`sequencer-protocol`,
@@ -6,12 +6,14 @@
 
 #![forbid(unsafe_code)]
 
-mod tcp;
+mod local;
+mod system;
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 
-pub use crate::tcp::Tcp;
+pub use crate::local::LocalListener;
+pub use crate::system::{Socket, Sockets};
 
 /// A connection that never blocks.
 pub trait Stream: Read + Write {

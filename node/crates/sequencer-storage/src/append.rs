@@ -145,7 +145,11 @@ impl<D: Disk> Log<D> {
             let last = self.segments.len() - 1;
             let segment = self.opened(last)?;
             let bytes = &slices[run.slice][run.from..run.to];
-            self.disk.write_at(&segment.file, segment.offset(run.at), bytes)?;
+            match self.options.durability {
+                // Each sync write-protects mapped pages, so each batch would pay for a page fault.
+                Durability::Fsync => self.disk.write_at(&segment.file, segment.offset(run.at), bytes)?,
+                Durability::Memory => self.disk.store_at(&segment.file, segment.offset(run.at), bytes)?,
+            }
             self.segments[last].end = run.at.advanced(bytes.len() as u64);
         }
         for start in &plan.terms {

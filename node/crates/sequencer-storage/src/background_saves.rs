@@ -150,7 +150,8 @@ impl<D: Disk> Log<D> {
         let name = spare_name(self.spare_number);
         self.spare_number += 1;
         self.disk.rename(&segment.name, &name)?;
-        self.spares.push((name, file));
+        // It goes before new spares, whose pages are not allocated yet.
+        self.spares.insert(0, (name, file));
         Ok(())
     }
 

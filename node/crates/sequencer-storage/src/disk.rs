@@ -213,6 +213,12 @@ pub trait Disk {
     /// Writes all of `bytes` at `offset`, within the size of the file.
     fn write_at(&mut self, file: &Self::File, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 
+    /// Like [`Disk::write_at`], and faster for many small writes to one file. If the process ends meanwhile, any subset of the bytes may be written, not only
+    /// a prefix. An error of the disk may end the process.
+    fn store_at(&mut self, file: &Self::File, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.write_at(file, offset, bytes)
+    }
+
     /// Makes the file's earlier writes durable before it returns.
     fn sync(&mut self, file: &Self::File) -> Result<(), DiskError>;
 

@@ -7,12 +7,13 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
 
 use crate::disk::{Disk, DiskError, Operation, Save, SyncId};
 use crate::file_worker::{Chores, Closer, Job, Made, Saved};
+use crate::mapping::Mapping;
 use crate::sync_thread::{SyncThread, io_error, is_out_of_descriptors};
 use crate::verification::Check;
 
@@ -21,6 +22,8 @@ const LOCK_FILE: &str = "lock";
 const NAME_BYTES_MAX: usize = 64;
 /// Block size for writing zeros, where the file system cannot reserve space.
 const ZERO_BLOCK_BYTES: usize = 1 << 20;
+/// Largest write through a mapping, in bytes. For more, one system call costs less than the page faults.
+const STORE_BYTES_MAX: usize = 4 << 10;
 
 /// A directory on a local file system.
 pub struct FileDisk {
@@ -32,6 +35,8 @@ pub struct FileDisk {
     making: Option<(String, u64)>,
     /// The save in progress.
     saving: Option<Saving>,
+    /// The file of the last small write, with its mapping if it can have one.
+    mapped: (Weak<OpenFile>, Option<Mapping>),
     /// The first error of a sync; final.
     failed: Option<DiskError>,
     /// The lock lasts as long as this file is open. Fields are dropped in order, so the sync thread ends before the lock is released.
@@ -163,6 +168,7 @@ impl FileDisk {
             chores,
             making: None,
             saving: None,
+            mapped: (Weak::new(), None),
             failed: None,
             _lock: lock,
         })
@@ -405,6 +411,23 @@ impl Disk for FileDisk {
 
     fn write_at(&mut self, file: &FileHandle, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
         file.write(offset, bytes)
+    }
+
+    fn store_at(&mut self, file: &FileHandle, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        if self.mapped.0.as_ptr() != Arc::as_ptr(&file.0) {
+            let next = (Arc::downgrade(&file.0), Mapping::of(file.0.file()));
+            if let (_, Some(old)) = std::mem::replace(&mut self.mapped, next) {
+                self.chores.unmap(old);
+            }
+        }
+        match &mut self.mapped.1 {
+            Some(mapping) if bytes.len() <= STORE_BYTES_MAX => {
+                file.check_range(offset, bytes.len())?;
+                mapping.store(offset as usize, bytes);
+                Ok(())
+            }
+            _ => file.write(offset, bytes),
+        }
     }
 
     fn sync(&mut self, file: &FileHandle) -> Result<(), DiskError> {

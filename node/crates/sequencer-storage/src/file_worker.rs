@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 
 use crate::disk::{DiskError, Operation};
 use crate::file_disk::{FileHandle, make_file};
+use crate::mapping::Mapping;
 use crate::sync_thread::io_error;
 use crate::verification::Check;
 
@@ -27,6 +28,7 @@ enum Chore {
     },
     /// The last handle of a file that may have been removed. Closing it frees the file's space.
     Close(File),
+    Unmap(Mapping),
     /// Answers once all earlier chores are done.
     Answer(Sender<()>),
     Stop,
@@ -88,6 +90,7 @@ impl std::fmt::Debug for Chore {
             Self::Save(_) => "Save",
             Self::Check { .. } => "Check",
             Self::Close(_) => "Close",
+            Self::Unmap(_) => "Unmap",
             Self::Answer(_) => "Answer",
             Self::Stop => "Stop",
         })
@@ -127,6 +130,7 @@ impl Chores {
                         }
                     }
                     Chore::Close(file) => drop(file),
+                    Chore::Unmap(mapping) => drop(mapping),
                     Chore::Answer(to) => drop(to.send(())),
                     Chore::Stop => return,
                 }
@@ -148,6 +152,10 @@ impl Chores {
 
     pub(crate) fn closer(&self) -> Closer {
         Closer(self.chores.clone())
+    }
+
+    pub(crate) fn unmap(&self, mapping: Mapping) {
+        drop(self.chores.send(Chore::Unmap(mapping)));
     }
 
     /// Waits until the files whose last handles were dropped so far are closed.

@@ -16,6 +16,7 @@ mod log;
 mod log_reader;
 mod log_start;
 mod log_writer;
+mod mapping;
 mod open;
 mod open_files;
 mod options;

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{ClusterVersion, HardState, LogEnd, Position, Term, TermTable};
 
 use crate::append::AppendPlan;
@@ -69,6 +70,8 @@ pub struct Log<D: Disk> {
     pub(crate) members_end: Position,
     /// Index of the oldest segment with writes that no running or finished sync covers.
     pub(crate) first_unsynced: usize,
+    /// See [`Log::defer_syncs`].
+    pub(crate) deferred_from: Position,
     /// Name of the spare that is being created.
     pub(crate) making_spare: Option<String>,
     /// Directory changes exist that no running or finished sync covers.
@@ -189,7 +192,7 @@ impl<D: Disk> Log<D> {
     pub fn save_hard_state(&mut self, state: &HardState) -> Result<(), StorageError> {
         assert!(state.term >= self.hard_state.newest.state.term, "the term of the hard state decreases");
         let mut state = *state;
-        if sequencer_wire::mutations::is_active(sequencer_wire::mutations::Bug::VoteTwiceAfterRestart) {
+        if mutations::is_active(Bug::VoteTwiceAfterRestart) {
             state.vote = None;
         }
         self.guarded(|log| log.store_hard_state(state, false))
@@ -318,7 +321,19 @@ impl<D: Disk> Log<D> {
                 .min(intent.position),
         };
         let segment = self.opened(index)?;
-        self.disk.write_at(&segment.file, next.offset(), &sector::encode_pair(&next))?;
+        let (file, offset) = (&segment.file, next.offset());
+        match self.options.durability {
+            Durability::Fsync => self.disk.write_at(file, offset, &sector::encode_pair(&next))?,
+            Durability::Memory if mutations::is_active(Bug::MixCopies) => {
+                self.disk.store_at(file, offset, &sector::encode_pair(&next))?;
+            }
+            Durability::Memory => {
+                // Invariant: one copy is complete before the other one changes, so a crash damages at most one.
+                let copy = sector::encode(&next);
+                self.disk.store_at(file, offset, &copy)?;
+                self.disk.store_at(file, offset + copy.len() as u64, &copy)?;
+            }
+        }
         self.watermark = next;
         Ok(())
     }

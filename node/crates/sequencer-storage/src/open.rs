@@ -177,6 +177,7 @@ impl<D: Disk> Log<D> {
             spares: Vec::new(),
             spare_number: 0,
             making_spare: None,
+            deferred_from: Position(u64::MAX),
             terms: survey.scan.terms,
             end: end.position,
             durable: survey.watermark.synced.min(end.position).max(start),

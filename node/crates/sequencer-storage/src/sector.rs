@@ -9,6 +9,8 @@
 //! Invariant: without damage, each copy is either all zeros (never written) or valid. A write that was torn by a power loss leaves one new and one old copy.
 //! So any other content is damage, and one flipped bit never destroys a pair whose write was completed.
 
+use sequencer_wire::crc;
+
 use crate::disk::{Disk, DiskError, SECTOR_BYTES};
 use crate::error::{CorruptionCause, StorageError};
 
@@ -214,7 +216,7 @@ pub(crate) fn unsupported(file: &str, version: u32) -> StorageError {
 }
 
 fn checksum(sector: &Sector) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&sector[..CRC_AT]), &sector[VERSION_AT..])
+    crc::append(crc::append(0, &sector[..CRC_AT]), &sector[VERSION_AT..])
 }
 
 #[cfg(test)]

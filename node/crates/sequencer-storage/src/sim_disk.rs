@@ -81,6 +81,43 @@ impl SimDisk {
     }
 }
 
+impl SimDisk {
+    /// An interrupted write leaves a prefix of its bytes, or without `is_ordered` any part of that prefix.
+    fn write(
+        &mut self,
+        file: &SimHandle,
+        offset: u64,
+        bytes: &[u8],
+        is_ordered: bool,
+    ) -> Result<(), DiskError> {
+        let mut state = self.state();
+        let mut outcome = match state.begin()? {
+            Course::Whole => Ok(()),
+            Course::Part => Err(DiskError::Stopped),
+        };
+        let offset = state.check_range(file, offset, bytes.len())?;
+        if state.planned_failure(Operation::Write) {
+            let name = state.name_of(file);
+            outcome = Err(state.io_error(&name, Operation::Write));
+        }
+        let mut mixed;
+        let mut bytes = bytes;
+        if outcome.is_err() {
+            bytes = &bytes[..state.rng.below(bytes.len() as u64 + 1) as usize];
+            if !is_ordered {
+                mixed = state.file(file)?.cached()[offset..][..bytes.len()].to_vec();
+                mixed.iter_mut().zip(bytes).filter(|_| state.rng.coin()).for_each(|(old, new)| *old = *new);
+                bytes = &mixed;
+            }
+            state.counters.torn_writes += 1;
+        }
+        state.writes += 1;
+        let (write, keep_all) = (state.writes, state.running.is_some());
+        state.file(file)?.write(write, offset, bytes, keep_all);
+        outcome
+    }
+}
+
 impl Disk for SimDisk {
     type File = SimHandle;
 
@@ -249,25 +286,11 @@ impl Disk for SimDisk {
     }
 
     fn write_at(&mut self, file: &SimHandle, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
-        let mut state = self.state();
-        let mut outcome = match state.begin()? {
-            Course::Whole => Ok(()),
-            Course::Part => Err(DiskError::Stopped),
-        };
-        let offset = state.check_range(file, offset, bytes.len())?;
-        if state.planned_failure(Operation::Write) {
-            let name = state.name_of(file);
-            outcome = Err(state.io_error(&name, Operation::Write));
-        }
-        let mut bytes = bytes;
-        if outcome.is_err() {
-            bytes = &bytes[..state.rng.below(bytes.len() as u64 + 1) as usize];
-            state.counters.torn_writes += 1;
-        }
-        state.writes += 1;
-        let (write, keep_all) = (state.writes, state.running.is_some());
-        state.file(file)?.write(write, offset, bytes, keep_all);
-        outcome
+        self.write(file, offset, bytes, true)
+    }
+
+    fn store_at(&mut self, file: &SimHandle, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.write(file, offset, bytes, false)
     }
 
     fn sync(&mut self, file: &SimHandle) -> Result<(), DiskError> {

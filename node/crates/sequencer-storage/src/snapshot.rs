@@ -12,6 +12,7 @@
 //!
 //! Invariant: a file with the name of a snapshot was complete and synced before it got that name.
 
+use sequencer_wire::crc;
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{ClusterId, LogEnd, Position, Term, TermTable};
 
@@ -189,7 +190,7 @@ impl<D: Disk> Log<D> {
 
 /// Encodes the whole file of a snapshot.
 fn encode(cluster: ClusterId, end: LogEnd, bytes: &[u8]) -> Vec<u8> {
-    let header = Header { cluster, end, bytes: bytes.len() as u64, crc: crc32c::crc32c(bytes) };
+    let header = Header { cluster, end, bytes: bytes.len() as u64, crc: crc::append(0, bytes) };
     let mut file = Vec::with_capacity(SECTOR_BYTES + bytes.len());
     file.extend_from_slice(&sector::encode(&header));
     file.extend_from_slice(bytes);
@@ -311,7 +312,7 @@ pub(crate) fn read_whole<D: Disk>(
     }
     let mut bytes = vec![0; header.bytes as usize];
     disk.read_at(&file, SECTOR_BYTES as u64, &mut bytes)?;
-    if crc32c::crc32c(&bytes) != header.crc {
+    if crc::append(0, &bytes) != header.crc {
         return Ok(None);
     }
     let info = SnapshotInfo { end: header.end, bytes: header.bytes };

@@ -16,6 +16,10 @@ use crate::error::StorageError;
 use crate::log::{Log, RunningSync};
 use crate::options::Durability;
 
+/// Limits for full segments whose sync is deferred: their files stay open, and a clean stop or a truncation must sync them.
+const DEFERRED_MAX: u64 = 12;
+const DEFERRED_BYTES_MAX: u64 = 768 << 20;
+
 impl<D: Disk> Log<D> {
     /// End of the durable part of the log. With `Fsync` this part survives a power loss, with `Memory` only the end of the process.
     pub fn durable(&self) -> Position {
@@ -69,11 +73,21 @@ impl<D: Disk> Log<D> {
         Ok(true)
     }
 
+    /// With memory durability, lets full segments that end behind `from` wait for their sync. Those that are trimmed meanwhile need none.
+    ///
+    /// Invariant: no acknowledgement depends on these syncs. After a restart of the host, the log opens only if a clean stop has synced all of it.
+    pub fn defer_syncs(&mut self, from: Position) {
+        self.deferred_from = from;
+    }
+
     /// With memory durability, syncs full segments in the background, one sync at a time.
     pub(crate) fn sync_closed_segments(&mut self) -> Result<(), StorageError> {
         let closed = self.segments.len().saturating_sub(1);
-        if self.running.is_none() && self.first_unsynced < closed {
-            self.start_sync_of(closed, None)?;
+        let old = self.segments[..closed].partition_point(|segment| segment.end <= self.deferred_from);
+        let deferred_max = DEFERRED_MAX.min(DEFERRED_BYTES_MAX / self.options.segment_bytes);
+        let due = old.max(closed.saturating_sub(deferred_max as usize));
+        if self.running.is_none() && self.first_unsynced < due {
+            self.start_sync_of(due, None)?;
         }
         Ok(())
     }
@@ -92,7 +106,9 @@ impl<D: Disk> Log<D> {
         self.running = Some(RunningSync { id: started?, end, covers });
         self.names_unsynced = false;
         // The last segment gets further appends, so it always counts as unsynced.
-        self.first_unsynced = self.segments.len() - 1;
+        let last = self.segments.len() - 1;
+        self.first_unsynced =
+            if mutations::is_active(Bug::ForgetDeferredSyncs) { last } else { upto.min(last) };
         Ok(())
     }
 

@@ -218,3 +218,29 @@ fn the_snapshot_before_a_hold_is_kept() {
     let start = log.start();
     assert!(start <= held && held.0 - start.0 < 2 * SEGMENT, "{start} is far from {held}");
 }
+
+#[test]
+fn deferred_segments_are_synced_when_they_are_due_and_at_a_clean_stop() {
+    for seed in 0..20 {
+        let (disk, memory) = (SimDisk::new(seed), options(Durability::Memory));
+        Log::format(&mut disk.clone(), &memory, UUID).unwrap();
+        let (mut log, _) = Log::open(disk.clone(), memory.clone()).unwrap();
+        log.defer_syncs(Position::START);
+        log.append(&[&new_term(log.end(), Term::NONE, Term(1))]).unwrap();
+        log.append(&[&messages(log.end(), Term(1), 300, 288, 0)]).unwrap();
+        log.maintain().unwrap();
+        assert!(!disk.pending_sync(), "eight segments may wait");
+        if seed % 2 == 0 {
+            log.defer_syncs(Position(30_000));
+        } else {
+            log.append(&[&messages(log.end(), Term(1), 300, 288, 1)]).unwrap();
+        }
+        log.maintain().unwrap();
+        assert!(disk.complete_sync(), "some segments are too old, or too many");
+        let end = log.log_end();
+        drop(log.close().unwrap());
+        disk.lose_power(&mut SplitMix64::new(seed));
+        let (_, recovered) = Log::open(disk, Options { boot_id: OTHER_BOOT, ..memory }).unwrap();
+        assert_eq!((recovered.end, recovered.hard_state.claim), (end, None));
+    }
+}

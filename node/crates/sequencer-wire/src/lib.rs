@@ -4,11 +4,12 @@
 //!
 //! `docs/reference/wire.md` documents each layout.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod body;
 pub mod bytes;
 mod cluster_version;
+pub mod crc;
 mod error;
 mod frame;
 mod frame_decode;

@@ -121,6 +121,10 @@ pub enum Bug {
     ReplicateToOutdated,
     /// A member stores a finalization without marking its data, so an older release still opens them.
     AllowDowngrade,
+    /// A sync of older segments counts for newer ones as well, so a clean stop leaves those unsynced.
+    ForgetDeferredSyncs,
+    /// Both copies of a watermark are stored at once, so a crash can damage both.
+    MixCopies,
 }
 
 impl Bug {
@@ -182,6 +186,8 @@ impl Bug {
         Bug::FinalizeEarly,
         Bug::ReplicateToOutdated,
         Bug::AllowDowngrade,
+        Bug::ForgetDeferredSyncs,
+        Bug::MixCopies,
     ];
 
     /// Returns the name for command lines and reports.
@@ -244,6 +250,8 @@ impl Bug {
             Bug::FinalizeEarly => "finalize-early",
             Bug::ReplicateToOutdated => "replicate-to-outdated",
             Bug::AllowDowngrade => "allow-downgrade",
+            Bug::ForgetDeferredSyncs => "forget-deferred-syncs",
+            Bug::MixCopies => "mix-copies",
         }
     }
 

@@ -8,18 +8,20 @@ mod kit;
 mod network;
 
 use std::net::UdpSocket;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::time::{Duration, Instant};
 
 use kit::{Cluster, LIMIT, poll_until, wait_until};
 use network::{Network, replace_file};
-use sequencer_client::{Client, ClientError, Record, SessionSettings, SubscribeAt};
+use sequencer_client::{Client, ClientError, Record, SessionSettings, Settings, SubscribeAt};
 use sequencer_wire::Position;
 
 /// The cluster elects a leader within two seconds of the network's recovery; a busy host may take longer.
 const SOON: Duration = Duration::from_secs(5);
 
 fn open_client(cluster: &Cluster) -> Client {
-    let mut client = Client::new(cluster.settings()).expect("good settings");
+    let mut client = Client::new(Settings { tcp_only: true, ..cluster.settings() }).expect("good settings");
     client.open_session(SessionSettings::new("outages")).expect("good settings");
     client
 }
@@ -56,6 +58,34 @@ fn a_leader_comes_soon_after_an_outage_and_clients_go_on() {
     wait_until("leader after the outage", SOON, || cluster.leader());
     publish(&mut client, Duration::from_secs(10));
     poll_until(&mut client, &mut |_| {}, |client| client.subscribed_to() > read_before);
+}
+
+#[test]
+fn a_client_on_the_host_of_a_node_needs_no_network() {
+    let Some(network) = Network::enter() else { return };
+    let cluster = Cluster::start(1);
+    network.lose("");
+    let mut client = Client::new(cluster.settings()).expect("good settings");
+    client.open_session(SessionSettings::new("local")).expect("good settings");
+    publish(&mut client, LIMIT);
+}
+
+#[test]
+fn a_client_ignores_the_unix_socket_of_another_user() {
+    let Some(_network) = Network::enter() else { return };
+    let mut cluster = Cluster::start(1);
+    cluster.stop_node(0, false);
+    let name =
+        SocketAddr::from_abstract_name(format!("sequencer/{}", cluster.addresses()[0])).expect("a name");
+    let as_other_user = move || {
+        rustix::thread::set_thread_uid(rustix::thread::Uid::from_raw(12345)).expect("root may do that");
+        UnixListener::bind_addr(&name).expect("the name is free")
+    };
+    let _silent = std::thread::spawn(as_other_user).join().expect("it listens");
+    cluster.start_node(0);
+    let mut client = Client::new(cluster.settings()).expect("good settings");
+    client.open_session(SessionSettings::new("local")).expect("good settings");
+    publish(&mut client, LIMIT);
 }
 
 #[test]

@@ -108,6 +108,11 @@ impl<D: Disk> Disk for TimedDisk<D> {
         self.inner.write_at(file, offset, bytes)
     }
 
+    fn store_at(&mut self, file: &D::File, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.note();
+        self.inner.store_at(file, offset, bytes)
+    }
+
     fn sync(&mut self, file: &D::File) -> Result<(), DiskError> {
         self.note();
         self.inner.sync(file)

@@ -6,17 +6,17 @@ use sequencer_core::{
     Answer, Checkpoint, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, ServiceState,
     TransferError,
 };
-use sequencer_sockets::Network;
+use sequencer_sockets::{Listener, Network};
 use sequencer_storage::Disk;
 use sequencer_wire::{ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, Term};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::ReplicaError;
-use crate::node::config::{NodeConfig, parse_uuid, show_uuid};
+use crate::node::config::{parse_uuid, show_uuid};
 use crate::node::connections::{Links, Stage};
 use crate::node::error::NodeError;
-use crate::node::peer_connections::Peers;
+use crate::node::hot_loop::Hot;
 use crate::node::pending_replies::{Answers, Asker, encode_reply};
 use crate::node::replica_outputs::Shares;
 use crate::node::retention;
@@ -218,15 +218,9 @@ fn refused(kind: &str, message: &str) -> Vec<u8> {
 }
 
 /// Status of the node, as JSON; `docs/reference/admin-openapi.json` describes it.
-pub(crate) fn status<D: Disk, N: Network>(
-    config: &NodeConfig,
-    replica: &Replica<D>,
-    peers: &Peers,
-    links: &Links<N>,
-    shares: &Shares,
-    disk: (u64, bool),
-    uptime_ns: u64,
-) -> Vec<u8> {
+pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8> {
+    let Hot { config, replica, peers, links, shares, disk, waits, .. } = hot;
+    let uptime_ns = now.monotonic_ns - hot.started_ns;
     let core = replica.core();
     let status = core.status();
     let role = match status.role {
@@ -319,6 +313,7 @@ pub(crate) fn status<D: Disk, N: Network>(
         "subscribers": subscribers,
         "services": services,
         "unattributed_outputs": unattributed.admitted + unattributed.repeated + unattributed.voted,
+        "waits": waits.to_json(),
         "uptime_s": uptime_ns as f64 / 1e9,
     })
     .to_string()

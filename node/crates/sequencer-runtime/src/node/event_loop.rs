@@ -13,10 +13,14 @@ use crate::node::clock::Clock;
 use crate::node::config::Idle;
 use crate::node::hot_loop::Hot;
 use crate::node::sockets::NodeSockets;
+use crate::node::waits::Waits;
 
 const EVENTS_MAX: usize = 1024;
 /// Time without work after which a yielding loop goes to sleep: on a host with fewer cores than loops, the other loops need the core more.
 const YIELD_NS: u64 = 100_000;
+/// Input of one turn, in bytes, after which a yielding loop yields although it had work: the processes that must answer may be waiting for this core. After
+/// lighter turns, that costs more than it gains.
+const HEAVY_BYTES: u64 = 16 << 10;
 
 /// See the module's description.
 pub(crate) struct EventLoop {
@@ -30,6 +34,7 @@ pub(crate) struct EventLoop {
 impl EventLoop {
     /// Runs until the node is asked to stop, or fails.
     pub(crate) fn run(mut self) -> Result<(), ReplicaError> {
+        self.hot.waits = Waits::of_this_thread(self.clock);
         let idle = self.hot.config.idle;
         let mut events = Events::with_capacity(EVENTS_MAX);
         let mut wants_more = false;
@@ -44,6 +49,7 @@ impl EventLoop {
             };
             let is_busy = wants_more | self.wait(&mut events, may_sleep);
             now = self.clock.now();
+            let received = self.hot.links.counts.received_bytes;
             let turn = self.hot.turn(events.iter().map(Ready::from), now)?;
             if turn.is_over {
                 return self.hot.replica.close();
@@ -51,6 +57,12 @@ impl EventLoop {
             wants_more = turn.wants_more;
             if is_busy || turn.did {
                 busy_ns = now.monotonic_ns;
+                if idle == Idle::Yield
+                    && !wants_more
+                    && self.hot.links.counts.received_bytes - received >= HEAVY_BYTES
+                {
+                    std::thread::yield_now();
+                }
             } else {
                 match idle {
                     Idle::Wait => {}
@@ -64,7 +76,7 @@ impl EventLoop {
     /// Waits for events; returns whether there are any.
     fn wait(&mut self, events: &mut Events, may_sleep: bool) -> bool {
         let timeout = if may_sleep {
-            Duration::from_nanos(self.hot.due_ns().saturating_sub(self.clock.now().monotonic_ns))
+            Duration::from_nanos(self.hot.due_ns().saturating_sub(self.clock.monotonic_ns()))
         } else {
             Duration::ZERO
         };

@@ -11,6 +11,7 @@
 //!
 //! Cost of a message on the leader, besides the core's part: its share of one read, two writes to followers, one write to the file and one to the client;
 //! eight bytes in a queue. No allocation, lock or system call of its own.
+//! With memory durability, small batches and the watermark need no system call either. `waits` measures the stages of a batch.
 
 use std::sync::mpsc::{Receiver, TryRecvError};
 
@@ -35,6 +36,7 @@ use crate::node::pending_replies::Answers;
 use crate::node::queries::Queries;
 use crate::node::replica_outputs::Shares;
 use crate::node::timing::Timing;
+use crate::node::waits::{self, Timed, Waits};
 use crate::replica::Replica;
 
 /// Tokens of the node itself: a connection waits to be accepted; another thread has something for the loop.
@@ -62,6 +64,7 @@ pub(crate) struct Hot<N: Listener, D: Disk> {
     pub(crate) shares: Shares,
     pub(crate) queries: Queries,
     pub(crate) egress: Egress,
+    pub(crate) waits: Waits,
     pub(crate) controls: Receiver<Control>,
     /// Exports counters to other processes; `None` in the simulator.
     pub(crate) counters: Option<Counters>,
@@ -136,6 +139,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             shares: Shares::new(),
             queries: Queries::default(),
             egress: Egress::new(catch_up),
+            waits: Waits::default(),
             controls,
             counters,
             started_ns: now.monotonic_ns,
@@ -154,15 +158,18 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         now: Now,
     ) -> Result<Turn, ReplicaError> {
         let took = self.take_in(ready, now)?;
+        self.waits.took_in(self.replica.core(), now.monotonic_ns);
         if self.replica.core().is_flushed() && self.untold_bytes() <= LIGHT_BYTES {
             // The followers get no new frames in this turn, so replies to clients come before the commit notice to followers.
             self.tell(now);
         }
-        self.replica.turn(now, &mut self.links)?;
+        self.replica.turn(now, &mut Timed(&mut self.links, &mut self.waits))?;
+        self.waits.spent(waits::Stage::Disk);
         let wants_more = self.tell(now) | took.wants_more;
         self.turns += 1;
         if now.monotonic_ns >= self.housekeeping_at_ns {
             self.keep_house(now)?;
+            self.waits.spent(waits::Stage::Disk);
         }
         Ok(Turn { did: took.did, wants_more, is_over: self.is_over(now)? })
     }
@@ -185,7 +192,9 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         let wants_more = self.egress.serve(&self.replica, &mut self.links);
         // Queries come after all traffic of the log.
         let wants_more = self.queries.turn(self.replica.core(), &mut self.links, now) | wants_more;
-        self.links.flush() | wants_more
+        let wants_more = self.links.flush() | wants_more;
+        self.waits.notified(self.replica.core(), self.answers.acknowledged);
+        wants_more
     }
 
     fn take_in(&mut self, events: impl Iterator<Item = Ready>, now: Now) -> Result<Took, ReplicaError> {
@@ -326,15 +335,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         loop {
             match self.controls.try_recv() {
                 Ok(Control::Status(reply)) => {
-                    let json = control::status(
-                        &self.config,
-                        &self.replica,
-                        &self.peers,
-                        &self.links,
-                        &self.shares,
-                        self.disk,
-                        now.monotonic_ns - self.started_ns,
-                    );
+                    let json = control::status(self, now);
                     let _gone = reply.try_send(json);
                 }
                 Ok(Control::Command(command, reply)) => {

@@ -1,4 +1,4 @@
-//! Sockets of a node: TCP connections and the listener. Connections of vanished hosts are closed, so that they do not occupy places forever.
+//! Sockets of a node: its connections and listeners. Connections of vanished hosts are closed, so that they do not occupy places forever.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mio::net::{TcpListener, TcpStream};
 use rustix::net::sockopt;
-use sequencer_sockets::{Listener, Network, Tcp};
+use sequencer_sockets::{Listener, LocalListener, Network, Socket, Sockets};
 
 /// Time after which the connection of a vanished host is closed. TCP probes idle connections, and gives up on unacknowledged bytes. The limit is much longer
 /// than a program may be busy with other work.
@@ -16,37 +16,43 @@ const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(15), Duration::fro
 
 /// See the module's description.
 pub(crate) struct NodeSockets {
-    tcp: Tcp,
+    sockets: Sockets,
     listener: TcpListener,
+    local: Option<LocalListener>,
 }
 
 impl NodeSockets {
-    /// The owner of the poll has registered `listener`.
-    pub(crate) fn new(tcp: Tcp, listener: TcpListener) -> Self {
-        Self { tcp, listener }
+    /// The owner of the poll has registered both listeners.
+    pub(crate) fn new(sockets: Sockets, listener: TcpListener, local: Option<LocalListener>) -> Self {
+        Self { sockets, listener, local }
     }
 }
 
 impl Network for NodeSockets {
-    type Stream = TcpStream;
+    type Stream = Socket;
 
-    fn connect(&mut self, to: SocketAddr) -> io::Result<TcpStream> {
-        self.tcp.connect(to)
+    fn connect(&mut self, to: SocketAddr) -> io::Result<Socket> {
+        self.sockets.connect(to)
     }
 
-    fn watch(&mut self, stream: &mut TcpStream, token: usize) -> io::Result<()> {
-        notice_when_gone(stream)?;
-        self.tcp.watch(stream, token)
+    fn watch(&mut self, stream: &mut Socket, token: usize) -> io::Result<()> {
+        if let Socket::Tcp(stream) = stream {
+            notice_when_gone(stream)?;
+        }
+        self.sockets.watch(stream, token)
     }
 
-    fn unwatch(&mut self, stream: &mut TcpStream) {
-        self.tcp.unwatch(stream);
+    fn unwatch(&mut self, stream: &mut Socket) {
+        self.sockets.unwatch(stream);
     }
 }
 
 impl Listener for NodeSockets {
-    fn accept(&mut self) -> io::Result<TcpStream> {
-        self.listener.accept().map(|(stream, _)| stream)
+    fn accept(&mut self) -> io::Result<Socket> {
+        match (self.listener.accept(), &self.local) {
+            (Err(error), Some(local)) if error.kind() == io::ErrorKind::WouldBlock => local.accept(),
+            (accepted, _) => accepted.map(|(stream, _)| Socket::Tcp(stream)),
+        }
     }
 }
 

@@ -10,6 +10,10 @@ use super::{Replica, SNAPSHOT_RETRY_NS};
 use crate::error::ReplicaError;
 use crate::host::Host;
 
+/// With memory durability, a full segment is synced after one to two times this delay, in ns. While the disk is busy, appends wait for the journal of the
+/// file system; a log that is trimmed within this time keeps the disk idle.
+const SYNC_DELAY_NS: u64 = 5_000_000_000;
+
 impl<D: Disk> Replica<D> {
     /// Work for idle moments: prepares the next segment, takes and saves snapshots of the core, trims the log, verifies parts that were not read at the
     /// start, checks the free space of the disk, and writes frames that had no room before. Returns false when there is no room for a segment or a snapshot;
@@ -67,6 +71,11 @@ impl<D: Disk> Replica<D> {
         self.core.note_space(space.is_low || self.is_full);
         if !self.log.is_saving() {
             self.start_saving(now)?;
+        }
+        let (old_end, due_ns) = self.next_sync;
+        if now.monotonic_ns >= due_ns {
+            self.log.defer_syncs(old_end);
+            self.next_sync = (self.log.end(), now.monotonic_ns + SYNC_DELAY_NS);
         }
         self.log.maintain()
     }

@@ -140,5 +140,5 @@ pub(super) fn checksum(length: usize, message: &[u8]) -> u32 {
     let covered_to = if is_append { length.min(ENVELOPE_BYTES + APPEND_BODY_BYTES) } else { length };
     let mut seed = [0; 8];
     bytes::put(&mut seed, 0, (length as u64).to_le_bytes());
-    crc32c::crc32c_append(crc32c::crc32c(&seed), &message[COVERED_FROM..covered_to])
+    crate::crc::append(crate::crc::append(0, &seed), &message[COVERED_FROM..covered_to])
 }

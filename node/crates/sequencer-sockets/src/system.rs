@@ -1,0 +1,121 @@
+//! Sockets of the operating system, with a poll of mio.
+
+use std::io::{self, IoSlice, Read, Write};
+use std::net::SocketAddr;
+
+use mio::event::Event;
+use mio::net::{TcpStream, UnixStream};
+use mio::{Interest, Registry, Token};
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg, sockopt};
+
+use crate::{Network, Ready, Stream, local};
+
+/// Connections that are registered with one poll.
+#[derive(Debug)]
+pub struct Sockets {
+    registry: Registry,
+    prefers_local: bool,
+}
+
+/// One connection.
+#[derive(Debug)]
+pub enum Socket {
+    /// Between any two hosts.
+    Tcp(TcpStream),
+    /// Between a client and a node on its host.
+    Local(UnixStream),
+}
+
+macro_rules! either {
+    ($socket:expr, $stream:ident => $call:expr) => {
+        match $socket {
+            Socket::Tcp($stream) => $call,
+            Socket::Local($stream) => $call,
+        }
+    };
+}
+
+impl Sockets {
+    /// Creates a network that connects by TCP.
+    pub fn tcp(registry: Registry) -> Self {
+        Self { registry, prefers_local: false }
+    }
+
+    /// Creates a network that connects by the Unix socket of a node where that is possible, and otherwise by TCP.
+    pub fn nearest(registry: Registry) -> Self {
+        Self { registry, prefers_local: local::is_enabled() }
+    }
+}
+
+impl Read for Socket {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        either!(self, stream => stream.read(into))
+    }
+}
+
+impl Write for Socket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        // Unlike `writev`, this skips the checks for files, and a closed connection raises no SIGPIPE.
+        let mut control = SendAncillaryBuffer::default();
+        Ok(either!(self, stream => sendmsg(stream, slices, &mut control, SendFlags::NOSIGNAL))?)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Stream for Socket {
+    fn take_error(&self) -> io::Result<Option<io::Error>> {
+        either!(self, stream => stream.take_error())
+    }
+
+    fn is_connected(&self) -> io::Result<bool> {
+        match either!(self, stream => stream.peer_addr().map(drop)) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Network for Sockets {
+    type Stream = Socket;
+
+    fn connect(&mut self, to: SocketAddr) -> io::Result<Socket> {
+        match self.prefers_local.then(|| local::connect(to)).flatten() {
+            Some(stream) => Ok(Socket::Local(stream)),
+            None => TcpStream::connect(to).map(Socket::Tcp),
+        }
+    }
+
+    fn watch(&mut self, socket: &mut Socket, token: usize) -> io::Result<()> {
+        match socket {
+            // The callers build the batches, so a small one must not wait for the next (Nagle's algorithm).
+            Socket::Tcp(stream) => stream.set_nodelay(true)?,
+            Socket::Local(stream) => sockopt::set_socket_send_buffer_size(stream, local::BUFFER_BYTES)?,
+        }
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        either!(socket, stream => self.registry.register(stream, Token(token), interest))
+    }
+
+    fn unwatch(&mut self, socket: &mut Socket) {
+        // Deregistration fails only for an unregistered socket, which needs none.
+        let _unregistered = either!(socket, stream => self.registry.deregister(stream));
+    }
+}
+
+impl From<&Event> for Ready {
+    fn from(event: &Event) -> Self {
+        Self {
+            token: event.token().0,
+            is_readable: event.is_readable() || event.is_read_closed() || event.is_error(),
+            is_writable: event.is_writable() || event.is_write_closed() || event.is_error(),
+            is_finished: event.is_read_closed(),
+        }
+    }
+}
