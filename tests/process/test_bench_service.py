@@ -25,7 +25,7 @@ def test_every_message_is_answered_once(service: str, replicas: int, tmp_path: P
     command = [
         *(sys.executable, "-m", "sequencer.cli", "bench", "--service", service, "--replicas", str(replicas)),
         *("--seconds", "0.5", "--warmup", "0.1", "--window", "100", "--idle", "wait", "-o", "json"),
-        *("--parent", str(tmp_path)),
+        *("--parent", str(tmp_path), "--keep-mib", "16"),
     ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=2 * WAIT_S, check=False)
     assert done.returncode == 0, done.stderr
@@ -33,6 +33,8 @@ def test_every_message_is_answered_once(service: str, replicas: int, tmp_path: P
     assert (figures["ok"], figures["damaged"]) == (True, 0)
     assert figures["received"] == figures["sent"] > 0
     assert (figures["service"], figures["replicas"]) == (service, replicas)
+    every, _, slowest = (sum(one["stages_us"].values()) for one in figures["waits"])
+    assert 0 < every <= slowest
     assert not list(tmp_path.iterdir()), "nothing is left behind"
 
 

@@ -6,8 +6,7 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
@@ -24,13 +23,16 @@ from sequencer.cli.local_cluster import LocalCluster, config_path, read_cluster
 from sequencer.cli.local_setup import RESERVE_BYTES, Wishes, prepare
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table
 from sequencer.cli.target import find_leader
+from sequencer.cli.watching.waits import waited_between
 from sequencer.node.config import MIB, Durability, Idle, Limits
 
 WARMUP_S = 5.0
 WARMUP_RATE = 20_000
 """Messages per second of the warm-up, independent of the measured load; see `sequencer-load`."""
 KEEP_MIB = 256
-STOP_WAIT_S = 10.0
+FILL_WINDOW_MIN = 100
+FILL_STEP_S = 0.25
+FILL_STEPS_MAX = 40
 READY_WAIT_S = 20.0
 PROMISES = {
     Durability.MEMORY: "page cache of a majority",
@@ -133,12 +135,28 @@ def bench(
         first = leader.status.node
         ordered = [addresses[first], *(at for node, at in addresses.items() if node != first)]
         with running_service(service, replicas, cluster=place.cluster, idle=idle, parent=parent) as hosts:
+
+            def run(**changes: float) -> dict[str, Any]:
+                settings = json.dumps(load | changes).encode()
+                return dict(json.loads(_native.run_load(place.cluster.cluster, ordered, settings)))
+
+            if place.pids and warmup:
+                # CPU time and waits shall cover only the measurement, so the warm-up is a run of its own.
+                load["warmup_seconds"] = 0
+                run(rate=WARMUP_RATE, window=1000, seconds=warmup)
+                if rate == 0 and window >= FILL_WINDOW_MIN:
+                    _fill(leader.client, keep_mib, lambda: run(seconds=FILL_STEP_S))
+            waits_before = leader.client.status().waits
             before = {node: cpu_s(pid) for node, pid in place.pids.items()}
             hosts_before = [cpu_s(pid) for pid in hosts]
-            report = json.loads(_native.run_load(place.cluster.cluster, ordered, json.dumps(load).encode()))
+            report = run()
             spent = {node: cpu_s(pid) - before[node] for node, pid in place.pids.items()}
             hosts_spent = [cpu_s(pid) - then for pid, then in zip(hosts, hosts_before, strict=True)]
             memory = {node: rss_kib(pid) // 1024 for node, pid in place.pids.items()}
+            if place.pids:
+                report["waits"] = msgspec.to_builtins(
+                    waited_between(waits_before, leader.client.status().waits)
+                )
     figures = {
         "peer": "sequencer",
         "version": version("sequencer"),
@@ -156,8 +174,7 @@ def bench(
         "ok": report["received"] == report["sent"] and report["damaged"] == 0,
     }
     if place.pids:
-        # CPU time covers the whole run including the warm-up, so count all of its messages.
-        messages = report["received"] + warmup * WARMUP_RATE
+        messages = report["received"]
         figures["leader_cpu_ns_per_message"] = round(spent[first] * 1e9 / max(1, messages))
         if hosts:
             figures["service_cpu_ns_per_message"] = round(max(hosts_spent) * 1e9 / max(1, messages))
@@ -165,6 +182,14 @@ def bench(
     _tell(figures, output)
     if not figures["ok"]:
         raise typer.Exit(ExitCode.FAILED)
+
+
+def _fill(leader: AdminClient, keep_mib: int, step: Callable[[], object]) -> None:
+    """Write until the nodes reuse their segments, as in a cluster that has run for a while. New pages cost more."""
+    for _ in range(FILL_STEPS_MAX):
+        if leader.status().positions.commit >= 3 * keep_mib * MIB:
+            return
+        step()
 
 
 def _tell(figures: dict[str, Any], output: Output) -> None:
@@ -210,15 +235,10 @@ def _place(directory: Path | None, parent: Path | None, wishes: Wishes) -> Itera
                 processes[node.id] = _start(own, node.id)
             yield Place(cluster, {node: process.pid for node, process in processes.items()})
         finally:
+            # A clean stop would sync a log that is deleted next.
             for process in processes.values():
-                process.terminate()
-            deadline = time.monotonic() + STOP_WAIT_S
-            for process in processes.values():
-                try:
-                    process.wait(max(0.0, deadline - time.monotonic()))
-                except subprocess.TimeoutExpired:
-                    process.kill()
-                    process.wait()
+                process.kill()
+                process.wait()
 
 
 def _start(directory: Path, node: int) -> subprocess.Popen[bytes]:

@@ -245,6 +245,19 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     ] = ()
 
 
+class WaitBucket(Struct, frozen=True, kw_only=True):
+    """Messages that this node acknowledged after a similar time, estimated from samples."""
+
+    below_us: Annotated[int, Meta(description="They took less than this, and at least half of it.")]
+    messages: int
+    stages_us: Annotated[
+        dict[str, int],
+        Meta(
+            description="Sum of their times in `admission`, `replication`, `disk`, `notification` and `scheduler`."
+        ),
+    ]
+
+
 class NodeStatus(Struct, frozen=True, kw_only=True):
     """Status of one node."""
 
@@ -304,6 +317,9 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
             description="Outputs of replicas beyond the 256 that are counted separately, without refused outputs."
         ),
     ] = 0
+    waits: Annotated[
+        tuple[WaitBucket, ...], Meta(description="Where messages have waited since the start.")
+    ] = ()
     uptime_s: float = 0.0
 
 

@@ -9,6 +9,7 @@ from sequencer.cli.watching.durations import Percentiles
 from sequencer.cli.watching.log_metrics import LogLook
 from sequencer.cli.watching.node_status import HostLook
 from sequencer.cli.watching.service_metrics import DivergenceSeen
+from sequencer.cli.watching.waits import Waited, WaitWindow
 from sequencer.node.status import ServiceStatus
 
 
@@ -103,6 +104,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     services: tuple[ServicePart, ...]
     nodes: tuple[NodePart, ...]
     errors: tuple[str, ...]
+    waits: tuple[Waited, ...] = ()
 
 
 _Totals = dict[tuple[int, int], int]
@@ -118,6 +120,7 @@ class Reporter:
     def __init__(self, *, window_s: float) -> None:
         self._window_s = window_s
         self._totals: deque[tuple[float, _Totals]] = deque()
+        self._waits = WaitWindow(window_s)
 
     def report(
         self, log: LogLook, asked: list[Asked], hosts: list[HostLook], errors: list[str], now_s: float
@@ -164,6 +167,7 @@ class Reporter:
             services=tuple(services),
             nodes=tuple(_node(one, commit) for one in asked),
             errors=tuple(errors),
+            waits=self._waits.look(status),
         )
 
     def _shares(self, totals: _Totals, now_s: float) -> dict[tuple[int, int], float]:

@@ -16,6 +16,7 @@ _SERVICES = (
 _REPLICAS = ("service", "replica", "wins", "first", "repeated", "refused", "last k", "lag", "state")
 _TYPES = ("service", "replica", "schema", "samples", "mean", "p50 up to", "p99 up to")
 _STEADY_BYTES_PER_S = 1024
+_STAGES = ("admission", "replication", "disk", "notification", "scheduler")
 _NODES = ("node", "role", "term", "commit", "durable", "lag", "disk free", "admin")
 
 
@@ -37,6 +38,9 @@ def parts(report: Report) -> Iterator[RenderableType]:
     if any(one.host and one.host.processing for service in report.services for one in service.replicas):
         yield Text("")
         yield _types(report)
+    if report.waits:
+        yield Text("")
+        yield _waits(report)
     if report.nodes:
         yield Text("")
         yield _nodes(report)
@@ -80,6 +84,17 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
             yield f"The disk of node {node.node} has reached its reserve.", "red"
     for error in report.errors:
         yield error, "red"
+
+
+def _waits(report: Report) -> Table:
+    rows = [
+        (
+            one.messages,
+            *(f"{us:,.0f} us" for us in (sum(one.stages_us.values()), *map(one.stages_us.get, _STAGES))),
+        )
+        for one in report.waits
+    ]
+    return make_table(("messages", "on the leader", *_STAGES), rows, right=("on the leader", *_STAGES))
 
 
 def _services(report: Report) -> Table:
