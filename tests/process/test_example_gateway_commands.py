@@ -93,7 +93,7 @@ def test_a_refused_command_stays_refused_when_its_copy_arrives() -> None:
             one.link.release()
             await client.hear("execution")
             await client.say(**{**NEW, "clOrdId": 2})
-            assert (await client.hear_any("error", "execution")).get("code") == "stale"
+            assert (await client.hear("error"))["code"] == "stale"
             assert len(one.link.published) == 1
 
     asyncio.run(story())
