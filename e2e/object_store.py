@@ -102,6 +102,8 @@ def _pod() -> dict[str, Any]:
         "kind": "Pod",
         "metadata": {"name": "s3", "labels": {"app": "s3"}},
         "spec": {
+            # Nothing would create the pod again after an eviction from a failed Kubernetes node.
+            "tolerations": [{"operator": "Exists"}],
             "containers": [
                 {
                     "name": "s3",

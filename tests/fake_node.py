@@ -41,6 +41,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # noqa: ANN401  # any field 
                 "matched": 4096 if number < 3 else None,
                 "is_connected": number < 3,
                 "is_alive": number < 3,
+                "supported_version": 2 if number < 3 else None,
             }
             for number in (1, 2, 3)
         ],
@@ -61,6 +62,11 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # noqa: ANN401  # any field 
         "services": [],
         "unattributed_outputs": 0,
         "uptime_s": 1.5,
+        "takeover_ns": None,
+        "cluster_version": 1,
+        "supported_version": 2,
+        "checkpoint": None,
+        "waits": [],
         "a_field_of_the_next_release": True,
     }
     return tree | changes

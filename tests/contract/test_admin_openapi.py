@@ -35,6 +35,8 @@ PROMISED = {
     ("delete", "/v1/services/{service_id}"),
     ("post", "/v1/services/{service_id}/promote"),
     ("post", "/v1/trim"),
+    ("post", "/v1/checkpoint"),
+    ("post", "/v1/finalize"),
     ("post", "/v1/claim/give-up"),
     ("post", "/v1/lease"),
     ("put", "/v1/log-level"),

@@ -84,6 +84,8 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
             compared(replica, 10)
         new[0].kill()
         new[0].again()
+        # The comparison begins again, at the end of the log.
+        new[0].wait_for_text("(?s)(another version is active.*){2}")
         asker.ask(500)
         asker.until_answered()
         promote(cluster, "both", *states)

@@ -47,7 +47,7 @@ LINE = re.compile(
 )
 FILE = re.compile(r"^\d+<(?P<path>(?:\\x[0-9a-f]{2})+)>")
 SEGMENT_WRITE = re.compile(r'"(?:\.\.\.)?, \d+, (?P<offset>\d+)\) += (?P<done>\d+) ')
-SOCKET_SEND = re.compile(r'^\d+<TCP[^"]*>, "(?P<data>(?:\\x[0-9a-f]{2})+)"')
+SOCKET_SEND = re.compile(r'^\d+<(?:TCP|UNIX).*?\]>, (?:\{[^"]*iov_base=)?"(?P<data>(?:\\x[0-9a-f]{2})+)"')
 SYNC_DONE = re.compile(r"\) += 0 <(?P<took_s>[\d.]+)>$")
 
 

@@ -20,6 +20,8 @@ def answered(path: Path) -> Bank:
         for cents in range(1, 200):
             bank.deposit(cents)
             bank.turn(host, 2)
+            # No snapshot begins while the previous one is written.
+            host.keeper.finish()
         bank.turn(host)
     return bank
 
