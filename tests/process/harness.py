@@ -218,6 +218,10 @@ class Cluster:
         except FileNotFoundError:
             return ""
 
+    def wait_for_log(self, node: int, text: str) -> None:
+        """Wait until a node has logged this text. It logs a change some time after its status shows it."""
+        wait_for(lambda: text in self.log_text(node) or None, f"{text!r} in the log of node {node}")
+
     def explain(self, error: BaseException) -> None:
         """Add the end of each node's log output to an error."""
         for node in self.configs:

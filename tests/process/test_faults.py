@@ -218,7 +218,7 @@ def test_a_bit_flips_while_a_follower_is_down(small: Cluster) -> None:
             return True if status and status.claim and status.claim.damaged else None
 
         wait_for(look, "a node that knows of its damage")
-        assert "may have lost acknowledged bytes" in small.log_text(follower)
+        small.wait_for_log(follower, "may have lost acknowledged bytes")
         small.start(*others)
         load.wait_for_more()
         load.finish("a flipped bit of a follower that was down")

@@ -307,7 +307,7 @@ def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_n
             one.wait_for_text("a node watches this process")
         east.kill()
         doors.wait_until_it_speaks(west)
-        assert "a gateway has died" in cluster.log_text(1), "it did not wait for the timeout"
+        cluster.wait_for_log(1, "a gateway has died")
         east.again()
         east.wait_for_text(IN_LINE, count=2)
         # A planned stop closes the session itself.
