@@ -22,6 +22,7 @@ from typing import Any
 from e2e.bring_up import bring_up
 from e2e.cluster import choose_provider, programs, until
 from e2e.exchange import GATEWAY, NAMESPACE, READY_S, Exchange, Trading
+from e2e.host_profile import Span, cpu_profile, host_pauses, without
 from e2e.images import IMAGES, image_named
 from e2e.installation import Installation
 from e2e.operated_cluster import KIND, Resource
@@ -155,32 +156,48 @@ def exchange_on_kubernetes() -> Iterator[Exchange]:
             provider.down()
 
 
-def measure(exchange: Exchange, names: list[str], rounds: int, rate: float) -> list[dict[str, Any]]:
+def observe(event: Callable[[], None], trading: Trading, *, has_profile: bool) -> dict[str, Any]:
+    """Cause one event, and return what the clients have noticed."""
+    with host_pauses() as pauses, cpu_profile() if has_profile else contextlib.nullcontext() as profile:
+        trading.wait_for_more()
+        trading.restart_clocks()
+        began_s = time.monotonic()
+        event()
+        trading.wait_for_more()
+        longest_ms = trading.longest_gap_ms
+        clients = [list(zip(load.dues_s, load.trips_s, strict=False)) for load in trading.loads.values()]
+    own_s = max(without(wait, pauses) for trips in clients for wait in _waits(trips))
+    return {
+        "longest_wait_ms": longest_ms,
+        "without_pauses_ms": round(own_s * 1000, 1),
+        "round_trip_ms": {key: round(us / 1000, 1) for key, us in trading.round_trips_us().items()},
+        "took_s": round(time.monotonic() - began_s, 1),
+        "profile": profile,
+        "pauses": [(round(first_s - began_s, 3), round(last_s - began_s, 3)) for first_s, last_s in pauses],
+        "trips": [(due_s - began_s, trip_s * 1000) for trips in clients for due_s, trip_s in trips],
+    }
+
+
+def _waits(trips: list[tuple[float, float]]) -> Iterator[Span]:
+    """Yield the times in which a client had a due command and received no decision."""
+    decided_s = 0.0
+    for due_s, trip_s in trips:
+        yield max(decided_s, due_s), (decided_s := due_s + trip_s)
+
+
+def measure(
+    exchange: Exchange, names: list[str], rounds: int, rate: float, *, has_profile: bool
+) -> list[dict[str, Any]]:
     """Cause all events, several times in turn, while clients trade; return one result for each."""
     events, found = Events(exchange), list[dict[str, Any]]()
 
     def disturb(trading: Trading) -> None:
-        trading.wait_for_more()
         for number in range(rounds):
             for name in names:
-                trading.restart_clocks()
-                began_s = time.monotonic()
-                event: Callable[[], None] = getattr(events, name)
-                event()
-                trading.wait_for_more()
-                trips = [
-                    (round(due_s - began_s, 4), round(trip_s * 1000, 2))
-                    for load in trading.loads.values()
-                    for due_s, trip_s in zip(load.dues_s.copy(), load.trips_s.copy(), strict=False)
-                ]
-                one = {"event": name, "round": number + 1, "longest_wait_ms": trading.longest_gap_ms}
-                figures = {key: round(us / 1000, 1) for key, us in trading.round_trips_us().items()}
-                say(
-                    json.dumps(
-                        one | {"round_trip_ms": figures, "took_s": round(time.monotonic() - began_s, 1)}
-                    )
-                )
-                found.append(one | {"trips": trips})
+                one = {"event": name, "round": number + 1}
+                one |= observe(getattr(events, name), trading, has_profile=has_profile)
+                say(json.dumps({key: value for key, value in one.items() if key != "trips"}))
+                found.append(one)
 
     _, proof = exchange.trade(rate / 2, disturb)
     if proof.faults:
@@ -190,7 +207,7 @@ def measure(exchange: Exchange, names: list[str], rounds: int, rate: float) -> l
 
 
 def plot(results: list[dict[str, Any]], path: Path) -> None:
-    """Draw the round-trip times around the last event of each kind."""
+    """Draw the round-trip times around the last event of each kind; pauses of the host are orange."""
     import matplotlib
 
     matplotlib.use("Agg")
@@ -202,6 +219,8 @@ def plot(results: list[dict[str, Any]], path: Path) -> None:
     top_ms = max(trip_ms for one in last.values() for _, trip_ms in one["trips"])
     for axis, (name, one) in zip(axes.flat, last.items(), strict=False):
         axis.plot(*zip(*one["trips"], strict=True), ".", markersize=2)
+        for pause in one["pauses"]:
+            axis.axvspan(*pause, color="orange", alpha=0.4, linewidth=0)
         axis.set_title(f"{name.replace('_', ' ')}: longest wait {one['longest_wait_ms']:.0f} ms", fontsize=9)
         axis.set_ylim(0, 1.05 * top_ms)
         axis.grid(visible=True, alpha=0.3)
@@ -222,13 +241,15 @@ def main() -> None:
         "--rate", type=float, default=100.0, help="commands per second, of two accounts together"
     )
     parser.add_argument("--plot", type=Path, help="file for the plot, such as waits.png")
+    parser.add_argument("--profile", action="store_true", help="also show who uses and awaits the cores")
     wishes = parser.parse_args()
     names = wishes.event or list(EVENTS)
     with exchange_on_kubernetes() as exchange:
-        results = measure(exchange, names, wishes.rounds, wishes.rate)
+        results = measure(exchange, names, wishes.rounds, wishes.rate, has_profile=wishes.profile)
     for name in names:
-        waits = sorted(one["longest_wait_ms"] for one in results if one["event"] == name)
-        say(f"{name}: median {statistics.median(waits):.0f} ms, {waits[0]:.0f} to {waits[-1]:.0f} ms")
+        for key in ("longest_wait_ms", "without_pauses_ms"):
+            waits = sorted(one[key] for one in results if one["event"] == name)
+            say(f"{name}, {key}: median {statistics.median(waits):.0f}, {waits[0]:.0f} to {waits[-1]:.0f}")
     if wishes.plot:
         plot(results, wishes.plot)
 
