@@ -7,7 +7,6 @@ Usage: bench_cluster.py [gaps] [readers] [memory] [--seconds N] [--rounds N]
 """
 
 import argparse
-import asyncio
 import json
 import os
 import signal
@@ -18,17 +17,27 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from sequencer.cli.bench import WARMUP_RATE, cpu_s, rss_kib
-from sequencer.client import Client
+from sequencer import _native
+from sequencer.cli.admin_client import AdminClient
+from sequencer.cli.bench import cpu_s, rss_kib, running_cluster
+from sequencer.cli.local_setup import Wishes
+from sequencer.cli.target import find_leader
+from sequencer.node.config import MIB, Durability, Idle, Limits
 
 RATE = 1_000
-READERS = 10
-READERS_RATE = 50_000
+READERS = (
+    ("10 local readers of the leader's files", 10, "leader", False, 0),
+    ("10 TCP subscribers at the leader", 10, "leader", True, 0),
+    ("100 TCP subscribers at any node", 100, "any", True, 20_000),
+    ("100 TCP subscribers at the leader", 100, "leader", True, 20_000),
+)
+"""Name, number and node of the readers, whether they use only TCP, and the rate of the load; 0 for window 1000."""
 WARMUP_S = 2.0
 STOP_WAIT_S = 20.0
 LOOK_EVERY_S = 0.05
@@ -86,7 +95,8 @@ def main() -> int:
         print(json.dumps(gaps("kill -9 of the leader", kill_leader, wishes.rounds)), flush=True)
         print(json.dumps(gaps("transfer of the leader", transfer, wishes.rounds)), flush=True)
     if "readers" in wishes.what:
-        print(json.dumps(readers()), flush=True)
+        for figures in readers(wishes.rounds):
+            print(json.dumps(figures), flush=True)
     if "memory" in wishes.what:
         print(json.dumps(memory(wishes.seconds)), flush=True)
     return 0
@@ -122,45 +132,65 @@ def transfer(dev: Dev) -> None:
     dev.run("leader", "transfer")
 
 
-def readers() -> Figures:
-    """Measure the CPU time of the leader per message, without readers and with readers on the followers."""
-    spent = []
-    for count in (0, READERS):
-        with cluster("--durability", "memory", "--idle", "wait") as dev:
-            stop = threading.Event()
-            reading = threading.Thread(target=asyncio.run, args=(read(dev, count, stop),))
-            reading.start()
-            pid = dev.pids[dev.leader]
-            before = cpu_s(pid)
-            figures = load(dev, rate=READERS_RATE, seconds=6.0)
-            messages = figures["received"] + WARMUP_RATE * WARMUP_S
-            spent.append((cpu_s(pid) - before) * 1e9 / messages)
-            stop.set()
-            reading.join()
-    return {
-        "what": f"CPU time of the leader per message, with {READERS} readers on followers",
-        "rate": READERS_RATE,
-        "ns_without": round(spent[0]),
-        "ns_with": round(spent[1]),
-        "ratio": round(spent[1] / spent[0], 2),
-    }
+def readers(rounds: int) -> Iterator[Figures]:
+    """Measure the CPU time of the leader per message with readers, relative to a run without them just before."""
+    limits = Limits(reserve_bytes=MIB, retain_bytes=512 * MIB, snapshot_every_bytes=64 * MIB)
+    with running_cluster(
+        None, None, Wishes(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits)
+    ) as place:
+        name, addresses = place.cluster.cluster, [node.address for node in place.cluster.nodes]
+        admins = [AdminClient(node.admin) for node in place.cluster.nodes]
+        pid = place.pids[find_leader(admins, wait_s=STOP_WAIT_S).client.status().node]
+
+        def spent_s(rate: int, seconds: float = 1.5) -> float:
+            wishes = {
+                "size": 288,
+                "rate": rate,
+                "window": 1000,
+                "seconds": seconds,
+                "warmup_seconds": 0,
+                "idle": "wait",
+            }
+            before_s = cpu_s(pid)
+            report = json.loads(_native.run_load(name, addresses, json.dumps(wishes).encode()))
+            return (cpu_s(pid) - before_s) / int(report["received"])
+
+        spent_s(0, seconds=8.0)
+        for what, count, at, tcp_only, rate in READERS:
+            ratios = []
+            for _ in range(rounds):
+                alone_s = spent_s(rate)
+                with reading(name, addresses, count, at, tcp_only=tcp_only):
+                    ratios.append(spent_s(rate) / alone_s)
+            load = f"{rate:,}/s" if rate else "window 1000"
+            yield {"what": f"leader's CPU per message with {what}, {load}", "values": ratios, "unit": "times"}
 
 
-async def read(dev: Dev, count: int, stop: threading.Event) -> None:
-    """Run `count` subscriptions to the log, distributed over the followers."""
-    known = json.loads((dev.directory / "cluster.json").read_text(encoding="utf-8"))
-    addresses = [node["address"] for node in known["nodes"] if node["id"] != dev.leader]
+@contextmanager
+def reading(cluster: str, addresses: list[str], count: int, at: str, *, tcp_only: bool) -> Iterator[None]:
+    """Follow the log during the block, with one thread for each reader."""
+    os.environ["SEQUENCER_TCP_ONLY"] = str(int(tcp_only))
+    clients = [_native.Client(cluster, addresses) for _ in range(count)]
+    del os.environ["SEQUENCER_TCP_ONLY"]
+    has_begun, is_over = threading.Barrier(count + 1, timeout=STOP_WAIT_S), threading.Event()
 
-    async def follow(client: Client, address: str) -> None:
-        async for _ in client.subscribe_batches(None, at=address, verify=False):
+    def follow(client: _native.Client) -> None:
+        client.subscribe(None, at=at)
+        while all(event[0] != "frames" for event in client.poll(LOOK_EVERY_S)):
             pass
+        has_begun.wait()
+        while not is_over.is_set():
+            if any(event[0] == "subscription_ended" for event in client.poll(LOOK_EVERY_S)):
+                raise SystemExit("a reader has fallen behind the start of the log")
 
-    async with Client.from_directory(dev.directory) as client:
-        tasks = [asyncio.create_task(follow(client, addresses[n % len(addresses)])) for n in range(count)]
-        await asyncio.to_thread(stop.wait)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+    with ThreadPoolExecutor(count) as pool:
+        results = pool.map(follow, clients)
+        try:
+            has_begun.wait()
+            yield
+        finally:
+            is_over.set()
+        list(results)
 
 
 def memory(seconds: float) -> Figures:

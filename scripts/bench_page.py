@@ -46,10 +46,11 @@ and `--idle {idle}`. Figures are medians of {rounds} interleaved runs of {second
 
 - A message counts when it has returned to the client, and its round trip begins when it is due.
 - `limit` is a pipe without a protocol: it shows the cost of TCP and files alone. It writes only the payload, without
-  the 48 bytes of a frame's header, and rewrites one file of 256 MiB. `aeron` is Aeron Cluster with an echo in Java.
+  the 48 bytes of a frame's header, and rewrites one file of 256 MiB. With `whole frames`, it sends, writes and syncs
+  as many bytes as this project. `aeron` is Aeron Cluster with an echo in Java.
 - This project keeps 256 MiB of log, and fills its segments before a run at full speed; the peers start with new files.
   A longer log must reach the disk, which then limits the throughput.
-- Members use TCP, and local clients Unix sockets, except in the rows `TCP only`.
+- Members use TCP, and local clients Unix sockets and the files of the log, except in the rows `TCP only`.
 - `echo-python` and `echo-native` answer each message with a second frame in the log.
 
 {host}. [performance.md](../internals/performance.md) explains the gaps. Ratios in **bold** miss their target.
@@ -143,10 +144,10 @@ def _host() -> str:
 def _said(event: Figures) -> str:
     """Describe one measurement in words."""
     match event:
-        case {"longest_gap_ms": gaps, "rate": rate, "median_ms": median}:
-            return f"longest gap at {rate:,}/s: {', '.join(f'{gap:,.0f}' for gap in gaps)} ms; median {median:,.0f} ms"
-        case {"ns_without": before, "ns_with": after, "ratio": ratio, "rate": rate}:
-            return f"at {rate:,}/s: {before:,} ns without readers, {after:,} ns with readers, ratio {ratio}"
+        case {"longest_gap_ms": gaps, "rate": rate, "median_ms": middle}:
+            return f"longest gap at {rate:,}/s: {', '.join(f'{gap:,.0f}' for gap in gaps)} ms; median {middle:,.0f} ms"
+        case {"values": values, "unit": unit}:
+            return f"{median(values):.2f} {unit} ({min(values):.2f} to {max(values):.2f})"
         case {"throughput_per_s": per_s, "messages": messages}:
             return f"{per_s:,}/s over {messages:,} messages"
         case _:

@@ -9,6 +9,8 @@ not fail, so a killed process leaves its written data to the operating system.
 import asyncio
 import contextlib
 import errno
+import os
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -22,7 +24,7 @@ from sequencer.cli.exits import ExitCode, RefusedError
 from sequencer.cli.local_cluster import data_path
 from sequencer.client import Client
 from sequencer.errors import LogFullError
-from sequencer.node.config import MIB
+from sequencer.node.config import MIB, Durability
 from sequencer.node.status import Role
 
 FRAMES_AT = 4096
@@ -268,6 +270,22 @@ def test_a_bit_flips_on_the_leader_in_what_a_follower_lacks(small: Cluster) -> N
         load.wait_for_more()
         small.start(leader)
         load.finish("a flipped bit of the leader")
+
+
+def test_a_leader_whose_mapped_segment_fails_ends_at_once(tmp_path: Path) -> None:
+    with Cluster(tmp_path, durability=Durability.MEMORY) as cluster, Load(cluster) as load:
+        load.wait_for_more()
+        leader = cluster.leader()
+        (segment,) = cluster.log_directory(leader).glob("*.segment")
+        with frozen(cluster, leader):
+            content = segment.read_bytes()
+            # The kernel can no longer provide the mapped pages, as after an error of the disk.
+            os.truncate(segment, 0)
+        assert cluster.wait_for_end(leader) == -signal.SIGBUS
+        load.wait_for_more()
+        segment.write_bytes(content)
+        cluster.start(leader)
+        load.finish("SIGBUS of the leader")
 
 
 def wait_for_segments(cluster: Cluster, node: int, count: int = 4) -> None:

@@ -229,8 +229,9 @@ def _container(owner: Owner, spec: SequencerClusterSpec, member: Member) -> Json
                     "configMapKeyRef": {"name": members_name(owner.name), "key": init_key(member.id)}
                 },
             },
-            # An image without this setting ignores it.
+            # An image without these settings ignores them.
             {"name": "SEQUENCER_LIFELINE", "value": f"{DATA_PATH}/lifeline"},
+            {"name": "SEQUENCER_READERS_SOCKET", "value": "1"},
             *restore,
         ],
         **(store_credentials(spec.backup) if restore else {}),

@@ -40,7 +40,7 @@ from sequencer_operator.plan.versions import CODE_PATH, code_containers, write_l
 LINGER_S = 3.0
 """Time for which a stopping gateway still serves clients, while Kubernetes routes new ones to the others, in s."""
 MEMBERS_PATH = "/var/lib/sequencer-members"
-"""Directory in the container of a gateway with the data of the members on its Kubernetes node."""
+"""Directory in the container of a replica with the data of the members on its Kubernetes node."""
 
 
 def service_template_hash(facts: ServiceFacts) -> str:
@@ -160,7 +160,7 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
         pod["nodeSelector"] = dict(spec.placement.node_selector)
     if spec.state.type is StateType.EPHEMERAL:
         pod["volumes"].append({"name": "state", "emptyDir": {}})
-    if _has_lifeline(facts):
+    if facts.data_path:
         path = {"path": facts.data_path, "type": "DirectoryOrCreate"}
         pod["volumes"].append({"name": "members", "hostPath": path})
     if spec.config is not None:
@@ -170,9 +170,15 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
     return pod
 
 
-def _has_lifeline(facts: ServiceFacts) -> bool:
-    """Return whether a member on the same Kubernetes node can see that a gateway has died."""
-    return facts.spec.kind is ServiceKind.GATEWAY and bool(facts.data_path)
+def _members(facts: ServiceFacts) -> list[JsonObject]:
+    """Return the variables by which a process finds the member on its Kubernetes node.
+
+    It reads the log in the member's files. The member also sees when a gateway has died.
+    """
+    found: list[JsonObject] = [{"name": "SEQUENCER_MEMBERS_DIR", "value": MEMBERS_PATH}]
+    if facts.spec.kind is ServiceKind.GATEWAY:
+        found.append({"name": "SEQUENCER_LIFELINE", "value": f"{MEMBERS_PATH}/*/lifeline"})
+    return found
 
 
 def _container(facts: ServiceFacts) -> JsonObject:
@@ -190,7 +196,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
     if spec.config is not None:
         mounts.append({"name": "config", "mountPath": CONFIG_PATH, "readOnly": True})
 
-    if _has_lifeline(facts):
+    if facts.data_path:
         mounts.append({"name": "members", "mountPath": MEMBERS_PATH, "readOnly": True})
 
     def from_field(path: str) -> JsonObject:
@@ -218,11 +224,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
             {"name": "SEQUENCER_CHECK_CODE", "value": "1"}
             if spec.kind is ServiceKind.MACHINE
             else {"name": "SEQUENCER_LINGER_S", "value": f"{LINGER_S:g}"},
-            *(
-                [{"name": "SEQUENCER_LIFELINE", "value": f"{MEMBERS_PATH}/*/lifeline"}]
-                if _has_lifeline(facts)
-                else []
-            ),
+            *(_members(facts) if facts.data_path else []),
             *({"name": one.name, "value": one.value} for one in spec.env),
         ],
         **store_credentials(backup),

@@ -50,6 +50,8 @@ pub struct Client<S: System = Os> {
     lookups: [Option<Lookup>; 2],
     /// Connection attempts so far. If a name has several addresses, each attempt uses the next one.
     attempts: [usize; 2],
+    /// The node's files contain frames that were not delivered yet.
+    has_local_frames: bool,
     system: S,
 }
 
@@ -98,6 +100,7 @@ impl<S: System> Client<S> {
             names,
             lookups: [None, None],
             attempts: [0; 2],
+            has_local_frames: false,
             system,
             settings,
         })
@@ -294,6 +297,10 @@ impl<S: System> Client<S> {
                 self.lose(purpose, &why, now_ns, on_event);
             }
         }
+        match self.system.local_log() {
+            Some(log) => self.has_local_frames = log.turn(self.engine.subscription.as_mut(), on_event),
+            None => self.engine.subscription.iter_mut().for_each(|held| held.give_up_files()),
+        }
         // Check timeouts only after received messages were processed: a caller that polls late must not mistake its own pause for a silent node.
         self.plan_all(now_ns, on_event);
         self.say_all(now_ns, on_event);
@@ -306,7 +313,7 @@ impl<S: System> Client<S> {
 
     /// Longest time that the poll may wait.
     fn wait(&self, now_ns: u64, timeout: Option<Duration>) -> Option<Duration> {
-        if self.links.iter().any(Link::is_readable) {
+        if self.has_local_frames || self.links.iter().any(Link::is_readable) {
             return Some(Duration::ZERO);
         }
         let lookups = self.lookups.iter().flatten().map(|lookup| lookup.until_ns);

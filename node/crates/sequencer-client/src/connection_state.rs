@@ -8,7 +8,7 @@
 //! closed when the node does not reply in time, and when the node is cut off from the cluster: it has known no leader for three seconds.
 
 use sequencer_protocol::{Leader, Welcomed};
-use sequencer_wire::{NodeId, Term};
+use sequencer_wire::{ClusterVersion, NodeId, Term};
 
 use crate::error::Disconnect;
 use crate::event::Purpose;
@@ -77,7 +77,9 @@ pub(crate) struct ConnectionState {
     /// Start of the current stage, in ns.
     stage_ns: u64,
     pub(crate) address: String,
-    node: NodeId,
+    pub(crate) node: NodeId,
+    /// The node understands `Ask::Locate`.
+    pub(crate) can_locate: bool,
     view: View,
     view_ns: u64,
     /// Newest term that any node has named.
@@ -105,6 +107,7 @@ impl ConnectionState {
             stage_ns: 0,
             address: String::new(),
             node: NodeId(0),
+            can_locate: false,
             view: View::None,
             view_ns: 0,
             term: Term::NONE,
@@ -209,6 +212,7 @@ impl ConnectionState {
     pub(crate) fn welcomed(&mut self, welcomed: &Welcomed, now_ns: u64) {
         self.enter(Stage::Up, now_ns);
         self.node = welcomed.node;
+        self.can_locate = welcomed.supported > ClusterVersion::FIRST;
         (self.view, self.view_ns, self.heard_ns) = (View::None, now_ns, now_ns);
         (self.works_ns, self.owes_ns, self.ping_tag) = (None, None, None);
     }

@@ -227,6 +227,12 @@ impl Engine {
     /// Returns the next action for a connection. A returned [`Plan::Dial`] counts as started.
     pub(crate) fn plan(&mut self, purpose: Purpose, now_ns: u64) -> Plan {
         let is_needed = self.is_needed(purpose);
+        let reader = &mut self.connections[Purpose::Reader as usize];
+        if self.addresses.len() > 1
+            && self.subscription.as_mut().is_some_and(|held| held.moves_on(&reader.address, now_ns))
+        {
+            reader.leave(Disconnect::Crowded);
+        }
         self.connection(purpose).plan(is_needed, now_ns)
     }
 
@@ -280,7 +286,7 @@ impl Engine {
         if let Some(subscription) = subscription.as_mut().filter(|held| held.purpose() == purpose)
             && (purpose == Purpose::Reader || connection.is_leader_here())
         {
-            subscription.ask(into, tags, now_ns);
+            subscription.ask(into, tags, connection.can_locate, now_ns);
         }
         if is_pinged && now_ns >= connection.ping_due_ns() {
             // No session has this id. Every node replies that it does not lead, or that it knows no such session.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token, Waker};
-use sequencer_sockets::{Network, Ready, Sockets};
+use sequencer_sockets::{Network, Ready, Sockets, is_local_enabled};
+
+use crate::local_log::LocalLog;
 
 const WAKER: Token = Token(0);
 
@@ -16,6 +18,11 @@ pub trait System {
 
     /// Returns the network.
     fn network(&mut self) -> &mut Self::Network;
+
+    /// Returns the reader for the files of a node on this host; `None` if all frames have to arrive over connections.
+    fn local_log(&mut self) -> Option<&mut LocalLog> {
+        None
+    }
 
     /// Waits until something happens, for at most `timeout` (`None`: without limit; zero: does not wait), and reports the readiness of connections.
     ///
@@ -36,6 +43,7 @@ pub trait System {
 /// The operating system.
 pub struct Os {
     sockets: Sockets,
+    local_log: Option<LocalLog>,
     pub(crate) poll: Poll,
     pub(crate) waker: Arc<Waker>,
     events: Events,
@@ -47,8 +55,10 @@ impl Os {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
         let registry = poll.registry().try_clone()?;
+        let local_log =
+            if tcp_only || !is_local_enabled() { None } else { Some(LocalLog::new(registry.try_clone()?)) };
         let sockets = if tcp_only { Sockets::tcp(registry) } else { Sockets::nearest(registry) };
-        Ok(Self { sockets, poll, waker, events: Events::with_capacity(16), start: Instant::now() })
+        Ok(Self { sockets, local_log, poll, waker, events: Events::with_capacity(16), start: Instant::now() })
     }
 }
 
@@ -57,6 +67,10 @@ impl System for Os {
 
     fn network(&mut self) -> &mut Sockets {
         &mut self.sockets
+    }
+
+    fn local_log(&mut self) -> Option<&mut LocalLog> {
+        self.local_log.as_mut()
     }
 
     fn wait(&mut self, timeout: Option<Duration>, on_ready: &mut dyn FnMut(Ready)) -> io::Result<()> {

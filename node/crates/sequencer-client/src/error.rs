@@ -186,6 +186,9 @@ pub enum Disconnect {
         /// The requested position.
         position: Position,
     },
+    /// The client moves its subscription from the leader to a follower.
+    #[error("the leader has enough subscribers")]
+    Crowded,
     /// The client no longer needs the connection.
     #[error("the connection is no longer needed")]
     Unneeded,

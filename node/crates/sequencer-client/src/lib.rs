@@ -13,6 +13,7 @@ mod engine;
 mod environment;
 mod error;
 mod event;
+mod local_log;
 mod node_messages;
 mod outputs;
 mod queries;
@@ -31,6 +32,7 @@ pub use client::Client;
 pub use environment::{Os, System};
 pub use error::{ClientError, Disconnect};
 pub use event::{Event, Purpose, Refusal};
+pub use local_log::LocalLog;
 pub use settings::{OutputSettings, SESSION_WINDOW_BYTES_MAX, SessionSettings, Settings, SubscribeAt};
 
 // Types of the protocol that callers need.

@@ -9,7 +9,7 @@ use crate::event::{Event, Purpose};
 use crate::query_offers::Serving;
 use crate::refusals::Outlook;
 use crate::session::State;
-use crate::subscription::{AfterEnd, Subscription};
+use crate::subscription::{AfterEnd, Offer, Subscription};
 
 impl Engine {
     /// Handles a completed handshake.
@@ -40,7 +40,7 @@ impl Engine {
         connection.lost(why, now_ns);
         on_event(Event::Disconnected { purpose, address: &connection.address, why });
         if let Some(subscription) = self.subscription.as_mut().filter(|held| held.purpose() == purpose) {
-            subscription.tag = None;
+            subscription.on_lost();
         }
         if purpose == Purpose::Leader {
             self.has_to_unsubscribe = false;
@@ -93,12 +93,21 @@ impl Engine {
                 }
             }
             Tell::Frames { from, previous, commit, frames } => {
-                let is_wanted =
-                    |held: &&mut Subscription| held.tag == Some(head.tag) && held.purpose() == purpose;
+                let is_wanted = |held: &&mut Subscription| held.expects(purpose, head.tag);
                 let Some(subscription) = self.subscription.as_mut().filter(is_wanted) else { return Ok(()) };
                 subscription.on_frames(from, previous, frames)?;
                 on_event(Event::Frames { from, previous, commit, frames });
                 self.connection(purpose).works(now_ns);
+                Ok(())
+            }
+            Tell::Located { token, directory, is_crowded } => {
+                let node = self.connection(purpose).node;
+                if let Some(subscription) =
+                    self.subscription.as_mut().filter(|held| held.purpose() == purpose)
+                {
+                    subscription
+                        .on_located(Offer { node, token, directory: directory.to_owned() }, is_crowded);
+                }
                 Ok(())
             }
             Tell::Answer { json } => self.on_answer(purpose, head.tag, json, now_ns, on_event),
@@ -107,6 +116,9 @@ impl Engine {
                 on_event(Event::Leader { purpose, leader });
                 if purpose == Purpose::Reader {
                     self.connection(Purpose::Leader).told_elsewhere(&leader, now_ns);
+                    if let Some(subscription) = &mut self.subscription {
+                        subscription.has_to_locate |= leader.is_here;
+                    }
                 }
                 match change {
                     Change::None => {}
@@ -136,8 +148,7 @@ impl Engine {
                 Ok(())
             }
             Tell::Ended { reason, position } => {
-                let is_wanted =
-                    |held: &&mut Subscription| held.tag == Some(head.tag) && held.purpose() == purpose;
+                let is_wanted = |held: &&mut Subscription| held.expects(purpose, head.tag);
                 let Some(subscription) = self.subscription.as_mut().filter(is_wanted) else { return Ok(()) };
                 match subscription.on_ended(reason, position, now_ns) {
                     AfterEnd::AskAgain => {}

@@ -20,7 +20,7 @@ pub struct Settings {
     /// `host:port` of one or more members. The system resolves host names on another thread, each time a connection is made. While no name server answers,
     /// the client uses the last known address.
     pub addresses: Vec<String>,
-    /// Whether to use TCP even for a node on this host, instead of its Unix socket.
+    /// Whether to use TCP even for a node on this host, instead of its Unix socket and its files.
     pub tcp_only: bool,
     /// Name of the credentials.
     pub identity: String,

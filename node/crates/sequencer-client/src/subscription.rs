@@ -4,7 +4,7 @@
 //! frames advance the position, and the client requests frames from there on at every new connection.
 
 use sequencer_protocol::{Ask, EndReason};
-use sequencer_wire::{Frames, Position, Term};
+use sequencer_wire::{Frames, NodeId, Position, Term};
 
 use crate::error::Disconnect;
 use crate::event::Purpose;
@@ -14,6 +14,7 @@ use crate::settings::SubscribeAt;
 /// Time for which nodes may deny that a position exists before the client believes it: a node that lags behind denies it too.
 const PATIENCE_NS: u64 = 2_000_000_000;
 const ASK_AGAIN_NS: u64 = 20_000_000;
+const MOVE_AGAIN_NS: u64 = 10_000_000_000;
 
 /// Next step after a node has ended the subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +25,29 @@ pub(crate) enum AfterEnd {
     AskAgain,
     /// Ask another node.
     Elsewhere,
+}
+
+/// Location of a node's log.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Offer {
+    pub(crate) node: NodeId,
+    pub(crate) token: u64,
+    pub(crate) directory: String,
+}
+
+/// Where the frames of the current node come from. They come from the connection in every state except `Files`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// The node has not named its files.
+    Undecided,
+    /// The node has named its files.
+    Offered(Offer),
+    /// The client is opening the files.
+    Opening,
+    /// The client reads the files, and ignores frames that still arrive.
+    Files { is_announced: bool },
+    /// The files are not available.
+    Connection,
 }
 
 /// See the module's description.
@@ -41,6 +65,14 @@ pub(crate) struct Subscription {
     /// The position is known to be a frame boundary, because adjacent frames were read.
     is_sure: bool,
     refused_since_ns: Option<u64>,
+    pub(crate) source: Source,
+    /// The current node has sent frames, so it has accepted the position.
+    is_confirmed: bool,
+    /// The client has to ask where the log is, and whether the node is crowded.
+    pub(crate) has_to_locate: bool,
+    is_crowded: bool,
+    /// When a client that had to return to the crowded leader tries the followers again, in ns.
+    move_again_ns: u64,
 }
 
 impl Subscription {
@@ -49,7 +81,21 @@ impl Subscription {
         // No frame precedes the start of the log, so there is no term before it, and the position is valid in every log.
         let (is_sure, term) =
             if from == Some(Position::START) { (true, Some(Term::NONE)) } else { (false, None) };
-        Self { at, position: from, term, verifies, tag: None, ask_ns: 0, is_sure, refused_since_ns: None }
+        Self {
+            at,
+            position: from,
+            term,
+            verifies,
+            tag: None,
+            ask_ns: 0,
+            is_sure,
+            refused_since_ns: None,
+            source: Source::Undecided,
+            is_confirmed: false,
+            has_to_locate: true,
+            is_crowded: false,
+            move_again_ns: 0,
+        }
     }
 
     /// Purpose of the connection that serves the subscription.
@@ -58,10 +104,66 @@ impl Subscription {
     }
 
     /// Appends the request if it is due.
-    pub(crate) fn ask(&mut self, into: &mut Vec<u8>, tags: &mut u32, now_ns: u64) {
+    pub(crate) fn ask(&mut self, into: &mut Vec<u8>, tags: &mut u32, can_locate: bool, now_ns: u64) {
+        if std::mem::take(&mut self.has_to_locate) && can_locate {
+            send(into, tags, &Ask::Locate);
+        }
+        if let Source::Files { is_announced: is_announced @ false } = &mut self.source {
+            *is_announced = true;
+            send(into, tags, &Ask::ReadLocally);
+        }
         if self.tag.is_none() && now_ns >= self.ask_ns {
             let from = self.position.unwrap_or(Position(u64::MAX));
             self.tag = Some(send(into, tags, &Ask::Subscribe { from }));
+        }
+    }
+
+    /// Whether a message with this tag on this connection continues the subscription.
+    pub(crate) fn expects(&self, purpose: Purpose, tag: u32) -> bool {
+        self.tag == Some(tag) && self.purpose() == purpose && !matches!(self.source, Source::Files { .. })
+    }
+
+    /// Handles the loss of the connection.
+    pub(crate) fn on_lost(&mut self) {
+        (self.tag, self.source, self.has_to_locate) = (None, Source::Undecided, true);
+        (self.is_confirmed, self.is_crowded) = (false, false);
+    }
+
+    /// Handles the answer to [`Ask::Locate`].
+    pub(crate) fn on_located(&mut self, offer: Offer, is_crowded: bool) {
+        if self.source == Source::Undecided {
+            self.source =
+                if offer.directory.is_empty() { Source::Connection } else { Source::Offered(offer) };
+        }
+        self.is_crowded = is_crowded;
+    }
+
+    /// Switches to the open files, once the node has accepted the position. Returns the position and the term before it.
+    pub(crate) fn use_files(&mut self) -> Option<(Position, Term)> {
+        let next = self.position.zip(self.term).filter(|_| self.is_confirmed)?;
+        if self.source == Source::Opening {
+            self.source = Source::Files { is_announced: false };
+        }
+        Some(next)
+    }
+
+    /// Uses the connection for all further frames of this node.
+    pub(crate) fn give_up_files(&mut self) {
+        if matches!(std::mem::replace(&mut self.source, Source::Connection), Source::Files { .. }) {
+            self.tag = None;
+        }
+    }
+
+    /// Whether to leave the crowded leader at this address. A client that comes back stays for a while, because no follower has served it.
+    pub(crate) fn moves_on(&mut self, address: &str, now_ns: u64) -> bool {
+        if !self.is_crowded || now_ns < self.move_again_ns || self.source != Source::Connection {
+            return false;
+        }
+        self.move_again_ns = now_ns + MOVE_AGAIN_NS;
+        match &self.at {
+            SubscribeAt::Any => true,
+            SubscribeAt::Near(host) => address.rsplit_once(':').is_none_or(|(name, _)| name != host),
+            SubscribeAt::Leader | SubscribeAt::Address(_) => false,
         }
     }
 
@@ -81,7 +183,9 @@ impl Subscription {
         if let Some(expected) = self.term.filter(|expected| *expected != previous) {
             return Err(Disconnect::History { at: from, found: previous, expected });
         }
-        let (position, term) = if self.verifies {
+        // The checksums in the files depend on the term, which only a walk over the frames finds.
+        let (position, term) = if self.verifies || matches!(self.source, Source::Offered(_) | Source::Opening)
+        {
             let mut walk = Frames::new(frames, from, previous);
             if let Some(error) = walk.by_ref().find_map(Result::err) {
                 return Err(Disconnect::Frame(error));
@@ -90,15 +194,19 @@ impl Subscription {
         } else {
             (from.advanced(frames.len() as u64), None)
         };
-        (self.position, self.term) = (Some(position), term);
-        self.is_sure = true;
-        self.refused_since_ns = None;
+        self.advance(position, term);
         Ok(())
+    }
+
+    /// Moves the position behind frames that are delivered.
+    pub(crate) fn advance(&mut self, position: Position, term: Option<Term>) {
+        (self.position, self.term) = (Some(position), term);
+        (self.is_sure, self.is_confirmed, self.refused_since_ns) = (true, true, None);
     }
 
     /// Handles the end of the subscription at a node, and returns the next step.
     pub(crate) fn on_ended(&mut self, reason: EndReason, position: Position, now_ns: u64) -> AfterEnd {
-        self.tag = None;
+        (self.tag, self.is_confirmed) = (None, false);
         let is_over = match reason {
             EndReason::Trimmed => true,
             EndReason::Damaged => false,

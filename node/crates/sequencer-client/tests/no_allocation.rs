@@ -73,11 +73,23 @@ fn the_counter_counts() {
 
 #[test]
 fn publishing_and_reading_allocate_nothing() {
+    check(true);
+    check(false);
+}
+
+fn check(tcp_only: bool) {
     let cluster = Cluster::start(1);
-    let mut client = Client::new(cluster.settings()).expect("good settings");
+    let mut client =
+        Client::new(sequencer_client::Settings { tcp_only, ..cluster.settings() }).expect("good settings");
     client.open_session(SessionSettings::new("steady")).expect("good settings");
     client.subscribe(Some(Position(0)), SubscribeAt::Any, true);
     run(&mut client, 20_000);
+    // Opening the node's files allocates.
+    let counters = cluster.counters(0);
+    kit::poll_until(&mut client, &mut |_| {}, |_| {
+        tcp_only || kit::counter(&counters, "subscribers_local") == 1
+    });
+    run(&mut client, 5_000);
     let before = ALLOCATIONS.get();
     let read = run(&mut client, 50_000);
     let count = ALLOCATIONS.get() - before;

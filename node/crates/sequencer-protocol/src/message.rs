@@ -53,6 +53,10 @@ pub enum Kind {
     Serve = 25,
     /// Answer of a replica to a query.
     QueryAnswer = 26,
+    /// Request for the location of the node's log.
+    Locate = 27,
+    /// Notice that a subscriber continues in the node's files.
+    ReadLocally = 28,
 
     /// Acknowledgement: messages are committed.
     Admitted = 64,
@@ -68,6 +72,8 @@ pub enum Kind {
     QueryWanted = 69,
     /// Answer to a query, for the client.
     QueryAnswered = 70,
+    /// Location of the node's log.
+    Located = 71,
 }
 
 /// Request of a client to a node.
@@ -106,6 +112,10 @@ pub enum Ask<'a> {
     Serve(Serve),
     /// Answers an unsequenced query.
     QueryAnswer(QueryAnswer<'a>),
+    /// Asks where the node's log is; the answer is [`Tell::Located`]. Only for nodes that support cluster version 2.
+    Locate,
+    /// Ends the subscription, because the client reads the node's files. The node signals new frames until the client subscribes or unsubscribes.
+    ReadLocally,
 }
 
 /// Request to open a session; its class depends on the credentials of the connection.
@@ -185,6 +195,15 @@ pub enum Tell<'a> {
     QueryWanted(QueryWanted<'a>),
     /// Answer of a replica to the query with the same tag.
     QueryAnswered(QueryAnswered<'a>),
+    /// Answers [`Ask::Locate`].
+    Located {
+        /// Random number that identifies the node's process.
+        token: u64,
+        /// Path of the log on the node's host; empty if the client cannot read it there.
+        directory: &'a str,
+        /// The node leads and has many subscribers, so a client that has a choice should subscribe at another node.
+        is_crowded: bool,
+    },
 }
 
 /// Current leader, according to one node.

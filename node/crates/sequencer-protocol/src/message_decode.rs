@@ -186,6 +186,8 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
             body.exactly(0)?;
             Ask::Unsubscribe
         }
+        Kind::Locate => body.exactly(0).map(|()| Ask::Locate)?,
+        Kind::ReadLocally => body.exactly(0).map(|()| Ask::ReadLocally)?,
         Kind::Query => Ask::Query(Query::decode(&body)?),
         Kind::Serve => Ask::Serve(Serve::decode(&body)?),
         Kind::QueryAnswer => Ask::QueryAnswer(QueryAnswer::decode(&body)?),
@@ -253,6 +255,13 @@ pub fn decode_tell(message: &[u8]) -> Result<(Head, Tell<'_>), LinkError> {
             let reason = EndReason::from_repr(bytes[0])
                 .ok_or_else(|| body.wrong("the reason", u64::from(bytes[0])))?;
             Tell::Ended { reason, position: Position(u64_at(bytes, 8)) }
+        }
+        Kind::Located => {
+            body.at_least(16)?;
+            let length = usize::from(u16_at(bytes, 8));
+            body.exactly(16 + length)?;
+            let directory = body.text("the directory", 16, length)?;
+            Tell::Located { token: u64_at(bytes, 0), directory, is_crowded: bytes[10] != 0 }
         }
         Kind::QueryWanted => Tell::QueryWanted(QueryWanted::decode(&body)?),
         Kind::QueryAnswered => Tell::QueryAnswered(QueryAnswered::decode(&body)?),

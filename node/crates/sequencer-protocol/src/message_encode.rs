@@ -84,6 +84,12 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
         Ask::Unsubscribe => {
             begin(into, Kind::Unsubscribe, tag, 0);
         }
+        Ask::Locate => {
+            begin(into, Kind::Locate, tag, 0);
+        }
+        Ask::ReadLocally => {
+            begin(into, Kind::ReadLocally, tag, 0);
+        }
         Ask::Query(query) => query.encode(into, tag),
         Ask::Serve(serve) => serve.encode(into, tag),
         Ask::QueryAnswer(answer) => answer.encode(into, tag),
@@ -124,6 +130,13 @@ pub fn encode_tell(into: &mut Vec<u8>, tag: u32, tell: &Tell<'_>) {
             let at = begin(into, Kind::Ended, tag, 16);
             into[at] = *reason as u8;
             put(into, at + 8, position.0.to_le_bytes());
+        }
+        Tell::Located { token, directory, is_crowded } => {
+            let at = begin(into, Kind::Located, tag, 16 + directory.len());
+            put(into, at, token.to_le_bytes());
+            put(into, at + 8, (directory.len() as u16).to_le_bytes());
+            into[at + 10] = u8::from(*is_crowded);
+            into[at + 16..][..directory.len()].copy_from_slice(directory.as_bytes());
         }
         Tell::QueryWanted(wanted) => wanted.encode(into, tag),
         Tell::QueryAnswered(answered) => answered.encode(into, tag),

@@ -28,6 +28,8 @@ enum OwnedAsk {
     Command(u8, [u32; 3], [u64; 2], Vec<u8>),
     Subscribe(u64),
     Unsubscribe,
+    Locate,
+    ReadLocally,
     Query([u32; 2], u64, bool, u16, Vec<u8>),
     Serve([u32; 2], u64, bool),
     QueryAnswer([u64; 3], u8, u16, String),
@@ -58,6 +60,8 @@ impl OwnedAsk {
             }
             Self::Subscribe(from) => Ask::Subscribe { from: Position(*from) },
             Self::Unsubscribe => Ask::Unsubscribe,
+            Self::Locate => Ask::Locate,
+            Self::ReadLocally => Ask::ReadLocally,
             Self::Query([service, timeout_ms], at_least, is_latest, schema, payload) => Ask::Query(Query {
                 service: *service,
                 timeout_ms: *timeout_ms,
@@ -97,6 +101,8 @@ fn ask() -> impl Strategy<Value = OwnedAsk> {
             .prop_map(|(a, b, c, d)| OwnedAsk::Command(a, b, c, d)),
         any::<u64>().prop_map(OwnedAsk::Subscribe),
         Just(OwnedAsk::Unsubscribe),
+        Just(OwnedAsk::Locate),
+        Just(OwnedAsk::ReadLocally),
         (any::<[u32; 2]>(), any::<u64>(), any::<bool>(), any::<u16>(), bytes())
             .prop_map(|(a, b, c, d, e)| OwnedAsk::Query(a, b, c, d, e)),
         (any::<[u32; 2]>(), any::<u64>(), any::<bool>()).prop_map(|(a, b, c)| OwnedAsk::Serve(a, b, c)),
@@ -171,6 +177,7 @@ proptest! {
             Tell::Answer { json: &json },
             Tell::Frames { from: Position(from), previous: Term(term), commit: Position(first), frames: &frames },
             Tell::Leader(Leader { term: Term(term), id: (session != 0).then_some(NodeId(session)), address: &address, is_here }),
+            Tell::Located { token: from, directory: "/data/log", is_crowded: from % 2 == 0 },
             Tell::Ended { reason: EndReason::Trimmed, position: Position(from) },
             Tell::QueryWanted(QueryWanted { id: first, at_least: Position(from), timeout_ms: epoch, content }),
             Tell::QueryAnswered(QueryAnswered { position: Position(from), version: term, replica: session, content }),

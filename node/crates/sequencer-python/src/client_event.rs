@@ -323,6 +323,6 @@ fn kind(why: &Disconnect) -> &'static str {
         Disconnect::Frame(_) => "damaged",
         Disconnect::Gap { .. } | Disconnect::History { .. } => "other_history",
         Disconnect::NotServed { .. } => "not_served",
-        Disconnect::Unneeded => "unneeded",
+        Disconnect::Unneeded | Disconnect::Crowded => "unneeded",
     }
 }

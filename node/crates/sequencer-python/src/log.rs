@@ -21,14 +21,12 @@ pub(crate) fn read_log<'py>(
     previous_term: u64,
     limit_bytes: usize,
 ) -> Result<Bound<'py, PyBytes>, Error> {
-    let mut bytes = Vec::new();
-    let read = |bytes: &mut Vec<u8>| {
-        let mut reader = LogReader::new(&directory);
-        // The end of the log is not known here: it is the first frame that cannot be verified.
-        reader.read(Position(from_position), Position(u64::MAX), Term(previous_term), limit_bytes, bytes)
-    };
-    py.detach(|| read(&mut bytes))?;
-    Ok(PyBytes::new(py, &bytes))
+    let reader = &mut LogReader::new(&directory);
+    // The end of the log is not known here: it is the first frame that cannot be verified.
+    let (frames, _) = py.detach(|| {
+        reader.frames(Position(from_position), Position(u64::MAX), Term(previous_term), limit_bytes)
+    })?;
+    Ok(PyBytes::new(py, frames))
 }
 
 /// Find frames of certain kinds. Return them, the number of all frames, the end of each part that was read, and the term at the last end.
@@ -45,22 +43,16 @@ pub(crate) fn scan_log(
     py.detach(|| {
         let mut reader = LogReader::new(&directory);
         let (mut at, mut term) = (Position(from_position), Term(previous_term));
-        let (mut bytes, mut found, mut ends, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let (mut found, mut ends, mut count) = (Vec::new(), Vec::new(), 0);
         while let Some(left) =
             limit_bytes.checked_sub((at.0 - from_position) as usize).filter(|left| *left > 0)
         {
-            bytes.clear();
-            if let Err(error) = reader.read(at, Position(u64::MAX), term, part_bytes.min(left), &mut bytes) {
-                if ends.is_empty() {
-                    return Err(error.into());
-                }
+            let mut rest = match reader.frames(at, Position(u64::MAX), term, part_bytes.min(left)) {
+                Err(error) if ends.is_empty() => return Err(error.into()),
                 // A caller that continues from here gets the error.
-                break;
-            }
-            if bytes.is_empty() {
-                break;
-            }
-            let mut rest = &bytes[..];
+                Err(_) | Ok(([], _)) => break,
+                Ok((frames, _)) => frames,
+            };
             while !rest.is_empty() {
                 let whole = peek_length(rest, at)?;
                 let kind = header_kind(&rest[..whole]);

@@ -53,11 +53,12 @@ use crate::node::config::{NodeConfig, resolve};
 use crate::node::control::{Command, Control};
 use crate::node::counter_list::COUNTER_NAMES;
 use crate::node::counters::Counters;
+use crate::node::egress::Egress;
 pub use crate::node::error::NodeError;
 use crate::node::event_loop::EventLoop;
 pub use crate::node::hot_loop::Turn;
 use crate::node::hot_loop::{Hot, LISTENER, Parts, WAKER};
-use crate::node::sockets::NodeSockets;
+use crate::node::sockets::{NodeSockets, share_log};
 pub use crate::node::stepped_node::{SteppedNode, Surroundings};
 use crate::replica::Replica;
 
@@ -144,7 +145,10 @@ impl Node {
         let (controls, taken) = channel();
         let (tell_end, outcome) = sync_channel(1);
         let parts = Parts {
-            catch_up: CatchUp::start(&config.log_directory(), wake)?,
+            egress: Egress::new(
+                CatchUp::start(&config.log_directory(), wake)?,
+                share_log(&config, &registry),
+            ),
             counters: Some(Counters::create(&config.directory, COUNTER_NAMES, now.wall_ns)?),
             config,
             keys,

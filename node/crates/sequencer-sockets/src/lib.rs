@@ -12,7 +12,7 @@ mod system;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 
-pub use crate::local::LocalListener;
+pub use crate::local::{LocalListener, is_local_enabled};
 pub use crate::system::{Socket, Sockets};
 
 /// A connection that never blocks.

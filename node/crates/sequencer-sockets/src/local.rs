@@ -3,7 +3,7 @@
 //! The name of a node's socket follows from its TCP address. It is abstract, so it needs no file, ends with the process, and belongs to the network
 //! namespace: pods on the host network find it without a mount.
 //!
-//! Invariant: both ends run as the same user. Any process can take an abstract name, also that of a node on another host, and no firewall applies.
+//! Invariant: both ends run as the same user. No firewall protects an abstract socket, and any local process could bind the name of a node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ pub struct LocalListener(UnixListener);
 impl LocalListener {
     /// Listens for clients of the node at `address`. `None` if that is turned off or impossible; clients then use TCP.
     pub fn bind(address: SocketAddr, registry: &Registry, token: usize) -> Option<Self> {
-        let mut listener = UnixListener::bind_addr(&name_of(address).filter(|_| is_enabled())?).ok()?;
+        let mut listener = UnixListener::bind_addr(&name_of(address).filter(|_| is_local_enabled())?).ok()?;
         registry.register(&mut listener, Token(token), Interest::READABLE).ok()?;
         Some(Self(listener))
     }
@@ -44,7 +44,8 @@ impl LocalListener {
     }
 }
 
-pub(crate) fn is_enabled() -> bool {
+/// Whether the environment allows shortcuts between processes of one host.
+pub fn is_local_enabled() -> bool {
     std::env::var_os("SEQUENCER_TCP_ONLY").is_none_or(|value| value.is_empty() || value == "0")
 }
 

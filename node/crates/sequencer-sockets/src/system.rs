@@ -43,7 +43,7 @@ impl Sockets {
 
     /// Creates a network that connects by the Unix socket of a node where that is possible, and otherwise by TCP.
     pub fn nearest(registry: Registry) -> Self {
-        Self { registry, prefers_local: local::is_enabled() }
+        Self { registry, prefers_local: local::is_local_enabled() }
     }
 }
 

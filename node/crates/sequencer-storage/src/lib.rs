@@ -12,6 +12,7 @@ mod file_worker;
 mod hard_state;
 mod identity;
 mod inventory;
+pub mod local_readers;
 mod log;
 mod log_reader;
 mod log_start;

@@ -2,8 +2,8 @@
 //!
 //! 1. The segment of a position is the one with the highest base at or below that position; the file names contain the bases.
 //! 2. Frames are read and verified one by one, starting from the term that the caller knows for the previous frame.
-//! 3. A segment ends where the next one begins. If bytes near the end of the newest known segment do not verify, the directory is listed again: the log may
-//!    have continued in a new segment meanwhile.
+//! 3. A segment ends where the next one begins. If no frame verifies in the open segment, the reader tries the segment whose base is that position, and only
+//!    then lists the directory. So following the log allocates no memory.
 //!
 //! Invariant: only positions below the caller's `to` are read. The caller knows that these bytes are written and committed, so the owner of the log does not
 //! change them. It may remove them at any time.
@@ -13,10 +13,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use sequencer_wire::{Frames, Position, Term};
+use sequencer_wire::{FRAME_BYTES_MAX, Frames, Position, Term, WireError};
 use thiserror::Error;
 
-use crate::segment::{FRAMES_AT, segment_base};
+use crate::segment::{FRAMES_AT, segment_base, write_segment_name};
 use crate::sync_thread::is_out_of_descriptors;
 
 /// Reason why a read failed.
@@ -69,7 +69,6 @@ fn failed(path: &Path, source: io::Error) -> ReadError {
 
 struct OpenSegment {
     base: Position,
-    path: PathBuf,
     file: File,
     size: u64,
 }
@@ -78,14 +77,24 @@ struct OpenSegment {
 pub struct LogReader {
     directory: PathBuf,
     open: Option<OpenSegment>,
-    /// Base and path of each segment when the directory was last listed, lowest base first.
-    bases: Vec<(Position, PathBuf)>,
+    /// Path of the segment that was opened last.
+    path: PathBuf,
+    /// Bases at the last listing. A reader that jumps between segments finds them here.
+    bases: Vec<Position>,
+    /// Never shrinks, so that a read does not have to clear it.
+    buffer: Vec<u8>,
 }
 
 impl LogReader {
     /// Creates a reader for the log in `directory`. No file is opened yet.
     pub fn new(directory: &Path) -> Self {
-        Self { directory: directory.to_owned(), open: None, bases: Vec::new() }
+        Self {
+            directory: directory.to_owned(),
+            open: None,
+            path: PathBuf::new(),
+            bases: Vec::new(),
+            buffer: Vec::with_capacity(FRAME_BYTES_MAX),
+        }
     }
 
     /// Appends whole frames from `from` on, below `to`, to `into`. Returns their size in bytes: about `limit_bytes`, and at least one frame. `previous` is
@@ -101,21 +110,43 @@ impl LogReader {
         limit_bytes: usize,
         into: &mut Vec<u8>,
     ) -> Result<usize, ReadError> {
+        let (frames, _) = self.frames(from, to, previous, limit_bytes)?;
+        into.extend_from_slice(frames);
+        Ok(frames.len())
+    }
+
+    /// Like [`Self::read`], without a second copy. Also returns the term of the last frame.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn frames(
+        &mut self,
+        from: Position,
+        to: Position,
+        previous: Term,
+        limit_bytes: usize,
+    ) -> Result<(&[u8], Term), ReadError> {
         if from >= to {
-            return Ok(0);
+            return Ok((&[], previous));
         }
-        let before = into.len();
-        let mut outcome = self.read_once(from, to, previous, limit_bytes, into);
-        if !matches!(outcome, Ok(1..)) {
-            // Since the directory was listed, the segment may have ended here, or may have been removed.
-            into.truncate(before);
-            self.list()?;
-            outcome = self.read_once(from, to, previous, limit_bytes, into);
+        let mut outcome = self.read_open(from, to, previous, limit_bytes)?;
+        for is_listed in [false, true] {
+            if !matches!(outcome, Ok((1.., _)))
+                && let Some(base) = if is_listed { self.listed_base(from) } else { Some(from) }
+                && self.open_segment(base).is_ok()
+            {
+                outcome = self.read_open(from, to, previous, limit_bytes)?;
+            }
         }
-        if outcome.is_err() {
-            into.truncate(before);
+        if !matches!(outcome, Ok((1.., _))) {
+            let first = self.first()?;
+            let directory = self.directory.display().to_string();
+            let base = self.listed_base(from).ok_or(ReadError::BelowStart { directory, first, from })?;
+            self.open_segment(base).map_err(|source| failed(&self.path, source))?;
+            outcome = self.read_open(from, to, previous, limit_bytes)?;
         }
-        outcome
+        let damaged = |source| ReadError::Damaged { file: self.path.display().to_string(), at: from, source };
+        outcome.map(|(bytes, term)| (&self.buffer[..bytes], term)).map_err(damaged)
     }
 
     /// First position of the oldest segment; `None` when there is none.
@@ -123,81 +154,59 @@ impl LogReader {
     /// # Errors
     /// [`ReadError::Io`].
     pub fn first(&mut self) -> Result<Option<Position>, ReadError> {
-        self.list()?;
-        Ok(self.bases.first().map(|(base, _)| *base))
-    }
-
-    fn list(&mut self) -> Result<(), ReadError> {
         self.open = None;
         self.bases.clear();
         let failed = |source| failed(&self.directory, source);
         for entry in std::fs::read_dir(&self.directory).map_err(failed)? {
-            let entry = entry.map_err(failed)?;
-            if let Some(base) = entry.file_name().to_str().and_then(segment_base) {
-                self.bases.push((base, entry.path()));
-            }
+            self.bases.extend(entry.map_err(failed)?.file_name().to_str().and_then(segment_base));
         }
         self.bases.sort_unstable();
+        Ok(self.bases.first().copied())
+    }
+
+    fn listed_base(&self, from: Position) -> Option<Position> {
+        self.bases[..self.bases.partition_point(|base| *base <= from)].last().copied()
+    }
+
+    fn open_segment(&mut self, base: Position) -> io::Result<()> {
+        self.open = None;
+        self.path.clone_from(&self.directory);
+        self.path.push("");
+        write_segment_name(self.path.as_mut_os_string(), base);
+        let file = File::open(&self.path)?;
+        self.open = Some(OpenSegment { base, size: file.metadata()?.len(), file });
         Ok(())
     }
 
-    fn read_once(
+    /// Fills the buffer from the open segment. Returns the size of the valid frames and the last term, or why the first frame is invalid.
+    fn read_open(
         &mut self,
         from: Position,
         to: Position,
         previous: Term,
         limit_bytes: usize,
-        into: &mut Vec<u8>,
-    ) -> Result<usize, ReadError> {
-        let index = self.bases.partition_point(|(base, _)| *base <= from);
-        let Some(index) = index.checked_sub(1) else {
-            let first = self.bases.first().map(|(base, _)| *base);
-            return Err(ReadError::BelowStart {
-                directory: self.directory.display().to_string(),
-                first,
-                from,
-            });
+    ) -> Result<Result<(usize, Term), WireError>, ReadError> {
+        let Some(segment) = self.open.as_ref().filter(|open| open.base <= from) else {
+            return Ok(Ok((0, previous)));
         };
-        let next = self.bases.get(index + 1).map_or(to, |(base, _)| (*base).min(to));
-        let segment = self.open_segment(index)?;
-        let offset = FRAMES_AT + (from.0 - segment.base.0);
-        let available = next.0.saturating_sub(from.0).min(segment.size.saturating_sub(offset));
-        let before = into.len();
-        let mut wanted = available.min(limit_bytes as u64) as usize;
+        let offset = FRAMES_AT.saturating_add(from.0 - segment.base.0);
+        let available = (to.0 - from.0).min(segment.size.saturating_sub(offset));
+        let mut wanted = available.min(limit_bytes.max(1) as u64) as usize;
         loop {
-            into.resize(before + wanted, 0);
-            let read = segment.file.read_exact_at(&mut into[before..], offset);
-            read.map_err(|source| failed(&segment.path, source))?;
-            let mut frames = Frames::new(&into[before..], from, previous);
+            self.buffer.resize(wanted.max(self.buffer.len()), 0);
+            let read = segment.file.read_exact_at(&mut self.buffer[..wanted], offset);
+            read.map_err(|source| failed(&self.path, source))?;
+            let mut frames = Frames::new(&self.buffer[..wanted], from, previous);
             let error = frames.by_ref().find_map(Result::err);
             let whole = (frames.position().0 - from.0) as usize;
             match error {
                 // The limit is smaller than the first frame, so read that frame completely.
-                Some(sequencer_wire::WireError::Truncated { needed, .. })
-                    if whole == 0 && (wanted as u64) < available =>
-                {
+                Some(WireError::Truncated { needed, .. }) if whole == 0 && (wanted as u64) < available => {
                     wanted = needed.max(wanted + 1).min(available as usize);
                 }
-                Some(source) if whole == 0 => {
-                    let file = segment.path.display().to_string();
-                    return Err(ReadError::Damaged { file, at: from, source });
-                }
-                _ => {
-                    into.truncate(before + whole);
-                    return Ok(whole);
-                }
+                Some(error) if whole == 0 => return Ok(Err(error)),
+                _ => return Ok(Ok((whole, frames.term()))),
             }
         }
-    }
-
-    fn open_segment(&mut self, index: usize) -> Result<&OpenSegment, ReadError> {
-        let (base, path) = &self.bases[index];
-        if self.open.as_ref().is_none_or(|open| open.base != *base) {
-            let failed = |source| failed(path, source);
-            let file = File::open(path).map_err(failed)?;
-            let size = file.metadata().map_err(failed)?.len();
-            self.open = Some(OpenSegment { base: *base, path: path.clone(), file, size });
-        }
-        Ok(self.open.as_ref().expect("the segment was just opened"))
     }
 }

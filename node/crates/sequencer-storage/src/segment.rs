@@ -104,7 +104,13 @@ pub(crate) fn offset_in(base: Position, position: Position) -> u64 {
 }
 
 pub(crate) fn segment_name(base: Position) -> String {
-    format!("{:0width$}{SUFFIX}", base.0, width = DIGITS)
+    let mut name = String::new();
+    write_segment_name(&mut name, base);
+    name
+}
+
+pub(crate) fn write_segment_name(into: &mut impl std::fmt::Write, base: Position) {
+    write!(into, "{:0DIGITS$}{SUFFIX}", base.0).expect("a string grows");
 }
 
 /// The base in the name of a segment's file; `None` for other files.

@@ -124,7 +124,7 @@ def bench(
         **echo_load(service, size),
     }
     wishes = Wishes(nodes=nodes, durability=durability, idle=idle, limits=_limits(keep_mib))
-    with _place(directory, parent, wishes) as place:
+    with running_cluster(directory, parent, wishes) as place:
         clients = [AdminClient(node.admin, timeout_s=2.0) for node in place.cluster.nodes]
         leader = find_leader(clients, wait_s=READY_WAIT_S)
         if leader.status is None:
@@ -221,7 +221,7 @@ def _limits(keep_mib: int) -> Limits:
 
 
 @contextlib.contextmanager
-def _place(directory: Path | None, parent: Path | None, wishes: Wishes) -> Iterator[Place]:
+def running_cluster(directory: Path | None, parent: Path | None, wishes: Wishes) -> Iterator[Place]:
     """Provide the cluster in the given directory, or a new one that is removed after the measurement."""
     if directory is not None:
         yield Place(read_cluster(directory), {})

@@ -102,8 +102,10 @@ def gateway(
     ] = False,
     read_at: Annotated[
         str,
-        typer.Option("--read-at", metavar="any|leader|near:HOST|ADDRESS", help="Node to read the log from."),
-    ] = "any",
+        typer.Option(
+            "--read-at", metavar="near|any|leader|near:HOST|ADDRESS", help="Node to read the log from."
+        ),
+    ] = "near",
     metrics: Annotated[
         str | None,
         typer.Option("--metrics", metavar="HOST:PORT", help="Address for metrics and probes."),

@@ -116,7 +116,7 @@ def verify(
     with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
         bar = progress.add_task("", total=max(1, log.watermark.intent - start))
         # The header of each segment must match the frames before it.
-        for _ in itertools.chain([None], walk):
+        for _ in itertools.chain([None], log.skip_valid(walk), walk):
             if walk.position in bases and bases[walk.position] != walk.term:
                 wrong = f"the header of the segment at {walk.position} is damaged, or does not match the previous frame"
                 break

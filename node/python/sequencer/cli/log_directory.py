@@ -4,14 +4,16 @@ The frames on this disk may be uncommitted, and a running node changes them at t
 an error, it therefore reads the doubtful part again.
 """
 
+import os
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
-from sequencer._native import Frame, decode_frames, read_log
+from sequencer._native import Frame, decode_frames, read_log, scan_log
 from sequencer.cli.exits import FailedError
-from sequencer.errors import CorruptionError
+from sequencer.errors import CorruptionError, SequencerError
 from sequencer.replay.log_records import Segment, Watermark, read_segments, read_start, read_watermark
 from sequencer.types import Position, Term
 
@@ -142,6 +144,37 @@ class LogDirectory:
                 "at an earlier position."
             )
         return Walk(self.path, segment.base, segment.term_before)
+
+    def skip_valid(self, walk: Walk) -> Iterator[None]:
+        """Advance a walk from the start of a segment over valid frames, one segment per step, with all cores.
+
+        Each segment is verified from its own header. It counts only if it continues the previous one.
+        """
+
+        def scan(segment: Segment, end: int) -> tuple[int, Position, Term] | None:
+            if segment.term_before is None:
+                return None
+            try:
+                _, count, ends, term = scan_log(
+                    self.path, segment.base, segment.term_before, end - segment.base, READ_BYTES // 4, 0
+                )
+            except SequencerError:
+                # The walk finds the reason.
+                return None
+            return (count, ends[-1], term) if ends else None
+
+        segments = [segment for segment in self.segments if segment.base >= walk.position]
+        ends = [*(segment.base for segment in segments[1:]), self.segments[-1].room_end]
+        pool = ThreadPoolExecutor(os.cpu_count())
+        try:
+            for segment, found in zip(segments, pool.map(scan, segments, ends), strict=True):
+                if found is None or (segment.base, segment.term_before) != (walk.position, walk.term):
+                    return
+                count, walk.position, walk.term = found
+                walk.frames += count
+                yield
+        finally:
+            pool.shutdown(cancel_futures=True)
 
     def frames_from(self, walk: Walk, position: Position | None) -> Iterator[list[Frame]]:
         """Return the remaining frames of a walk from a position on.

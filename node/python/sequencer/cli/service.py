@@ -184,7 +184,7 @@ def run(
         typer.Option(
             "--read-at",
             metavar="near|any|leader|near:HOST|ADDRESS",
-            help="Node to read the log from; `near` prefers the node on this host, or on the named one.",
+            help="Node to read the log from; `near` prefers the node on this or the named host, else the nearest.",
         ),
     ] = "near",
     snapshot_mib: Annotated[

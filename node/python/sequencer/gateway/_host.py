@@ -17,6 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from sequencer.client import Batch, Client
+from sequencer.client.nearest_node import resolve_near
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage
@@ -318,6 +319,8 @@ async def run_gateway(
         SequencerError: As `GatewayHost.run`.
     """
     settings.check()
+    read_at = await asyncio.to_thread(resolve_near, settings.read_at, settings.addresses)
+    settings = msgspec.structs.replace(settings, read_at=read_at)
     with contextlib.ExitStack() as stack:
         snapshots = open_snapshots(settings.state)
         if snapshots is not None:

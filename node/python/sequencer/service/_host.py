@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from sequencer import _native
 from sequencer.backup import ArchivedLog
+from sequencer.client.nearest_node import resolve_near
 from sequencer.client.refusals import Troubles
 from sequencer.errors import (
     CorruptionError,
@@ -31,7 +32,6 @@ from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._markers import cut_frames
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._nearest_node import nearest
 from sequencer.service._output_sender import Sending, facts_of
 from sequencer.service._processing_times import Timing
 from sequencer.service._queries import Queries
@@ -105,7 +105,7 @@ class Host:
         connect: Callable[[ServiceSettings], _native.Client] = _connect,
     ) -> None:
         self.settings = settings
-        self._read_at = nearest(settings.addresses) if settings.read_at == "near" else settings.read_at
+        self._read_at = resolve_near(settings.read_at, settings.addresses)
         self._clock = clock
         self.keeper = keeper
         self.uploads = uploads

@@ -49,7 +49,7 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Node to read from: `any`, the `leader`, an address, or `near:HOST`.
 
     `near:HOST` prefers the node on that host while it serves, and otherwise uses any node. `near` alone means this
-    host.
+    host. If the host has no node, both prefer the node with the shortest round trip.
     """
     client_schemas: tuple[int, ...] = ()
     """Schemas of handled messages that sessions of `client_class` own.

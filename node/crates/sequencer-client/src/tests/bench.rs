@@ -63,7 +63,7 @@ impl Bench {
         let welcomed = Welcomed {
             node: NodeId(1),
             data: [0; 16],
-            supported: ClusterVersion::NEWEST,
+            supported: ClusterVersion::FIRST,
             payload_bytes_max: 1000,
         };
         self.engine.connected(purpose, &welcomed, self.now_ns, &mut |_| {});
@@ -161,6 +161,7 @@ impl Bench {
                 Ask::KeepAlive { session, .. } => Asked::KeepAlive { session },
                 Ask::Close { .. } => Asked::Close,
                 Ask::Subscribe { from } => Asked::Subscribe { from: from.0 },
+                Ask::Locate | Ask::ReadLocally => panic!("a node of the first release refuses {ask:?}"),
                 Ask::Unsubscribe => Asked::Unsubscribe,
                 Ask::Command(_) => Asked::Command,
                 Ask::Query(query) => Asked::Query { service: query.service },

@@ -153,7 +153,7 @@ impl World {
                     let welcomed = Welcomed {
                         node: NODE,
                         data: [0; 16],
-                        supported: ClusterVersion::NEWEST,
+                        supported: ClusterVersion::FIRST,
                         payload_bytes_max: 1 << 20,
                     };
                     self.engine

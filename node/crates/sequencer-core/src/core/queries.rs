@@ -65,6 +65,11 @@ impl Core {
         if id == self.config.id { self.low_space } else { peer.is_some_and(|peer| peer.low_space) }
     }
 
+    /// First position of the log.
+    pub fn log_start(&self) -> Position {
+        self.log_start
+    }
+
     /// End of the log that readers may see: committed, and handed to this node's storage.
     pub fn readable_end(&self) -> Position {
         use sequencer_wire::mutations::{self, Bug};

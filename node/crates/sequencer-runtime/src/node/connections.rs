@@ -46,6 +46,8 @@ pub(crate) struct ClientLink {
     /// Tag of a transmission of outputs in which one was refused. Its other messages are dropped, because they would only leave a gap.
     pub(crate) refused_outputs: Option<u32>,
     pub(crate) subscription: Option<Subscription>,
+    /// The client reads the log in the node's files.
+    pub(crate) reads_locally: bool,
 }
 
 pub(crate) struct Link<T> {

@@ -256,7 +256,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
         |link: &&crate::node::connections::Link<N::Stream>| matches!(link.stage, Stage::Client(_));
     let subscribers = links
         .iter()
-        .filter(|(_, link)| matches!(&link.stage, Stage::Client(client) if client.subscription.is_some()))
+        .filter(|(_, link)| matches!(&link.stage, Stage::Client(client) if client.subscription.is_some() || client.reads_locally))
         .count();
     let is_caught_up = match status.role {
         Role::Leader => core.admits(),

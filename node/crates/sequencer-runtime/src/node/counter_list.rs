@@ -44,7 +44,7 @@ figures! {
     messages_acknowledged: hot.answers.acknowledged,
     answers_voided: hot.answers.voided,
     answers_waiting: hot.answers.len() as u64,
-    subscribers: hot.egress.subscribers as u64,
+    subscribers: (hot.egress.subscribers + hot.egress.local_readers) as u64,
     subscribers_sent_bytes: hot.egress.frames_bytes,
     query_replicas: hot.queries.offers() as u64,
     queries_waiting: hot.queries.len() as u64,
@@ -68,4 +68,5 @@ figures! {
     connections_not_accepted: hot.links.counts.accepts_failed,
     frames_unsupported: status.counters.frames_unsupported,
     frames_too_large: status.counters.frames_too_large,
+    subscribers_local: hot.egress.local_readers as u64,
 }

@@ -4,9 +4,11 @@
 //! 2. For a subscriber that lags behind the buffer, the catch-up thread reads pieces of the segments. At most one piece is sent in each turn, so a turn grows
 //!    by one piece however many subscribers lag.
 //! 3. A subscriber gets new frames only after the earlier ones have left. A slow reader therefore delays only itself, and holds one piece of memory.
+//! 4. A subscriber on this host continues in the files. All of those together cost one system call per turn (`sequencer_storage::local_readers`).
 
 use sequencer_protocol::{EndReason, Tell, encode_frames_head, encode_tell};
 use sequencer_sockets::Network;
+use sequencer_storage::local_readers::SharedLog;
 use sequencer_storage::{Disk, ReadError};
 use sequencer_wire::Position;
 
@@ -18,6 +20,8 @@ use crate::replica::Replica;
 const LIVE_BYTES: u64 = 1 << 20;
 /// Size of a piece read from segments, in bytes.
 const PIECE_BYTES: usize = 256 << 10;
+/// Number of subscribers above which a leader sends further ones to the followers. A few stay, because a leader knows of a commit first.
+const LEADER_SUBSCRIBERS: usize = 4;
 
 /// One subscription; a connection has at most one.
 #[derive(Debug, Clone, Copy)]
@@ -47,14 +51,34 @@ pub(crate) struct Egress {
     pub(crate) catch_up: CatchUp,
     /// Index at which the next search for a lagging subscriber begins, so that each gets its turn.
     next: usize,
+    /// `None` if local readers are turned off or impossible.
+    pub(crate) shared: Option<SharedLog>,
+    /// Subscribers that get frames over their connections.
     pub(crate) subscribers: usize,
+    pub(crate) local_readers: usize,
     pub(crate) frames_bytes: u64,
     head: Vec<u8>,
 }
 
 impl Egress {
-    pub(crate) fn new(catch_up: CatchUp) -> Self {
-        Self { catch_up, next: 0, subscribers: 0, frames_bytes: 0, head: Vec::new() }
+    pub(crate) fn new(catch_up: CatchUp, shared: Option<SharedLog>) -> Self {
+        Self {
+            catch_up,
+            next: 0,
+            shared,
+            subscribers: 0,
+            local_readers: 0,
+            frames_bytes: 0,
+            head: Vec::new(),
+        }
+    }
+
+    /// Returns the location of the log, for a client that is about to subscribe.
+    pub(crate) fn locate(&mut self, is_leader: bool) -> Tell<'_> {
+        // Many clients may ask in one turn, at whose end `serve` counts again.
+        self.subscribers += 1;
+        let (token, directory) = self.shared.as_ref().map(SharedLog::offer).unwrap_or_default();
+        Tell::Located { token, directory, is_crowded: is_leader && self.subscribers > LEADER_SUBSCRIBERS }
     }
 
     /// Sends new frames at the end of a turn; returns true when a subscriber has more to get at once.
@@ -62,11 +86,12 @@ impl Egress {
         let core = replica.core();
         let (readable, buffered) = (core.readable_end(), core.buffered_from());
         let mut wants_more = false;
-        self.subscribers = 0;
+        (self.subscribers, self.local_readers) = (0, 0);
         for index in links.places() {
             let mut sent_bytes = 0;
             let Some(link) = links.get(index) else { continue };
             let Stage::Client(client) = &mut link.stage else { continue };
+            self.local_readers += usize::from(client.reads_locally);
             let Some(mut subscription) = client.subscription else { continue };
             self.subscribers += 1;
             subscription.is_live &= subscription.at >= buffered;
@@ -94,6 +119,9 @@ impl Egress {
                 client.subscription = Some(subscription);
             }
             links.counts.sent_bytes += sent_bytes;
+        }
+        if let Some(shared) = &mut self.shared {
+            shared.publish(core.log_start(), readable, self.local_readers > 0);
         }
         self.ask(replica, links);
         wants_more

@@ -31,7 +31,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
     /// Accepts all waiting connections. If one cannot be accepted, for lack of descriptors for example, the next housekeeping tries all waiting ones again:
     /// the poll does not report them twice.
     pub(super) fn accept(&mut self, now: Now) {
-        self.has_to_accept = false;
+        self.has_to_accept = self.egress.shared.as_ref().is_some_and(|shared| shared.accept());
         loop {
             match self.links.accept() {
                 Ok(stream) => {
@@ -159,6 +159,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     taken: 0,
                     refused_outputs: None,
                     subscription: None,
+                    reads_locally: false,
                 };
                 let tell = self.leader();
                 if let Some(link) = self.links.get(index) {

@@ -9,9 +9,16 @@
 //!
 //! A batch consists of the requests that arrived during the last turn; no request waits for a batch to fill.
 //!
-//! Cost of a message on the leader, besides the core's part: its share of one read, two writes to followers, one write to the file and one to the client;
-//! eight bytes in a queue. No allocation, lock or system call of its own.
-//! With memory durability, small batches and the watermark need no system call either. `waits` measures the stages of a batch.
+//! Cost on the leader of three members. A message has no allocation, lock or system call of its own; `waits` measures the stages of a batch.
+//!
+//! | per batch | per byte |
+//! | --- | --- |
+//! | one poll, and one read of the client's connection | one copy, and the checksum of the request |
+//! | | admission: one copy into the log buffer, and the checksum of the frame |
+//! | two sends to followers, two reads of their replies, two commit notices unless a batch follows | two copies |
+//! | one write to the segment; with memory durability, none for a small batch or the watermark | one copy |
+//! | one send of acknowledgements | |
+//! | one send per remote subscriber, one signal for all local readers | one copy per remote subscriber |
 
 use std::sync::mpsc::{Receiver, TryRecvError};
 
@@ -23,7 +30,6 @@ use sequencer_storage::Disk;
 use sequencer_wire::{NodeId, Position, Term, peek_peer_length};
 
 use crate::error::ReplicaError;
-use crate::node::catch_up::CatchUp;
 use crate::node::config::{Idle, NodeConfig};
 use crate::node::connections::{FIRST_TOKEN, Links, ReadOutcome, Stage};
 use crate::node::control::{self, Control};
@@ -88,7 +94,7 @@ pub(crate) struct Parts<N: Listener, D: Disk> {
     /// Address of the listener.
     pub(crate) address: String,
     pub(crate) names: Names,
-    pub(crate) catch_up: CatchUp,
+    pub(crate) egress: Egress,
     pub(crate) controls: Receiver<Control>,
     pub(crate) counters: Option<Counters>,
 }
@@ -106,7 +112,7 @@ pub struct Turn {
 
 impl<N: Listener, D: Disk> Hot<N, D> {
     pub(crate) fn new(parts: Parts<N, D>, now: Now) -> Self {
-        let Parts { config, keys, replica, network, address, names, catch_up, controls, counters } = parts;
+        let Parts { config, keys, replica, network, address, names, egress, controls, counters } = parts;
         let configured: Vec<_> =
             config.peers.iter().map(|peer| (NodeId(peer.id), peer.address.clone())).collect();
         let credential = keys
@@ -138,7 +144,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             answers: Answers::default(),
             shares: Shares::new(),
             queries: Queries::default(),
-            egress: Egress::new(catch_up),
+            egress,
             waits: Waits::default(),
             controls,
             counters,
@@ -258,6 +264,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     answers: &mut self.answers,
                     shares: &mut self.shares,
                     queries: &mut self.queries,
+                    egress: &mut self.egress,
                     now,
                 };
                 match ingress::take_in(index, link, desk) {

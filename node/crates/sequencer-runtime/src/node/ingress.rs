@@ -17,7 +17,7 @@ use sequencer_storage::Disk;
 use sequencer_wire::{Body, FrameKind, Position};
 
 use crate::node::connections::{ClientLink, Link, Stage};
-use crate::node::egress::Subscription;
+use crate::node::egress::{Egress, Subscription};
 use crate::node::pending_replies::{Answers, Asker};
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
@@ -43,6 +43,7 @@ pub(crate) struct LeaderRequests<'a, D: Disk> {
     pub(crate) answers: &'a mut Answers,
     pub(crate) shares: &'a mut Shares,
     pub(crate) queries: &'a mut Queries,
+    pub(crate) egress: &'a mut Egress,
     pub(crate) now: Now,
 }
 
@@ -101,7 +102,11 @@ pub(crate) fn take_in<D: Disk>(
                 }
             },
             Ask::Subscribe { from } => subscribe(from, head.tag, link, &mut client, desk.replica),
-            Ask::Unsubscribe => client.subscription = None,
+            Ask::Unsubscribe => (client.subscription, client.reads_locally) = (None, false),
+            Ask::ReadLocally => (client.subscription, client.reads_locally) = (None, true),
+            Ask::Locate => {
+                encode_tell(link.tail(), head.tag, &desk.egress.locate(desk.replica.core().admits()))
+            }
             Ask::Query(query) => {
                 let place = Place { index, generation };
                 if let Err(refusal) =
@@ -274,7 +279,8 @@ fn subscribe<D: Disk>(
     replica: &Replica<D>,
 ) {
     let readable = replica.core().readable_end();
-    let start = replica.status().log_start;
+    let start = replica.core().log_start();
+    client.reads_locally = false;
     let from = if from == FROM_END { readable } else { from };
     if from < start || from > readable {
         let reason = if from < start { EndReason::Trimmed } else { EndReason::NoSuchPosition };
@@ -328,6 +334,8 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
         Ask::Batch(_)
         | Ask::Subscribe { .. }
         | Ask::Unsubscribe
+        | Ask::Locate
+        | Ask::ReadLocally
         | Ask::Query(_)
         | Ask::Serve(_)
         | Ask::QueryAnswer(_) => unreachable!("other functions handle these messages"),

@@ -2,11 +2,19 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use mio::net::{TcpListener, TcpStream};
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
 use rustix::net::sockopt;
-use sequencer_sockets::{Listener, LocalListener, Network, Socket, Sockets};
+use sequencer_sockets::{Listener, LocalListener, Network, Socket, Sockets, is_local_enabled};
+use sequencer_storage::local_readers::{SOCKET_FILE, SharedLog};
+use sequencer_wire::bytes::u64_at;
+
+use crate::node::config::NodeConfig;
+use crate::node::hot_loop::{LISTENER, nonce};
 
 /// Time after which the connection of a vanished host is closed. TCP probes idle connections, and gives up on unacknowledged bytes. The limit is much longer
 /// than a program may be busy with other work.
@@ -54,6 +62,21 @@ impl Listener for NodeSockets {
             (accepted, _) => accepted.map(|(stream, _)| Socket::Tcp(stream)),
         }
     }
+}
+
+/// Offers the log to readers on this host. `None` if that is turned off or impossible; they then get frames over their connections.
+pub(crate) fn share_log(config: &NodeConfig, registry: &Registry) -> Option<SharedLog> {
+    if !is_local_enabled() {
+        return None;
+    }
+    // Only on request, because many tools refuse to copy a directory with a socket.
+    let has_file = std::env::var_os("SEQUENCER_READERS_SOCKET").is_some_and(|value| value == "1");
+    let socket = has_file.then(|| config.directory.join(SOCKET_FILE));
+    let shared = SharedLog::create(&config.log_directory(), u64_at(&nonce(), 0), socket.as_deref()).ok()?;
+    for listener in shared.listeners() {
+        registry.register(&mut SourceFd(&listener.as_raw_fd()), Token(LISTENER), Interest::READABLE).ok()?;
+    }
+    Some(shared)
 }
 
 /// Makes the system close the connection when the other host has vanished.

@@ -12,6 +12,7 @@ use crate::error::ReplicaError;
 use crate::node::catch_up::{CatchUp, ReadLog};
 use crate::node::config::NodeConfig;
 use crate::node::control::Control;
+use crate::node::egress::Egress;
 use crate::node::error::NodeError;
 use crate::node::hot_loop::{Hot, Parts, Turn};
 use crate::replica::Replica;
@@ -68,7 +69,7 @@ impl<N: Listener, D: Disk> SteppedNode<N, D> {
             replica,
             network: around.network,
             names: around.names,
-            catch_up: CatchUp::direct(around.read_log),
+            egress: Egress::new(CatchUp::direct(around.read_log), None),
             controls: taken,
             counters: None,
         };
