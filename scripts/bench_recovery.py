@@ -23,7 +23,7 @@ from sequencer.node.config import Durability, Idle
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.service import load_machines, service_id
 from sequencer.service._native_kernel import NativeKernel, is_native
-from sequencer.service.echo import Echo
+from sequencer.service.echo import Echo, EchoAnswer
 
 KIND = BenchService.ECHO_NATIVE
 LOAD = {"size": 288, "rate": 0, "window": 1000, "seconds": 3, "warmup_seconds": 0, "idle": "wait"}
@@ -53,6 +53,7 @@ def measure(directory: Path, messages: int, rounds: int) -> Iterator[dict[str, A
         "scan with checksums, one core": (lambda: log.survey(service, begin=log.start), *size),
         "`sequencer log verify`, all cores": (verify, *size),
         "replay of an echo in Python, with the scan": (lambda: replayer.run(log).is_equal, *count),
+        "`to_arrow` of the answers, with the scan": (lambda: log.to_arrow(EchoAnswer), *count),
         "recovery of an echo in Rust, without the scan": (recover, *count),
     }
     for what, (work, amount, unit) in works.items():

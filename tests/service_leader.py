@@ -51,6 +51,10 @@ class FakeLeader:
         assert (service, replica >= 0, window_bytes > 0) == (self.service, True, True)
         self._is_asked = False
 
+    def report_halt(self, position: int, reason: str) -> None:
+        """Record where the replica has halted."""
+        self.halt = (position, reason)
+
     def open_queries(self, version: int) -> None:
         """Accept answers to queries from now on."""
         assert version > 0

@@ -38,6 +38,9 @@ def allows(section: str, released: str, current: str) -> bool:
     if section in {"commands", "settings"}:
         types = set(released.removesuffix(REQUIRED).split("|"))
         current_types = set(current.removesuffix(REQUIRED).split("|"))
+        if section == "commands" and "str" in current_types:
+            # On a command line, a number is text too.
+            current_types.add("int")
         is_stricter = current.endswith(REQUIRED) and not released.endswith(REQUIRED)
         return types <= current_types and not is_stricter
     return False

@@ -6,6 +6,8 @@ real.
 
 import re
 import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -33,7 +35,7 @@ def test_its_gateway_takes_lines_and_goes_on_after_a_hand_over_and_a_crash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = {found[1]: found[2] for found in FILE.finditer(GUIDE.read_text(encoding="utf-8"))}
-    assert set(files) == {"lines.py"}
+    assert set(files) == {"lines.py", "test_lines.py"}
     (tmp_path / "lines.py").write_text(files["lines.py"], encoding="utf-8")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     ports = free_ports(2)
@@ -65,3 +67,9 @@ def test_its_gateway_takes_lines_and_goes_on_after_a_hand_over_and_a_crash(
                     return None if not found or found.startswith("standby") else found
 
                 assert wait_for(look, "an answer") == "3 3 still here"
+
+
+def test_its_test_passes(tmp_path: Path) -> None:
+    for found in FILE.finditer(GUIDE.read_text(encoding="utf-8")):
+        (tmp_path / found[1]).write_text(found[2], encoding="utf-8")
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, check=True, timeout=WAIT_S)

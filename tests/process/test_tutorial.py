@@ -1,43 +1,35 @@
 """The guides to state machines and backups run as printed, from an empty directory to a replicated service.
 
-Input: the programs of docs/guides/state-machines.md with a file name in the first line, saved under these names, and
-the shell commands of a section, executed in order in one shell. The cluster and its replicas, one of them killed, and
+Input: the shell commands of each section, executed in order in one shell. The cluster, its replicas, the debugger and
 pytest are real. Checked: the printed output.
 """
 
 import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from dev_cluster import WAIT_S, running
+from dev_cluster import WAIT_S, DevCluster, running, wait_for
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "state-machines.md"
 BACKUPS = GUIDE.with_name("backup-and-restore.md")
 CANARIES = GUIDE.with_name("canary.md")
-FILE = re.compile(r"^```python\n# (\w+\.py)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 SHELL = re.compile(r"^```sh\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
-    """Write the guide's programs to the files that it names."""
-    files = {found[1]: found[2] for found in FILE.finditer(GUIDE.read_text(encoding="utf-8"))}
-    assert set(files) == {
-        *("accounts.py", "deposit.py"),
-        *("book.py", "ask.py"),
-        *("conftest.py", "test_accounts.py"),
-    }
-    for name, program in files.items():
-        (tmp_path / name).write_text(program, encoding="utf-8")
+    """Copy the example that the guides to canaries and backups use."""
+    shutil.copytree(GUIDE.parents[2] / "examples" / "accounts", tmp_path, dirs_exist_ok=True)
     return tmp_path
 
 
-def run_section(title: str, directory: Path, guide: Path = GUIDE) -> str:
+def run_section(title: str, directory: Path, guide: Path = GUIDE, typed: bytes = b"") -> str:
     """Run the shell commands of a section, which must succeed, and return their output."""
     section = guide.read_text(encoding="utf-8").partition(f"\n## {title}\n")[2].partition("\n## ")[0]
     script = "\n".join(SHELL.findall(section))
@@ -49,13 +41,14 @@ def run_section(title: str, directory: Path, guide: Path = GUIDE) -> str:
         shell = subprocess.Popen(
             ["bash", "-euc", script],
             cwd=directory,
+            stdin=subprocess.PIPE,
             stdout=file,
             stderr=subprocess.STDOUT,
             env={**os.environ, "PATH": paths, "COLUMNS": "200"},
             start_new_session=True,
         )
     try:
-        shell.wait(2 * WAIT_S)
+        shell.communicate(typed, 2 * WAIT_S)
     finally:
         # The nodes exit together with `sequencer dev`.
         with contextlib.suppress(ProcessLookupError):
@@ -70,22 +63,64 @@ def logs_in(directory: Path) -> str:
     return "\n".join(path.read_text(encoding="utf-8") for path in directory.glob("*.log"))
 
 
-def test_the_section_run_it_runs_as_it_is_printed(directory: Path) -> None:
-    printed = run_section("Run it", directory)
-    answers = [line for line in printed.splitlines() if line.startswith("Balance")]
-    logs = logs_in(directory)
-    assert answers == ["Balance(account='ann', cents=500)", "Balance(account='ann', cents=520)"], logs
-    assert "All equal." in printed
-    assert 'service=accounts version=1 replica=2 from=sequencer.service._host message="ready: ' in logs
+def wait_for_progress(cluster: DevCluster) -> None:
+    """Wait until the log proves that the last message has all its answers."""
+
+    def look() -> bool | None:
+        services = [one for status in cluster.statuses().values() for one in status.services]
+        return all(one.applied > one.last_cause for one in services) or None
+
+    wait_for(look, "progress of the service")
 
 
-def test_a_client_asks_a_service_as_it_is_printed(directory: Path) -> None:
-    with running(directory / ".sequencer", "--durability", "memory") as cluster:
-        cluster.event("leader")
-        printed = run_section("Read the state from outside", directory)
-    first, *rest = printed.splitlines()
-    assert first == "Has(cents=500) Has(cents=500) Has(cents=500) Has(cents=500)"
-    assert any("500" in line for line in rest), printed
+def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "2 passed" in run_section("Create and test a project", tmp_path)
+    monkeypatch.chdir(project := tmp_path / "ledger")
+    (words,) = re.findall(r"^sequencer dev (.*)$", GUIDE.read_text(encoding="utf-8"), re.MULTILINE)
+    with running(Path(".sequencer"), *words.split()) as cluster:
+        assert cluster.event("serving")["version"] == 1
+        printed = run_section("Run it", project)
+        assert "account='ann', balance=9750)\nBalance(cents=250)" in printed
+        assert '"cents": 950' in printed
+        assert re.search(r"output +ledger .* Booked\(key=", printed)
+        assert re.search(r"ledger +1 +up +1, 2", printed)
+        wait_for_progress(cluster)
+        run_section("Change the rules", project)
+        report = cluster.event("replayed")["text"]
+        assert "1 of 2 answers would differ" in report and "'daily limit'" in report
+        assert cluster.event("serving")["version"] == 2
+        code = Path("ledger.py").read_text(encoding="utf-8")
+        for broken, why in (
+            (code + "def", "SyntaxError"),
+            (code.replace("-= cents", "//= 0"), "ZeroDivisionError"),
+        ):
+            Path("edited").write_text(broken, encoding="utf-8")
+            Path("edited").replace("ledger.py")
+            assert why in cluster.event("rejected")["text"]
+        Path("edited").write_text(code, encoding="utf-8")
+        Path("edited").replace("ledger.py")
+        run_section("Break it", project)
+        assert cluster.event("serving")["version"] == 3
+        printed = run_section("Debug it", project, typed=b"p transfer\nc\np target\nq\n")
+        assert "Balance(cents=9750)" in printed
+        assert "(Pdb) Transfer(key='gift'" in printed and "(Pdb) 'cy'" in printed
+        assert re.search(
+            r"service ledger .*KeyError: 'cy'.*\n.*sequencer service skip ledger \d+",
+            cluster.event("halted")["text"],
+        )
+        failed = subprocess.run([sys.executable, "-m", "pytest"], capture_output=True, text=True, check=False)
+        assert "1 failed, 2 passed" in failed.stdout
+        assert "3 passed" in run_section("Repair it", project)
+        assert cluster.event("serving")["version"] == 4
+        assert cluster.ask("query", "ledger", "ledger:GetBalance", '{"account": "cy"}')["answer"] == {
+            "cents": 5
+        }
+    # Code that was changed between two runs must not run as the old version.
+    Path("ledger.py").write_text(code.replace("= 500", "= 900"), encoding="utf-8")
+    with running(Path(".sequencer"), "ledger:Ledger") as cluster:
+        assert cluster.event("serving")["version"] == 5
 
 
 def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) -> None:
@@ -96,10 +131,6 @@ def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) 
     assert "Intact snapshots: 1." in printed
     assert 'message="snapshot loaded"' in printed
     assert "can be restored to any time from" in printed
-
-
-def test_the_tests_of_the_guide_pass(directory: Path) -> None:
-    assert "1 passed" in run_section("Tests", directory)
 
 
 def test_a_new_version_proves_itself_as_it_is_printed(directory: Path) -> None:

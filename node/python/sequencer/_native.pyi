@@ -312,6 +312,7 @@ class Engine:
     def change_program(
         self, runner: object, clock: ServiceClock, version: int, is_observer: bool
     ) -> None: ...
+    def differing_outputs(self) -> tuple[tuple[int, int, bytes] | None, tuple[int, int, bytes]] | None: ...
     def observed_difference(self) -> _Difference | None: ...
     def reload(self) -> None: ...
 
@@ -675,6 +676,9 @@ class Client:
 
     def cancel_query(self, tag: int) -> None:
         """Cancel a query. No event follows for it."""
+
+    def report_halt(self, position: int, reason: str) -> None:
+        """Report to every leader that the replica of `open_queries` has halted at an input; 0 if it runs again."""
 
     def open_queries(self, version: int) -> None:
         """Register the replica of `open_outputs` with every leader, to answer queries. Events `query_wanted` follow.

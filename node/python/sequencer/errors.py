@@ -84,6 +84,18 @@ class SkippedError(RetryableError):
     """
 
 
+class NoAnswerError(SequencerError):
+    """`call` got no answer, but its message may take effect. Repeat it only if the service recognizes repetitions.
+
+    Attributes:
+        position: Position of the message; None if it is unknown whether or where the log contains it.
+    """
+
+    def __init__(self, message: str, *, position: Position | None) -> None:
+        super().__init__(message)
+        self.position = position
+
+
 class ConfigError(SequencerError):
     """A setting is wrong. Correct it and start again.
 

@@ -1,5 +1,6 @@
 """Types of the log's numbers: plain integers at run time, distinct for the type checker."""
 
+import re
 import zlib
 from dataclasses import dataclass
 from enum import IntEnum
@@ -89,3 +90,8 @@ def service_id(name: str) -> int:
     If two names have the same id, the cluster refuses the registration of the second one.
     """
     return zlib.crc32(name.encode()) or 1
+
+
+def with_service_name(text: str, service: int, name: object) -> str:
+    """Replace the id of a service by its name, in a message of a node or an engine. Both know only ids."""
+    return re.sub(rf"(?<=\b[Ss]ervice ){service}\b", lambda _: str(name), text)

@@ -158,6 +158,11 @@ impl<S: System> Client<S> {
         self.engine.open_queries(version)
     }
 
+    /// Reports to each leader that the replica of [`Client::open_queries`] has halted at an input; position 0 if it runs again.
+    pub fn report_halt(&mut self, at: Position, reason: &str) {
+        self.engine.serving.iter_mut().for_each(|serving| serving.report_halt(at, reason));
+    }
+
     /// Answers a query. The answer is dropped if the leader that asked is gone.
     ///
     /// # Errors

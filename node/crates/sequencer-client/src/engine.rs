@@ -276,7 +276,7 @@ impl Engine {
                 outputs.begin(connection.term(), tags, on_event);
             }
             if let Some(serving) = serving {
-                serving.begin(into, tags);
+                serving.begin(into, tags, connection.has_version_2);
             }
             queries.ask(into, now_ns);
         }
@@ -286,7 +286,7 @@ impl Engine {
         if let Some(subscription) = subscription.as_mut().filter(|held| held.purpose() == purpose)
             && (purpose == Purpose::Reader || connection.is_leader_here())
         {
-            subscription.ask(into, tags, connection.can_locate, now_ns);
+            subscription.ask(into, tags, connection.has_version_2, now_ns);
         }
         if is_pinged && now_ns >= connection.ping_due_ns() {
             // No session has this id. Every node replies that it does not lead, or that it knows no such session.

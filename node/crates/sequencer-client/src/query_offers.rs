@@ -6,14 +6,20 @@
 use std::collections::VecDeque;
 
 use sequencer_protocol::{Ask, QueryAnswer, Serve, encode_ask};
+use sequencer_wire::Position;
 
 use crate::session::next_tag;
+
+const REASON_CHARACTERS_MAX: usize = 1000;
 
 /// See the module's description.
 pub(crate) struct Serving {
     serve: Serve,
     /// The offer was sent to the leader.
     is_told: bool,
+    /// Position and error of the input at which the replica has halted, and whether the leader has to be sent them.
+    halt: (Position, String),
+    is_halt_due: bool,
     answers: VecDeque<Vec<u8>>,
     /// The answer that was returned last.
     leaving: Vec<u8>,
@@ -21,14 +27,29 @@ pub(crate) struct Serving {
 
 impl Serving {
     pub(crate) fn new(serve: Serve) -> Self {
-        Self { serve, is_told: false, answers: VecDeque::new(), leaving: Vec::new() }
+        Self {
+            serve,
+            is_told: false,
+            halt: (Position(0), String::new()),
+            is_halt_due: false,
+            answers: VecDeque::new(),
+            leaving: Vec::new(),
+        }
     }
 
     /// Sends the offer to the leader, unless the leader has it.
-    pub(crate) fn begin(&mut self, into: &mut Vec<u8>, tags: &mut u32) {
+    pub(crate) fn begin(&mut self, into: &mut Vec<u8>, tags: &mut u32, knows_halts: bool) {
         if !std::mem::replace(&mut self.is_told, true) {
             encode_ask(into, next_tag(tags), &Ask::Serve(self.serve));
+            self.is_halt_due = self.halt.0 > Position(0);
         }
+        if std::mem::take(&mut self.is_halt_due) && knows_halts {
+            encode_ask(into, next_tag(tags), &Ask::Halted { at: self.halt.0, reason: &self.halt.1 });
+        }
+    }
+
+    pub(crate) fn report_halt(&mut self, at: Position, reason: &str) {
+        (self.halt, self.is_halt_due) = ((at, reason.chars().take(REASON_CHARACTERS_MAX).collect()), true);
     }
 
     /// Whether a leader may send queries.

@@ -57,6 +57,8 @@ pub enum Kind {
     Locate = 27,
     /// Notice that a subscriber continues in the node's files.
     ReadLocally = 28,
+    /// Report of a replica that has halted at an input.
+    Halted = 29,
 
     /// Acknowledgement: messages are committed.
     Admitted = 64,
@@ -116,6 +118,13 @@ pub enum Ask<'a> {
     Locate,
     /// Ends the subscription, because the client reads the node's files. The node signals new frames until the client subscribes or unsubscribes.
     ReadLocally,
+    /// Reports that the replica of this connection's offer has halted. Only for nodes that support cluster version 2.
+    Halted {
+        /// Position of the input; 0 if the replica runs again.
+        at: Position,
+        /// The error, for people.
+        reason: &'a str,
+    },
 }
 
 /// Request to open a session; its class depends on the credentials of the connection.

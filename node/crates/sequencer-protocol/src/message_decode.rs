@@ -188,6 +188,12 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
         }
         Kind::Locate => body.exactly(0).map(|()| Ask::Locate)?,
         Kind::ReadLocally => body.exactly(0).map(|()| Ask::ReadLocally)?,
+        Kind::Halted => {
+            body.at_least(16)?;
+            let length = usize::from(u16_at(bytes, 8));
+            body.exactly(16 + length)?;
+            Ask::Halted { at: Position(u64_at(bytes, 0)), reason: body.text("the reason", 16, length)? }
+        }
         Kind::Query => Ask::Query(Query::decode(&body)?),
         Kind::Serve => Ask::Serve(Serve::decode(&body)?),
         Kind::QueryAnswer => Ask::QueryAnswer(QueryAnswer::decode(&body)?),

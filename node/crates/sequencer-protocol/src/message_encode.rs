@@ -90,6 +90,12 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
         Ask::ReadLocally => {
             begin(into, Kind::ReadLocally, tag, 0);
         }
+        Ask::Halted { at: position, reason } => {
+            let at = begin(into, Kind::Halted, tag, 16 + reason.len());
+            put(into, at, position.0.to_le_bytes());
+            put(into, at + 8, (reason.len() as u16).to_le_bytes());
+            into[at + 16..][..reason.len()].copy_from_slice(reason.as_bytes());
+        }
         Ask::Query(query) => query.encode(into, tag),
         Ask::Serve(serve) => serve.encode(into, tag),
         Ask::QueryAnswer(answer) => answer.encode(into, tag),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList, PySequence, PyTuple};
+use pyo3::types::{PyBytes, PyList, PySequence, PyString, PyTuple};
 use sequencer_client::{
     ClientError, Command, Content, OutputSettings, Query, QueryAnswer, QueryOutcome, Record, Role,
     SessionSettings, Settings, SubscribeAt, split_record,
@@ -193,6 +193,11 @@ impl Client {
 
     fn cancel_query(&self, tag: u32) -> Result<(), Error> {
         self.state()?.client.cancel_query(tag);
+        Ok(())
+    }
+
+    fn report_halt(&self, position: u64, reason: &Bound<'_, PyString>) -> Result<(), Error> {
+        self.state()?.client.report_halt(Position(position), &reason.to_string_lossy());
         Ok(())
     }
 

@@ -420,6 +420,11 @@ impl Engine {
         Ok(self.engine()?.observed_difference().map(differs))
     }
 
+    /// Return the first output that differs from the log, and the one in the log.
+    fn differing_outputs(&self) -> PyResult<Option<sequencer_service::DifferingOutputs>> {
+        Ok(self.engine()?.differing_outputs().cloned())
+    }
+
     /// Update the methods after the state machines were replaced.
     fn reload(&self, py: Python<'_>) -> PyResult<()> {
         let runner = self.engine()?.program.runner.clone_ref(py);

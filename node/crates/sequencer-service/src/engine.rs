@@ -44,8 +44,8 @@ pub struct KernelSettings {
     pub replica: u32,
     /// Treatment of messages that cannot be decoded; must be the same on every replica.
     pub bad_input: BadInputPolicy,
-    /// Interval of the regular progress, in bytes of log: it is measured at the first input past each multiple. 0 measures it only on request. Must be the
-    /// same on every replica.
+    /// Interval of the regular progress, in bytes of log: it is measured at the first input past each multiple, and past each half minute of log time.
+    /// 0 measures it only on request. Must be the same on every replica.
     pub progress_bytes: u64,
     /// Known positions of inputs that the log skips; see [`Engine::look_ahead`].
     pub skips: BTreeSet<u64>,
@@ -188,6 +188,12 @@ impl<P: Program> Engine<P> {
     #[must_use]
     pub fn newest(&self) -> u64 {
         self.newest
+    }
+
+    /// Returns both sides of the divergence, if it concerns an output.
+    #[must_use]
+    pub fn differing_outputs(&self) -> Option<&crate::DifferingOutputs> {
+        self.state.divergence.and(self.state.differing.as_ref())
     }
 
     /// Returns the time of the newest applied frame, in ns since the Unix epoch.

@@ -36,6 +36,6 @@ pub use native::{Fault, Native};
 pub use outbox::{Outbox, OutputBatch};
 pub use program::{Program, Stop, Trouble};
 pub use random::Random;
-pub use replica_state::{Divergence, Progress};
+pub use replica_state::{DifferingOutputs, Divergence, Progress};
 pub use snapshot::SnapshotError;
 pub use timers::{NEVER_NS, Timer, Timers};

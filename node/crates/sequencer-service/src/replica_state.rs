@@ -45,6 +45,9 @@ pub struct Divergence {
     pub actual: u64,
 }
 
+/// Output of this replica, if it has one, and the different output in the log: each with schema id, schema version and payload.
+pub type DifferingOutputs = (Option<(u16, u16, Vec<u8>)>, (u16, u16, Vec<u8>));
+
 /// Start of an epoch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Switch {
@@ -78,6 +81,7 @@ pub(crate) struct ReplicaState {
     pub(crate) epochs: Epochs,
     pub(crate) replica: u32,
     pub(crate) divergence: Option<Divergence>,
+    pub(crate) differing: Option<DifferingOutputs>,
     /// Number of differences after the first one, which causes the others.
     pub(crate) following: u64,
     /// First divergence report of each replica in the log; it may belong to an earlier epoch.
@@ -97,6 +101,7 @@ impl ReplicaState {
             epochs,
             replica,
             divergence: None,
+            differing: None,
             following: 0,
             reported: BTreeMap::new(),
             taken: VecDeque::new(),
@@ -178,6 +183,11 @@ impl ReplicaState {
         let own = epoch.records.record(epoch.head);
         let expected = own.as_ref().map_or(0, hash);
         let is_same = k == next_k && own == Some(head.record());
+        if !is_same && self.divergence.is_none() {
+            let owned =
+                |record: Record<'_>| (record.schema_id, record.schema_version, record.payload.to_vec());
+            self.differing = Some((own.map(owned), owned(head.record())));
+        }
         let read = usize::try_from(k.saturating_sub(epoch.dropped)).unwrap_or(usize::MAX);
         epoch.head = read.max(epoch.head).min(epoch.records.len());
         epoch.sent = epoch.sent.max(epoch.head);

@@ -1,17 +1,19 @@
 """Decodes payloads to named fields for display, as far as their types are known."""
 
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
 from sequencer.canary.differences import Answer
 from sequencer.state_machine import StateMachine, schema_of
+from sequencer.state_machine.message_types import MessageTypes
 
 _TEXT_MAX = 200
 
 
 class Decoding:
-    """Message classes that the state machines handle or have emitted.
+    """Message classes that the state machines handle or have emitted, and those in their modules.
 
     A payload of an unknown class is decoded as plain msgpack, which contains field names only if it was encoded with
     them.
@@ -22,7 +24,9 @@ class Decoding:
         machines: Sequence[type[StateMachine]],
         emitted: Mapping[tuple[int, int], type[msgspec.Struct]],
     ) -> None:
-        self._classes: dict[tuple[int, int], type[msgspec.Struct]] = {}
+        types = MessageTypes()
+        types.add_modules(filter(None, (sys.modules.get(machine.__module__) for machine in machines)))
+        self._classes = {schema_of(one, "types")[:2]: one for one in types.classes.values()}
         for machine in machines:
             spec = machine._spec
             for message in (*spec.handlers, *spec.answers):

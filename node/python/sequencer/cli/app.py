@@ -14,6 +14,7 @@ from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
 _COMMANDS = (
+    "new",
     *("node", "dev", "status", "publish", "subscribe", "top", "trace", "query", "gateway", "lint", "bench"),
     *("stat", "trim", "finalize", "replay"),
 )

@@ -2,10 +2,12 @@
 
 import contextlib
 import fcntl
+import os
 import signal
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Annotated
 
@@ -16,6 +18,7 @@ from sequencer.cli.examples import run_example
 from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, LocalCluster, config_path, log_path
 from sequencer.cli.local_setup import Wishes, prepare
+from sequencer.cli.new import EXAMPLE, write_project
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.processes import NodeProcess, stop_all
 from sequencer.cli.target import ask_all, leader_of
@@ -36,6 +39,22 @@ DevDirOption = Annotated[
 
 
 def dev(
+    machines: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[MODULE:CLASS]...",
+            help="State machines to run as a service, with a live view of its messages.",
+        ),
+    ] = None,
+    replicas: Annotated[
+        int, typer.Option("--replicas", help="Number of replicas of the service.", min=1, max=9)
+    ] = 2,
+    reload: Annotated[
+        bool,
+        typer.Option(
+            "--reload", help="After each change of the code, show which answers would differ, and promote it."
+        ),
+    ] = False,
     nodes: Annotated[
         int | None,
         typer.Option("--nodes", "-n", help="Number of nodes.", show_default="3", min=1, max=VOTERS_MAX),
@@ -73,7 +92,8 @@ def dev(
         typer.Option(
             "--example",
             metavar="NAME",
-            help="Run an example on a cluster of its own: `exchange` opens a trading page and runs until Ctrl-C; "
+            help="Run an example on a cluster of its own: `ledger` writes and runs the project ./ledger; "
+            "`exchange` opens a trading page and runs until Ctrl-C; "
             "`exchange:run` trades under crashes, audits the log and exits.",
         ),
     ] = None,
@@ -83,7 +103,14 @@ def dev(
 
     The nodes listen on the loopback interface, without credentials. Kill a node to see the others take over.
     """
-    if example is not None:
+    if example is not None and machines:
+        raise typer.BadParameter("name either an example or state machines.")
+    if reload and not machines and example != EXAMPLE:
+        raise typer.BadParameter("--reload needs state machines: `sequencer dev MODULE:CLASS --reload`.")
+    if example == EXAMPLE:
+        directory = directory if directory == DEFAULT_DIRECTORY else directory.absolute()
+        machines, reload = [_enter_example()], True
+    elif example is not None:
         if (nodes, durability, idle, base_port) != (None, None, None, None) or not restart:
             raise typer.BadParameter(
                 "examples create their own cluster, so only --dir and -o can be combined with --example."
@@ -97,10 +124,34 @@ def dev(
         processes = [NodeProcess.start(directory, node.id) for node in cluster.nodes]
         try:
             teller.started(directory, cluster, processes)
-            Keeper(cluster, processes, teller, restart=restart).keep(stopping)
+            with ThreadPoolExecutor(1) as pool:
+                service = None
+                if machines:
+                    # Import the SDK only here, because it loads slowly.
+                    from sequencer.cli.dev_service import DevService
+
+                    runner = DevService(directory, machines, replicas=replicas, reload=reload, output=output)
+                    service = pool.submit(runner.run, stopping)
+                try:
+                    Keeper(cluster, processes, teller, restart=restart).keep(stopping)
+                finally:
+                    stopping.set()
+                if service is not None:
+                    service.result()
         finally:
             killed = stop_all(processes)
             teller.stopped(killed)
+
+
+def _enter_example() -> str:
+    """Change to the project of the example, and return its state machine. The first run writes the project."""
+    if not Path(EXAMPLE, f"{EXAMPLE}.py").exists():
+        write_project(Path(EXAMPLE))
+    os.chdir(EXAMPLE)
+    typer.echo(
+        f"The project is in ./{EXAMPLE}. In a second terminal: cd {EXAMPLE} && python pay.py 250", err=True
+    )
+    return f"{EXAMPLE}:{EXAMPLE.title()}"
 
 
 class Keeper:
@@ -176,7 +227,9 @@ class Teller:
                 {"event": "started", "dir": str(directory), "cluster": cluster.cluster, "nodes": nodes}
             )
             return
-        print_text(f"Cluster {cluster.cluster} in {directory}. It is insecure: clients need no credentials.")
+        print_text(
+            f"Cluster {cluster.cluster} in {directory}. It is insecure: clients need no credentials or TLS."
+        )
         rows = [
             (node.id, pids[node.id], node.address, f"http://{node.admin}", *_files(directory, node.id))
             for node in cluster.nodes

@@ -32,8 +32,8 @@ def find_example(name: str, *, below: Path | None = None) -> Path:
     names = sorted({path.parent.parent.name for module in MODULES for path in found.glob(f"*/*/{module}.py")})
     if not names:
         raise FailedError(
-            "The examples are not part of the installed package. Clone the repository, run `make setup` there, and "
-            "use .venv/bin/sequencer."
+            "Except for `ledger`, the examples are not part of the installed package. Clone the repository, run "
+            "`make setup` there, and use .venv/bin/sequencer."
         )
     if name not in names:
         raise FailedError(f"There is no example {name!r} in {found}. Available examples: {', '.join(names)}.")

@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -11,37 +11,45 @@ from sequencer._native import Frame
 from sequencer.cli.output import Output
 from sequencer.types import FrameKind
 
+if TYPE_CHECKING:
+    from sequencer.state_machine.message_types import MessageTypes
+
 PAYLOAD_BYTES_SHOWN = 24
 """Number of bytes that text output shows of a binary payload. JSON output contains all bytes."""
 
 HEADLINE = "    position  time (UTC)                   kind            source  sequence    size  payload"
 
 _NAMES = {kind.value: kind.name.lower() for kind in FrameKind}
+_OF_SESSIONS = (FrameKind.MESSAGE, FrameKind.SEQUENCED_QUERY, FrameKind.SESSION_OPEN, FrameKind.SESSION_CLOSE)
 KINDS = {name: FrameKind(number) for number, name in _NAMES.items()}
 """Frame kinds by their names on the command line."""
 
 
-def print_frames(frames: Iterable[Frame], output: Output) -> None:
+def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes | None" = None) -> None:
     """Print a line for each frame, and flush the output."""
     if output is Output.JSON:
         # JSON is always UTF-8, regardless of the terminal's encoding.
         sys.stdout.flush()
-        sys.stdout.buffer.write("".join(map(to_json, frames)).encode())
+        sys.stdout.buffer.write("".join(to_json(frame, types) for frame in frames).encode())
     else:
-        sys.stdout.write("".join(map(to_text, frames)))
+        sys.stdout.write("".join(to_text(frame, types) for frame in frames))
     sys.stdout.flush()
 
 
-def to_text(frame: Frame) -> str:
+def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as a line of text."""
+    content = (
+        payload_text(frame.payload) if types is None or not frame.schema_id else types.show(*_content(frame))
+    )
+    source = _service_name(frame, types) or frame.source_id
     return (
-        f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind_name(frame.kind):<14}  {frame.source_id:>6}  "
-        f"{frame.source_sequence:>8}  {len(frame.payload):>6}  {payload_text(frame.payload)}".rstrip()
+        f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind_name(frame.kind):<14}  {source:>6}  "
+        f"{frame.source_sequence:>8}  {len(frame.payload):>6}  {content}".rstrip()
         + "\n"
     )
 
 
-def to_json(frame: Frame) -> str:
+def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as JSON. The payload is in base64, and also in plain text if it is UTF-8."""
     fields: dict[str, Any] = {
         "position": frame.at,
@@ -60,7 +68,31 @@ def to_json(frame: Frame) -> str:
     text = decoded(frame.payload)
     if text is not None:
         fields["text"] = text
+    if types is not None and (message := types.decode(*_content(frame))) is not None:
+        fields |= {"type": type(message).__qualname__, "message": msgspec.structs.asdict(message)}
+    if name := _service_name(frame, types):
+        fields["service"] = name
     return msgspec.json.encode(fields).decode() + "\n"
+
+
+def learn_names(frames: Iterable[Frame], types: "MessageTypes | None") -> None:
+    """Record the names of the services that these frames register."""
+    if types is not None:
+        registrations = (frame for frame in frames if frame.kind == FrameKind.SERVICE_REGISTRATION)
+        types.services |= {frame.source_id: frame.payload[32:].decode() for frame in registrations}
+
+
+def _content(frame: Frame) -> tuple[int, int, bytes]:
+    # A sequenced query begins with the id of its service.
+    return (
+        frame.schema_id,
+        frame.schema_version,
+        frame.payload[8 * (frame.kind == FrameKind.SEQUENCED_QUERY) :],
+    )
+
+
+def _service_name(frame: Frame, types: "MessageTypes | None") -> str | None:
+    return None if types is None or frame.kind in _OF_SESSIONS else types.services.get(frame.source_id)
 
 
 def kind_name(kind: int) -> str:

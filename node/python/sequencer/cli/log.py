@@ -12,11 +12,16 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColum
 
 from sequencer._native import Frame
 from sequencer.cli.exits import EPILOG, FailedError
-from sequencer.cli.frames import HEADLINE, print_frames
+from sequencer.cli.frames import HEADLINE, learn_names, print_frames
 from sequencer.cli.log_directory import Health, LogDirectory, Verdict
+from sequencer.cli.log_export import export
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.streams import end_with_reader
+from sequencer.cli.typed_messages import (
+    TypesOption,
+    load_types,
+)
 from sequencer.types import Position
 
 app = Commands(
@@ -40,6 +45,7 @@ def tail(
     directory: DirectoryArgument,
     from_position: FromOption = None,
     count: Annotated[int, typer.Option("--count", "-n", help="Number of frames.", min=1)] = 10,
+    types: TypesOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Print the last frames on the disk."""
@@ -67,7 +73,7 @@ def tail(
         if len(last) == count or segment.base <= lowest:
             break
     _begin(output)
-    print_frames(last, output)
+    print_frames(last, output, load_types(types))
     if verdict is not None:
         _check(directory, verdict)
 
@@ -79,18 +85,20 @@ def dump(
     count: Annotated[
         int | None, typer.Option("--count", "-n", help="Stop after this many frames.", min=1)
     ] = None,
+    types: TypesOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Print the frames on the disk, from a position or from the beginning."""
     log = LogDirectory(directory)
     position = None if from_position is None else Position(from_position)
     walk = log.walk_from_segment(position)
-    start, left = walk.position, count
+    start, left, known = walk.position, count, load_types(types)
     end_with_reader()
     _begin(output)
     for frames in log.frames_from(walk, position):
         shown = frames[:left]
-        print_frames(shown, output)
+        learn_names(shown, known)
+        print_frames(shown, output, known)
         if left is not None:
             left -= len(shown)
             if not left:
@@ -126,6 +134,9 @@ def verify(
         verdict = Verdict(Health.DAMAGED, start, walk.position, walk.frames, log.watermark, wrong)
     _tell(directory, log, verdict, output)
     _check(directory, verdict)
+
+
+app.command(epilog=EPILOG)(export)
 
 
 def _begin(output: Output) -> None:

@@ -1,4 +1,4 @@
-"""Node processes that `sequencer dev` starts, and stops when it ends."""
+"""Processes of nodes and replicas that `sequencer dev` starts, and stops when it ends."""
 
 import signal
 import subprocess
@@ -17,18 +17,20 @@ QUICK_END_S = 5.0
 
 @dataclass
 class NodeProcess:
-    """Process of one node.
+    """Process of one node or replica.
 
     The process has its own process group, so that Ctrl-C reaches only `sequencer dev`. It stops when its standard input
     closes, and therefore never outlives `sequencer dev`.
 
     Attributes:
-        node: Id of the node.
+        node: Id of the node, or number of the replica.
+        words: Arguments of `sequencer`.
         quick_ends: Number of consecutive exits soon after a start.
     """
 
     node: int
-    directory: Path
+    words: list[str]
+    log: Path
     process: subprocess.Popen[bytes]
     started_at_s: float
     ended_at_s: float | None = None
@@ -37,9 +39,18 @@ class NodeProcess:
     @classmethod
     def start(cls, directory: Path, node: int) -> "NodeProcess":
         """Start a node with its configuration in the cluster's directory."""
-        return cls(
-            node=node, directory=directory, process=_spawn(directory, node), started_at_s=time.monotonic()
+        return cls.run(
+            node, ["node", "--config", str(config_path(directory, node))], log_path(directory, node)
         )
+
+    @classmethod
+    def run(cls, number: int, words: list[str], log: Path) -> "NodeProcess":
+        """Start a command of `sequencer` that writes to a log file."""
+        return cls(number, words, log, _spawn(words, log), time.monotonic())
+
+    def has_logged(self, text: str) -> bool:
+        """Return whether the log file contains a text."""
+        return text.encode() in self.log.read_bytes()
 
     @property
     def pid(self) -> int:
@@ -67,13 +78,13 @@ class NodeProcess:
 
     def restart(self) -> None:
         """Restart the process."""
-        self.process = _spawn(self.directory, self.node)
+        self.process = _spawn(self.words, self.log)
         self.started_at_s, self.ended_at_s = time.monotonic(), None
 
     def log_tail(self, lines: int = 5) -> str:
         """Return the last lines of the node's log output."""
         try:
-            text = log_path(self.directory, self.node).read_text(encoding="utf-8", errors="replace")
+            text = self.log.read_text(encoding="utf-8", errors="replace")
         except OSError:
             return ""
         return "\n".join(text.splitlines()[-lines:])
@@ -113,11 +124,10 @@ def stop_all(processes: list[NodeProcess], *, wait_s: float = STOP_WAIT_S) -> li
     return killed
 
 
-def _spawn(directory: Path, node: int) -> subprocess.Popen[bytes]:
-    command = [sys.executable, "-m", "sequencer.cli", "node", "--stop-with-stdin", "--config"]
-    with log_path(directory, node).open("ab") as log:
+def _spawn(words: list[str], path: Path) -> subprocess.Popen[bytes]:
+    with path.open("ab") as log:
         return subprocess.Popen(  # noqa: S603  # this program, with paths that it has created
-            [*command, str(config_path(directory, node))],
+            [sys.executable, "-m", "sequencer.cli", *words, "--stop-with-stdin"],
             stdin=subprocess.PIPE,
             stdout=log,
             stderr=log,

@@ -4,10 +4,11 @@ import codecs
 import os
 import select
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated
 from uuid import uuid4
 
+import msgspec
 import typer
 
 from sequencer._text_files import marked_encoding
@@ -15,6 +16,10 @@ from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import ExitCode, FailedError
 from sequencer.cli.frames import decoded
 from sequencer.cli.output import Output, OutputOption, print_json
+from sequencer.cli.typed_messages import (
+    load_message_class,
+    parse_message,
+)
 from sequencer.client.blocking import Positions, Session
 from sequencer.errors import SequencerError, SessionClosedError
 
@@ -45,12 +50,23 @@ def publish(
     schema_version: Annotated[
         int, typer.Option("--schema-version", help="Schema version.", min=0, max=65535)
     ] = 1,
+    message_type: Annotated[
+        str | None,
+        typer.Option(
+            "--type",
+            metavar="MODULE:CLASS",
+            help="Message class. Each text is then a JSON object with its fields.",
+        ),
+    ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Publish messages and print the position of each, once it is committed.
 
     Everything else goes to standard error.
     """
+    if message_type is not None and schema:
+        raise typer.BadParameter("--type and --schema cannot be combined: the class declares its schema.")
+    struct = None if message_type is None else load_message_class(message_type)
     name = session or f"publish-{uuid4().hex[:12]}"
     teller = Teller(output)
     batches: Iterable[list[bytes]] = [[text.encode("utf-8", "surrogateescape") for text in texts]]
@@ -63,12 +79,12 @@ def publish(
             access.client() as client,
             client.open_session(name) as opened,
         ):
-            for batch in batches:
-                _publish(opened, batch, (schema, schema_version if schema else 0), teller)
+            for batch in batches if struct is None else _parsed(struct, batches):
+                _publish(opened, batch, (schema, schema_version if schema else None), teller)
     except KeyboardInterrupt:
         teller.stopped("Interrupted")
         raise typer.Exit(ExitCode.FAILED) from None
-    except SessionClosedError:
+    except (SessionClosedError, typer.BadParameter):
         teller.stopped("Failed")
         raise
     except SequencerError:
@@ -162,7 +178,26 @@ def read_lines(descriptor: int) -> Iterator[list[bytes]]:
         yield [rest]
 
 
-def _publish(session: Session, messages: list[bytes], schema: tuple[int, int], teller: Teller) -> None:
+def _parsed(struct: type[msgspec.Struct], batches: Iterable[list[bytes]]) -> Iterator[list[msgspec.Struct]]:
+    """Parse each batch as a whole before any of it is published. Empty lines are skipped."""
+    number = 0
+    for batch in batches:
+        messages = []
+        for line in batch:
+            number += 1
+            try:
+                messages += [parse_message(struct, line)] if line.strip() else []
+            except typer.BadParameter as error:
+                raise typer.BadParameter(f"in message {number}, {error.message}") from None
+        yield messages
+
+
+def _publish(
+    session: Session,
+    messages: Sequence[bytes | msgspec.Struct],
+    schema: tuple[int, int | None],
+    teller: Teller,
+) -> None:
     positions = Positions()
     teller.begins(len(messages))
     try:

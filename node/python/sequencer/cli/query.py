@@ -1,18 +1,19 @@
 """`sequencer query`: queries the state of a service."""
 
 import sys
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import msgspec
 import typer
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.exits import FailedError
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.typed_messages import (
+    import_types,
+    load_message_class,
+    parse_message,
+)
 from sequencer.types import Position
-
-if TYPE_CHECKING:
-    from types import ModuleType
 
 
 def query(
@@ -45,8 +46,7 @@ def query(
     Modules are also searched in the current directory, as by `sequencer service`. The output has field names if the
     class of the answer is in the same module.
     """
-    module, struct = _load(message)
-    request = _decode(struct, fields)
+    request = parse_message(load_message_class(message), fields)
     from sequencer.client.messages import encode_message
 
     encoded = encode_message(request)
@@ -58,7 +58,10 @@ def query(
             latest=latest,
             timeout_s=timeout,
         )
-    value = _show(module, answer.schema_id, answer.schema_version, answer.payload)
+    known = import_types([message.partition(":")[0]]).decode(
+        answer.schema_id, answer.schema_version, answer.payload
+    )
+    value = msgspec.msgpack.decode(answer.payload) if known is None else msgspec.structs.asdict(known)
     found = {"position": answer.position, "version": answer.version, "replica": answer.replica}
     if output is Output.JSON:
         print_json({"answer": value, **found})
@@ -67,45 +70,3 @@ def query(
     sys.stderr.write(
         f"Answer of replica {answer.replica}, version {answer.version}, at position {answer.position}.\n"
     )
-
-
-def _load(name: str) -> "tuple[ModuleType, type[msgspec.Struct]]":
-    from sequencer.service import load_class
-
-    module, found = load_class(name, path="message")
-    if not issubclass(found, msgspec.Struct):
-        raise FailedError(f"{name} is not a message class, because it is not a msgspec.Struct.")
-    return module, found
-
-
-def _decode(struct: type[msgspec.Struct], fields: str) -> msgspec.Struct:
-    try:
-        by_name = msgspec.json.decode(fields.encode(), type=dict[str, Any])
-        # Fields are always given by name, even if the struct is encoded as an array.
-        known = {field.encode_name: field.name for field in msgspec.structs.fields(struct)}
-        unknown = by_name.keys() - known.keys()
-        if unknown:
-            raise msgspec.ValidationError(f"the class has no field {sorted(unknown)[0]!r}")
-        types = {field.name: field.type for field in msgspec.structs.fields(struct)}
-        return struct(
-            **{known[name]: msgspec.convert(value, types[known[name]]) for name, value in by_name.items()}
-        )
-    except (msgspec.MsgspecError, TypeError) as error:
-        raise typer.BadParameter(f"the fields do not match {struct.__qualname__}: {error}.") from None
-
-
-def _show(module: "ModuleType", schema_id: int, version: int, payload: bytes) -> object:
-    """Decode the answer with field names if its class is found, otherwise as plain msgpack."""
-    from sequencer.client.messages import decode_message, schema_id_of
-    from sequencer.errors import ConfigError, RejectedError
-
-    for found in vars(module).values():
-        if isinstance(found, type) and issubclass(found, msgspec.Struct):
-            try:
-                if schema_id_of(found) == schema_id:
-                    return msgspec.structs.asdict(decode_message(found, schema_id, version, payload))
-            except (ConfigError, RejectedError):
-                # Not a message, or from another release. Other classes may match; otherwise the answer is shown
-                # undecoded.
-                continue
-    return msgspec.msgpack.decode(payload)

@@ -1,5 +1,6 @@
 """`sequencer replay`: compares the outputs of state machines with those in a recorded log."""
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -7,10 +8,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer.cli.dev_code import read_code_record
 from sequencer.cli.exits import EPILOG, ExitCode, FailedError
 from sequencer.cli.garbage_collection import collect_rarely
+from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
+from sequencer.cli.log_export import DEV_LOG
 from sequencer.cli.output import Output, OutputOption, print_json
 from sequencer.cli.progress import byte_progress
+from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.replay_report import print_report, report_facts
 from sequencer.cli.service import PreviousOption, policy_of
 from sequencer.cli.service_target import name_after
@@ -19,6 +24,7 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer.replay import RecordedLog, ReplayReport
+    from sequencer.state_machine import Kernel
 
 _Watcher = Callable[[str, Position], None]
 
@@ -40,12 +46,10 @@ BadInputOption = Annotated[
 
 def replay(
     machines: MachinesArgument,
+    inspection: Inspection,
     log: Annotated[
-        Path,
-        typer.Option(
-            "--log", help="Data directory of a node, such as .sequencer/node-1.", show_default=False
-        ),
-    ],
+        Path | None, typer.Option("--log", help="Data directory of a node.", show_default=str(DEV_LOG))
+    ] = None,
     service: Annotated[
         str | None,
         typer.Option(
@@ -56,8 +60,13 @@ def replay(
         ),
     ] = None,
     version: Annotated[
-        int, typer.Option("--version", help="Service version whose outputs are compared.", min=1)
-    ] = 1,
+        int | None,
+        typer.Option(
+            "--version",
+            help="Service version whose outputs are compared. Default: 1; without --log, that of `sequencer dev`.",
+            min=1,
+        ),
+    ] = None,
     from_position: Annotated[
         int | None,
         typer.Option(
@@ -106,7 +115,8 @@ def replay(
     from sequencer.service import load_python_machines, service_id
     from sequencer.service.previous_code import load_previous
 
-    found = RecordedLog(log)
+    found, to_position = RecordedLog(log or DEV_LOG), inspection.position(to_position)
+    kernels: list[Kernel] = []
     classes = load_python_machines(machines)
     collect_rarely()
     begin = None if from_position is None else Position(from_position)
@@ -121,9 +131,10 @@ def replay(
         replayer = Replayer(
             classes,
             service=number,
-            version=version,
+            version=version or (1 if log else max(1, read_code_record(DEFAULT_DIRECTORY, machines).version)),
+            name=name,
             bad_input=policy,
-            digests=digests,
+            digests=digests and not inspection.is_wanted,
             shadow=shadow,
             previous=load_previous(previous or (), machines),
         )
@@ -133,7 +144,17 @@ def replay(
             until=until,
             compare_from=begin,
             on_progress=watch,
+            on_end=kernels.append,
         )
+    if inspection.is_wanted:
+        if report.difference is not None:
+            sys.stderr.write(f"This code differs from the log at {report.difference.position}.\n")
+        elif not all(share.is_own for share in report.epochs) and not previous:
+            sys.stderr.write(
+                "Another version answered a part of this log, so it may have had another state.\n"
+            )
+        inspection.run(kernels[0], found, output)
+        return
     if output is Output.JSON:
         print_json(report_facts(report, name))
     else:

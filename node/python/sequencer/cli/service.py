@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from typer.core import TyperGroup
 
-from sequencer.cli import canary, service_change
+from sequencer.cli import canary, service_change, service_status
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.garbage_collection import collect_rarely
@@ -58,6 +58,7 @@ app = Commands(
 )
 
 app.add_typer(canary.app, name="canary")
+app.command(epilog=EPILOG)(service_status.status)
 app.command(epilog=EPILOG)(service_change.promote)
 app.command(epilog=EPILOG)(service_change.rollback)
 app.command(epilog=EPILOG)(service_change.cancel)
@@ -176,6 +177,14 @@ def run(
             help="Schema id of a client message to register; may be repeated.",
         ),
     ] = None,
+    from_clients: Annotated[
+        bool,
+        typer.Option(
+            "--from-clients",
+            help="Register every handled message that has no owner yet as a client message. Not for messages that "
+            "another service is going to emit.",
+        ),
+    ] = False,
     client_class: Annotated[
         int, typer.Option("--client-class", help="Session class that owns these schemas.", min=0, max=65535)
     ] = 0,
@@ -235,7 +244,7 @@ def run(
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.canary import read_expectation, read_outside_gate
     from sequencer.service import ServiceSettings, load_machines, run_service, service_id
-    from sequencer.service.machine_loader import native_of
+    from sequencer.service.machine_loader import client_schemas_of, native_of
     from sequencer.service.previous_code import load_previous
 
     classes = load_machines(machines)
@@ -271,7 +280,7 @@ def run(
         agree=agree,
         tick_s=tick,
         state=state or access.directory / "services" / f"{name}-{version}-{replica}",
-        client_schemas=tuple(client_schemas or ()),
+        client_schemas=(*(client_schemas or ()), *(client_schemas_of(classes) if from_clients else ())),
         client_class=client_class,
         read_at=read_at,
         snapshot_bytes=round(snapshot_mib * _MIB),

@@ -134,13 +134,23 @@ def take_over(
 
 
 def skip(
-    position: Annotated[int, typer.Argument(help="Position of the message to skip.")],
+    words: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="NAME POSITION", help="Service, unless an option names it, and the message to skip."
+        ),
+    ],
     access: ServiceAccess,
     name: NameOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Skip one message on every replica. This unblocks a service that has halted at it."""
-    target = access.target(name)
+    *names, last = words
+    if not last.isdecimal() or int(last) >= 2**64 or len(names) + (name is not None) > 1:
+        raise typer.BadParameter(
+            "name the service once, and then the position: `sequencer service skip ledger 1136`."
+        )
+    position, target = int(last), access.target(names[0] if names else name)
     done = target.send(FrameKind.SKIP, b"", output, cause=position)
     if output is Output.JSON:
         print_json(done)

@@ -9,7 +9,7 @@ from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import RefusedError
 from sequencer.cli.output import Output, print_json
 from sequencer.errors import NotAuthorizedError, RejectedError
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, with_service_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -118,7 +118,7 @@ class ServiceTarget(NamedTuple):
             )
         if error.kind == "reserved_kind":
             return "These credentials cannot change services. Use credentials with the role `operator`."
-        return str(error)
+        return with_service_name(str(error), self.service, self.name)
 
 
 @dataclass(frozen=True)

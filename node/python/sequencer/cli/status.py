@@ -3,6 +3,7 @@
 import msgspec
 
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.service_status import health_of, print_health
 from sequencer.cli.target import (
     AdminAccess,
     Asked,
@@ -33,14 +34,19 @@ def status(
     admin: AdminAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Print each node's role, log positions and whether it has caught up."""
+    """Print each node's role, log positions and whether it has caught up, and the state of each service."""
     asked = ask_all(admin.clients())
+    leader = leader_of(asked)
+    services = health_of(leader.status if leader else None, admin)
     if output is Output.JSON:
-        print_json(to_json(asked))
+        print_json(to_json(asked) | {"services": services})
     else:
         for line in headlines(asked):
             print_text(line)
         print_table(make_table(COLUMNS, rows(asked), right=NUMBERS))
+        if services:
+            print_text("")
+            print_health(services)
     if all(one.status is None for one in asked):
         raise UnavailableError("No node responds.", retry_after_s=1.0)
 

@@ -6,9 +6,13 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.frames import HEADLINE, KINDS, print_frames
+from sequencer.cli.frames import HEADLINE, KINDS, learn_names, print_frames
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.streams import end_with_reader
+from sequencer.cli.typed_messages import (
+    TypesOption,
+    load_types,
+)
 from sequencer.types import FrameKind
 
 
@@ -57,6 +61,7 @@ def subscribe(
             help="Print only frames of this kind, such as `message`; may be repeated.",
         ),
     ] = None,
+    types: TypesOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Print the committed log, in order and without gaps, until Ctrl-C.
@@ -67,7 +72,7 @@ def subscribe(
         raise typer.BadParameter("--from and --from-end cannot be combined.")
     start = None if from_end else from_position or 0
     kinds = frozenset(kind) if kind else None
-    left = count
+    left, known = count, load_types(types)
     end_with_reader()
     if output is Output.TEXT and sys.stdout.isatty():
         sys.stdout.write(f"{HEADLINE}\n")
@@ -77,8 +82,9 @@ def subscribe(
             client.subscribe_batches(start, live=follow) as batches,
         ):
             for batch in batches:
-                frames = [frame for frame in batch.frames() if kinds is None or frame.kind in kinds][:left]
-                print_frames(frames, output)
+                learn_names(frames := batch.frames(), known)
+                frames = [frame for frame in frames if kinds is None or frame.kind in kinds][:left]
+                print_frames(frames, output, known)
                 if left is not None:
                     left -= len(frames)
                     if not left:

@@ -80,7 +80,11 @@ def top(
         # Ctrl-C ends the display, and is not an error.
         stack.enter_context(contextlib.suppress(KeyboardInterrupt))
         looks = _looks(
-            reader, inquiry, Reporter(window_s=window_s), every_s=every_s, count=1 if once else count
+            reader,
+            inquiry,
+            Reporter(window_s=window_s, admin=admin),
+            every_s=every_s,
+            count=1 if once else count,
         )
         _show(looks, collector, output)
 

@@ -17,10 +17,10 @@ from sequencer.client._driver import Driver
 from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed
-from sequencer.client.messages import answer_classes, decode_answer, encode_message
+from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message
 from sequencer.client.refusals import Troubles
 from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
-from sequencer.types import FrameKind, Position, QueryAnswer, service_id
+from sequencer.types import FrameKind, Position, QueryAnswer
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
@@ -231,13 +231,14 @@ class Client:
         """Send an encoded query: schema id, schema version, payload. Otherwise as `query`."""
         if self._querying is None:
             self._querying = Querying(self._native(), Troubles(self._addresses), on_end=self._forget_querying)
-        return await self._querying.ask(
-            service_id(service) if isinstance(service, str) else service,
-            query,
-            at_least=at_least,
-            latest=at_least is None if latest is None else latest,
-            timeout_s=timeout_s,
-        )
+        with addressing(service) as number:
+            return await self._querying.ask(
+                number,
+                query,
+                at_least=at_least,
+                latest=at_least is None if latest is None else latest,
+                timeout_s=timeout_s,
+            )
 
     def _forget_querying(self) -> None:
         self._querying = None

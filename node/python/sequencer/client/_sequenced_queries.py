@@ -1,4 +1,4 @@
-"""Reads the answers to sequenced queries from the log.
+"""Reads the answers to sequenced queries from the log. The message of a `call` is treated like a query.
 
 1. A reader follows the log from the position of the first query that a caller waits for. It keeps all outputs that
    answer queries of this session, because it may read an answer before the client knows the position of the query.
@@ -32,13 +32,18 @@ class _Wanted(NamedTuple):
     service: int
     schemas: frozenset[int]
     future: "asyncio.Future[Frame]"
+    where: Callable[[Frame], bool]
 
     def take(self, output: Frame) -> None:
         """Check whether an output of the query ends the wait."""
         if output.source_id != self.service or self.future.done():
             return
         if output.schema_id in self.schemas:
-            self.future.set_result(output)
+            try:
+                if self.where(output):
+                    self.future.set_result(output)
+            except Exception as error:  # noqa: BLE001  # code of one caller must not end the reader of all
+                self.future.set_exception(error)
         elif (failure := _failure_in(output)) is not None:
             self.future.set_exception(failure)
 
@@ -66,12 +71,12 @@ def _failure_in(output: Frame) -> RejectedError | None:
 def _no_answer(position: Position, outputs: Sequence[Frame]) -> RejectedError:
     if outputs:
         return RejectedError(
-            f"The service answered the query at {position} with schema {outputs[-1].schema_id}. Request the class of "
+            f"The service answered the input at {position} with schema {outputs[-1].schema_id}. Request the class of "
             "that schema, or a union that contains it, such as `Has | NotFound`.",
             kind="unexpected_answer",
         )
     return RejectedError(
-        f"The service skipped the query at {position}: none of its state machines answers this schema and version.",
+        f"The service sent nothing for the input at {position}: check that it answers this schema and version.",
         kind="unknown_query",
     )
 
@@ -104,11 +109,19 @@ class Asking:
         self._linger: asyncio.TimerHandle | None = None
         self._is_closed = False
 
-    async def answer(self, position: Position, *, service: int, schemas: frozenset[int]) -> Frame:
+    async def answer(
+        self,
+        position: Position,
+        *,
+        service: int,
+        schemas: frozenset[int],
+        where: Callable[[Frame], bool] = lambda _: True,
+    ) -> Frame:
         """Wait for the answer to the query at a position, without a timeout.
 
         Args:
             schemas: Schemas of the accepted answers.
+            where: Further condition for the answer.
 
         Raises:
             SubscriptionEndedError: The log no longer contains this position.
@@ -118,7 +131,7 @@ class Asking:
         """
         if self._is_closed:
             raise SessionClosedError("The session has ended.")
-        wanted = _Wanted(service, schemas, self._loop.create_future())
+        wanted = _Wanted(service, schemas, self._loop.create_future(), where)
         self._wanted[position] = wanted
         heappush(self._positions[service], position)
         for output in self._kept.get(position, ()):
@@ -172,7 +185,7 @@ class Asking:
 
     def _see(self, frame: Frame) -> None:
         self._at = frame.at
-        if frame.kind == FrameKind.SEQUENCED_QUERY:
+        if frame.kind in (FrameKind.SEQUENCED_QUERY, FrameKind.MESSAGE):
             if frame.source_id == self._session():
                 self._kept[frame.at] = []
                 if len(self._kept) > _KEPT_MAX:

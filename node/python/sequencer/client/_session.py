@@ -9,14 +9,24 @@ from typing import TYPE_CHECKING, Self, TypeVar
 import msgspec
 
 from sequencer._native import Client as NativeClient
+from sequencer._native import Frame
 from sequencer.client._batch import Batch
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
 from sequencer.client._sequenced_queries import Asking
 from sequencer.client._session_state import SessionState
-from sequencer.client.messages import answer_classes, decode_answer, encode_message, version_of
+from sequencer.client.messages import (
+    addressing,
+    answer_classes,
+    decode_answer,
+    encode_message,
+    encode_payload,
+    encode_runs,
+    version_of,
+)
 from sequencer.client.refusals import Troubles
 from sequencer.errors import (
+    NoAnswerError,
     RejectedError,
     SequencerError,
     SessionClosedError,
@@ -24,7 +34,7 @@ from sequencer.errors import (
     UnavailableError,
     WindowFullError,
 )
-from sequencer.types import Position, QueryAnswer, service_id
+from sequencer.types import Position, QueryAnswer
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
@@ -109,7 +119,7 @@ class Session:
 
     async def publish(
         self,
-        payload: "Payload",
+        payload: "Payload | msgspec.Struct",
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
@@ -118,8 +128,8 @@ class Session:
         """Publish a message and wait until it is committed. Waits for room in the window first.
 
         Args:
-            payload: Content of the message; the call copies it.
-            schema_id: Schema of the payload; 0 for none.
+            payload: Instance of a message class, or bytes; the call copies it.
+            schema_id: Schema of the bytes; 0 for none.
             schema_version: Version of that schema; required with a schema.
             cause: Position of the frame that this message answers.
 
@@ -141,11 +151,11 @@ class Session:
                 pass
             else:
                 return await future
-        version = version_of(schema_id, schema_version)
+        schema_id, version, encoded = encode_payload(payload, schema_id, schema_version)
         async with self._standing.room.turn():
             number = await self._standing.with_room(
                 lambda native: native.publish(
-                    payload, schema_id=schema_id, schema_version=version, cause=cause or 0
+                    encoded, schema_id=schema_id, schema_version=version, cause=cause or 0
                 )
             )
             future = self._standing.expect(number)
@@ -153,7 +163,7 @@ class Session:
 
     def publish_nowait(
         self,
-        payload: "Payload",
+        payload: "Payload | msgspec.Struct",
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
@@ -172,13 +182,13 @@ class Session:
                 f"The window is full, and {self._standing.room.queued} callers are already waiting for space."
             )
             raise WindowFullError(text, messages=len(self._standing.pending), bytes=0)
-        version = version_of(schema_id, schema_version)
-        number = native.publish(payload, schema_id=schema_id, schema_version=version, cause=cause or 0)
+        schema_id, version, encoded = encode_payload(payload, schema_id, schema_version)
+        number = native.publish(encoded, schema_id=schema_id, schema_version=version, cause=cause or 0)
         return self._standing.expect(number)
 
     async def publish_many(
         self,
-        payloads: "Iterable[Payload]",
+        payloads: "Iterable[Payload | msgspec.Struct]",
         *,
         into: Positions | None = None,
         schema_id: int = 0,
@@ -218,7 +228,7 @@ class Session:
 
     async def publish_part(
         self,
-        payloads: "Sequence[Payload]",
+        payloads: "Sequence[Payload | msgspec.Struct]",
         flow: Flow,
         *,
         schema_id: int,
@@ -229,8 +239,14 @@ class Session:
 
         After a refused message of the flow, no further message is published.
         """
+        async with self._standing.room.turn():
+            for run in encode_runs(payloads, schema_id, schema_version):
+                await self._publish_run(*run, flow, cause)
+
+    async def _publish_run(
+        self, schema_id: int, version: int, payloads: "Sequence[Payload]", flow: Flow, cause: Position | None
+    ) -> None:
         start = 0
-        version = version_of(schema_id, schema_version)
 
         def publish(native: NativeClient) -> tuple[int, int]:
             # The window may have room because an earlier message of the flow was refused. The later ones must not be
@@ -241,12 +257,63 @@ class Session:
                 payloads, start=start, schema_id=schema_id, schema_version=version, cause=cause or 0
             )
 
-        async with self._standing.room.turn():
-            while start < len(payloads) and flow.error is None:
-                first, taken = await self._standing.with_room(publish)
-                if taken:
-                    self._standing.expect_many(first, taken, flow)
-                    start += taken
+        while start < len(payloads) and flow.error is None:
+            first, taken = await self._standing.with_room(publish)
+            if taken:
+                self._standing.expect_many(first, taken, flow)
+                start += taken
+
+    async def call(
+        self,
+        service: int | str,
+        message: msgspec.Struct,
+        answer: "TypeForm[A]",
+        *,
+        where: Callable[[A], bool] | None = None,
+        timeout_s: float | None = ASK_TIMEOUT_S,
+    ) -> A:
+        """Publish a message, and return the first output of the expected class that it has caused in a service.
+
+        Args:
+            service: Name or id of the service.
+            answer: Class of the answer, or a union of classes: `Booked | Refused`.
+            where: Selects among such outputs. Timers that are due at the message have the same cause, so pass this if a
+                timer emits the same class: `where=lambda booked: booked.key == key`.
+            timeout_s: Timeout for message and answer together.
+
+        Raises:
+            NoAnswerError: No such answer arrived in time. The message may take effect nevertheless.
+            MisuseError: A class is not a message.
+            As `publish`.
+        """
+        schemas, answers, position = frozenset(answer_classes(answer)), self._answers(), None
+        what = f"Service {service} did not answer {type(message).__qualname__}"
+
+        def decode(frame: Frame) -> A:
+            return decode_answer(answer, frame.schema_id, frame.schema_version, frame.payload)
+
+        def is_answer(frame: Frame) -> bool:
+            return where is None or where(decode(frame))
+
+        try:
+            async with asyncio.timeout(timeout_s):
+                position = await self.publish(message)
+                if position:
+                    with addressing(service) as number:
+                        return decode(
+                            await answers.answer(position, service=number, schemas=schemas, where=is_answer)
+                        )
+        except TimeoutError:
+            fate = "may still enter the log" if position is None else f"is in the log at {position}"
+            text = f"{what} within {timeout_s} s. The message {fate}. See `sequencer service status`."
+            raise NoAnswerError(text, position=position) from None
+        except SequencerError as error:
+            if position is None:
+                raise
+            raise NoAnswerError(f"{what} as expected. {error}", position=position) from error
+        raise NoAnswerError(
+            "The message is in the log, but its position is unknown. Query its result.", position=None
+        )
 
     async def query(
         self,
@@ -304,12 +371,12 @@ class Session:
         """
         wanted = frozenset(answer_classes(answer))
         schema_id, schema_version, payload = encode_message(request)
-        number = service_id(service) if isinstance(service, str) else service
         try:
             async with asyncio.timeout(timeout_s):
-                position = await self.query(
-                    number, payload, schema_id=schema_id, schema_version=schema_version
-                )
+                with addressing(service) as number:
+                    position = await self.query(
+                        number, payload, schema_id=schema_id, schema_version=schema_version
+                    )
                 if not position:
                     text = "The query is in the log, but its position is unknown. Ask again."
                     raise UnavailableError(text, retry_after_s=0.0)

@@ -1,15 +1,20 @@
 """Encodes and decodes messages of state machines for clients."""
 
+import contextlib
+from collections.abc import Iterator, Sequence
 from functools import cache
+from itertools import groupby
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from sequencer.errors import RejectedError
+from sequencer.errors import RejectedError, SequencerError
+from sequencer.types import service_id, with_service_name
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
 
+    from sequencer._native import _Payload as Payload
     from sequencer.state_machine import Schema
 
 S = TypeVar("S", bound=msgspec.Struct)
@@ -23,6 +28,52 @@ def encode_message(message: msgspec.Struct) -> tuple[int, int, bytes]:
     """
     schema = _schema_of(type(message))
     return schema.schema_id, schema.version, msgspec.msgpack.encode(message)
+
+
+def encode_payload(
+    payload: "Payload | msgspec.Struct", schema_id: int, version: int | None
+) -> "tuple[int, int, Payload]":
+    """Return schema id, schema version and bytes of a message, or of a payload with the given schema.
+
+    Raises:
+        MisuseError: The class is not a message.
+        RejectedError: As `version_of`, or the given schema is not that of the class.
+    """
+    if not isinstance(payload, msgspec.Struct):
+        return schema_id, version_of(schema_id, version), payload
+    encoded = encode_message(payload)
+    if schema_id not in (0, encoded[0]) or version not in (None, encoded[1]):
+        raise RejectedError(
+            f"{type(payload).__qualname__} was not published, because its class declares another schema. Leave out "
+            "schema_id and schema_version.",
+            kind="unknown_schema",
+        )
+    return encoded
+
+
+def encode_runs(
+    payloads: Sequence[Any], schema_id: int, version: int | None
+) -> "Iterator[tuple[int, int, Sequence[Payload]]]":
+    """Encode like `encode_payload`, in runs of consecutive messages with the same schema."""
+    for kind, group in groupby(payloads, type):
+        run = list(group)
+        own_id, own_version, _ = encode_payload(run[0], schema_id, version)
+        yield (
+            own_id,
+            own_version,
+            list(map(msgspec.msgpack.encode, run)) if issubclass(kind, msgspec.Struct) else run,
+        )
+
+
+@contextlib.contextmanager
+def addressing(service: int | str) -> Iterator[int]:
+    """Provide the id of a service. Errors in the block name the service as the caller did."""
+    number = service_id(service) if isinstance(service, str) else service
+    try:
+        yield number
+    except SequencerError as error:
+        error.args = (with_service_name(str(error), number, service),)
+        raise
 
 
 def version_of(schema_id: int, version: int | None) -> int:

@@ -1,12 +1,16 @@
 """Formats log records as lines of `key=value`, one line for each record, for people and log collectors.
 
+On a terminal, a traceback follows on lines of its own. `SEQUENCER_LOG_FORMAT=json` writes one object for each record.
+
 `extra={"facts": {...}}` adds details by name to a record. The names are those of the status and the metrics.
 """
 
 import json
 import logging
+import os
 import sys
 import time
+import traceback
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import TextIO
@@ -32,12 +36,21 @@ class LineFormatter(logging.Formatter):
         who: Names and values that identify the process; for a node `{"node": 2}`.
     """
 
-    def __init__(self, who: Mapping[str, object]) -> None:
+    def __init__(self, who: Mapping[str, object], *, is_terminal: bool = False) -> None:
         super().__init__()
+        self._is_terminal = is_terminal
         self._who = dict(who)
 
     def format(self, record: logging.LogRecord) -> str:
         """Format one record. Line breaks in values are escaped."""
+        line = " ".join(f"{name}={_render(value)}" for name, value in self.pairs(record).items())
+        if not record.exc_info:
+            return line
+        trace = self.formatException(record.exc_info)
+        return f"{line}\n{trace}" if self._is_terminal else f"{line} exception={_render(trace)}"
+
+    def pairs(self, record: logging.LogRecord) -> dict[str, object]:
+        """Return the fields of a record, without its exception."""
         seconds = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         pairs: dict[str, object] = {
             "time": f"{seconds}.{int(record.msecs):03d}Z",
@@ -49,9 +62,31 @@ class LineFormatter(logging.Formatter):
         facts = getattr(record, "facts", None)
         if isinstance(facts, Mapping):
             pairs |= {str(name): value for name, value in facts.items()}
-        if record.exc_info:
-            pairs["exception"] = self.formatException(record.exc_info)
-        return " ".join(f"{name}={_render(value)}" for name, value in pairs.items())
+        return pairs
+
+
+class JsonFormatter(LineFormatter):
+    """Formats a record as one JSON object. An exception has `type`, `message`, `frames` and `cause`."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Format one record."""
+        pairs = self.pairs(record)
+        if record.exc_info and record.exc_info[1] is not None:
+            pairs["exception"] = _structured(record.exc_info[1], causes=8)
+        return json.dumps(pairs, default=str)
+
+
+def _structured(error: BaseException, causes: int) -> dict[str, object]:
+    cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
+    return {
+        "type": type(error).__qualname__,
+        "message": str(error),
+        "frames": [
+            {"file": frame.filename, "line": frame.lineno, "function": frame.name, "code": frame.line}
+            for frame in traceback.extract_tb(error.__traceback__)
+        ],
+        "cause": _structured(cause, causes - 1) if cause is not None and causes else None,
+    }
 
 
 def start_logging(
@@ -63,7 +98,8 @@ def start_logging(
         who: See `LineFormatter`.
     """
     handler = logging.StreamHandler(stream)
-    handler.setFormatter(LineFormatter(who))
+    is_json = os.environ.get("SEQUENCER_LOG_FORMAT") == "json"
+    handler.setFormatter(JsonFormatter(who) if is_json else LineFormatter(who, is_terminal=stream.isatty()))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     # Uvicorn logs its own start and stop, which this process already does with more detail.

@@ -200,6 +200,15 @@ class ReplicaShare(Struct, frozen=True, kw_only=True):
     last_k: Annotated[int, Meta(description="Output sequence of that output; 0 for none.")] = 0
 
 
+class ConnectedReplica(Struct, frozen=True, kw_only=True):
+    """A replica that is connected to the leader."""
+
+    replica: Annotated[int, Meta(description="Number of the replica.")]
+    is_active: Annotated[bool, Meta(description="Whether it runs the active version.")]
+    halted_at: Annotated[int | None, Meta(description="Position of an input that it cannot process.")] = None
+    reason: Annotated[str, Meta(description="Error at that input.")] = ""
+
+
 class ServiceStatus(Struct, frozen=True, kw_only=True):
     """One service, according to this node's log up to its end. The last part of the log may not be committed yet."""
 
@@ -243,6 +252,18 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     replicas: Annotated[
         tuple[ReplicaShare, ...], Meta(description="Replicas that have sent outputs to this node, by number.")
     ] = ()
+    connected: Annotated[
+        tuple[ConnectedReplica, ...] | None,
+        Meta(description="Replicas of all versions; null except on a leader."),
+    ] = None
+    diverged: Annotated[
+        tuple[int, ...], Meta(description="Replicas that differ from the log in this epoch.")
+    ] = ()
+    down_s: Annotated[
+        float | None,
+        Meta(description="Seconds for which this leader has had no working replica of the active version."),
+    ] = None
+    is_deleted: Annotated[bool, Meta(description="Whether an operator has deleted the service.")] = False
 
 
 class WaitBucket(Struct, frozen=True, kw_only=True):

@@ -7,15 +7,21 @@ the frames. It verifies them again only above the commit position, where the nod
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
+from importlib.util import find_spec
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from uuid import UUID
+
+import msgspec
 
 from sequencer._native import Frame, read_log, scan_log
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.replay._segment_files import SegmentFiles
 from sequencer.replay.log_records import read_segments, read_start, read_watermark
 from sequencer.types import FrameKind, Position, Term
+
+if TYPE_CHECKING:
+    import pyarrow
 
 PART_BYTES = 1 << 18
 """Approximate size of a part.
@@ -84,7 +90,8 @@ class RecordedLog:
         CorruptionError: The record of the log's first position is damaged.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: str | Path) -> None:
+        path = Path(path)
         self.path = path = path / "log" if (path / "log").is_dir() else path
         try:
             self._segments = read_segments(path)
@@ -220,6 +227,51 @@ class RecordedLog:
                     raise self._changed(position)
                 yield Part(position, term, frames)
                 position = end
+
+    def to_arrow(self, *messages: type[msgspec.Struct]) -> "pyarrow.Table":
+        """Return the committed messages and outputs of these classes, one row each, in the order of the log.
+
+        The columns are `position`, `time`, `cause` and `source_id`, and then the fields of the class. With several
+        classes, each one is a column of structs, and `type` names the filled one. Older versions are upcast. The fields
+        of a message that cannot be decoded are null.
+
+        Raises:
+            ConfigError: pyarrow is not installed, or no message class is given.
+            CorruptionError, StorageError: As `survey` and `parts`.
+        """
+        return self._batches(messages).read_all()
+
+    def to_parquet(self, path: str | Path, *messages: type[msgspec.Struct]) -> int:
+        """Write the table of `to_arrow` to a file, with bounded memory. Return the number of rows."""
+        batches = self._batches(messages)
+        from sequencer.replay._tables import write_parquet
+
+        return write_parquet(Path(path), batches)
+
+    def frame_at(self, position: Position) -> bytes:
+        """Return the encoded frame at a position.
+
+        Raises:
+            ConfigError: No frame begins there.
+        """
+        base, _ = self._before(position)
+        term = self.survey(0, begin=base, until=position).terms[-1][1]
+        try:
+            return read_log(self.path, position, term, 1)
+        except CorruptionError as error:
+            raise ConfigError(
+                f"The log in {self.path} has no frame at {position}.", path="position"
+            ) from error
+
+    def _batches(self, messages: tuple[type[msgspec.Struct], ...]) -> "pyarrow.RecordBatchReader":
+        if find_spec("pyarrow") is None:
+            raise ConfigError("Tables need pyarrow. Install it: `pip install pyarrow`.", path="pyarrow")
+        if not messages:
+            raise ConfigError("Name at least one message class.", path="messages")
+        from sequencer.replay._tables import read_batches
+
+        survey = self.survey(0, begin=self.start, until=max(self.start, self.committed))
+        return read_batches(self.parts(survey), messages)
 
     def _before(self, position: Position) -> tuple[Position, Term]:
         """Return the nearest known frame start at or before a position, and the term before it."""

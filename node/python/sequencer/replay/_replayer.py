@@ -34,6 +34,7 @@ class Replayer:
         shadow: Also compare the outputs that this code computes in the epochs of other versions.
         guard: Block access to clocks, randomness and the outside world while handlers run, as replicas do.
         previous: State machines of previous versions, by version, whose state this version has continued.
+        name: Name of the service in messages.
 
     Raises:
         MisuseError: The state machines are invalid.
@@ -50,7 +51,9 @@ class Replayer:
         shadow: bool = False,
         guard: bool = True,
         previous: Mapping[int, Sequence[type[StateMachine]]] = MappingProxyType({}),
+        name: str = "",
     ) -> None:
+        self._name = name or str(service)
         self._machines = list(machines)
         self._service = service
         self._version = version
@@ -108,7 +111,7 @@ class Replayer:
         if snapshot is None and not survey.of(FrameKind.SERVICE_REGISTRATION):
             names = ", ".join(f"{name} ({number})" for number, name in survey.names.items()) or "none"
             raise ConfigError(
-                f"Service {self._service} is not registered in the log up to {survey.end}. Registered services: "
+                f"Service {self._name} is not registered in the log up to {survey.end}. Registered services: "
                 f"{names}.",
                 path="service",
             )
@@ -132,6 +135,10 @@ class Replayer:
             skips=skips,
             previous=self._previous,
         )
-        if snapshot is None:
-            return kind(self._machines, **common)
-        return kind.restore(snapshot, self._machines, **common)
+        kernel = (
+            kind(self._machines, **common)
+            if snapshot is None
+            else kind.restore(snapshot, self._machines, **common)
+        )
+        kernel.name = self._name
+        return kernel

@@ -21,8 +21,6 @@ from sequencer.client.nearest_node import resolve_near
 from sequencer.client.refusals import Troubles
 from sequencer.errors import (
     CorruptionError,
-    SequencerError,
-    SubscriptionEndedError,
 )
 from sequencer.service._bad_input_log import Naming
 from sequencer.service._canary import Canary
@@ -31,6 +29,7 @@ from sequencer.service._epoch_takeover import Restart, Succession
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._markers import cut_frames
+from sequencer.service._missing_log import ended_error, lost_beginning_error
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._output_sender import Sending, facts_of
 from sequencer.service._processing_times import Timing
@@ -42,7 +41,7 @@ from sequencer.service._snapshot_uploads import Uploads
 from sequencer.service.bodies import SchemaOwner
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel, Progress, StoppedError
-from sequencer.types import Position, Term
+from sequencer.types import Position, Term, with_service_name
 
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
@@ -257,13 +256,7 @@ class Host:
         elif self._succession.give_up():
             self._begin_again()
         else:
-            raise SubscriptionEndedError(
-                f"The log begins at {start}, after the registration of {self.settings.name!r} at {registered_at}, so "
-                "the state can no longer be computed from it. Copy a snapshot of another replica into "
-                f"{self.settings.state}, or give the service a new name.",
-                reason="trimmed",
-                position=start,
-            )
+            raise lost_beginning_error(self.settings, start, registered_at)
 
     # Received events.
 
@@ -306,7 +299,7 @@ class Host:
                 self._trimmed_to = position
             case ("subscription_ended", reason, position):
                 if reason != "trimmed" or not self._succession.give_up():
-                    raise self._ended(reason, position)
+                    raise ended_error(self.settings, self.kernel.position, reason, position)
                 self._begin_again()
             case _:
                 pass
@@ -399,9 +392,14 @@ class Host:
                 self.uploads.mark(found, self.settings.version, self.keeper.marked_path(found.applied))
 
     def _on_stop(self, error: StoppedError) -> None:
-        facts = {"position": error.position, "why": str(error)}
+        name = self.settings.name
+        why = with_service_name(str(error), self.settings.service, name)
+        self._native.report_halt(error.position, why)
+        facts = {"position": error.position, "why": why}
         _LOG.error(
-            "stopped at an input: fix the code, or skip the input with `sequencer service skip`",
+            "stopped at an input: fix the code, or skip the input with `sequencer service skip %s %d`",
+            name,
+            error.position,
             extra={"facts": facts},
             exc_info=error.__cause__,
         )
@@ -416,6 +414,7 @@ class Host:
         skips = frozenset(self.kernel.skips)
         restart = restart or self._succession.restart
         self.kernel = self.keeper.begin({}, skips, upto=restart.upto, is_doubtful=restart.is_doubtful)
+        self._native.report_halt(0, "")
         self._succession.restarted(self.kernel)
         if self.canary is not None:
             self.canary.trial.restart()
@@ -447,20 +446,6 @@ class Host:
             facts = {"k": k, "why": message}
             _LOG.error("an output was refused permanently", extra={"facts": facts})
             raise error
-
-    def _ended(self, reason: str, position: Position) -> SequencerError:
-        at, state = self.kernel.position, self.settings.state
-        if reason == "trimmed":
-            text = (
-                f"The log begins at {position}, but this replica has applied it only up to {at}. Copy a newer snapshot "
-                f"of another replica into {state}, and restart."
-            )
-        else:
-            text = (
-                f"No frame of the log begins at {at}, where this replica continues; the node reported position "
-                f"{position}. Check that {state} belongs to this cluster."
-            )
-        return SubscriptionEndedError(text, reason=reason, position=position)
 
     # Sent data.
 

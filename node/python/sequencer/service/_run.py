@@ -10,13 +10,16 @@ from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.service._canary import Canary
+from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_schedule import Keeper
 from sequencer.service._snapshot_uploads import Uploads
+from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
 from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Kernel
+from sequencer.types import with_service_name
 
 
 def run_service(
@@ -83,7 +86,12 @@ def run_service(
             host.run(is_stopping)
         except StorageError:
             raise
-        except SequencerError:
+        except SequencerError as error:
+            if isinstance(error, DivergenceError) and isinstance(host.kernel, Kernel):
+                save_diverged_state(settings.state, host.kernel)
+                if outputs := host.kernel.describe_divergence():
+                    error.args = (f"{error} It computed {outputs}.",)
+            error.args = (with_service_name(str(error), settings.service, settings.name),)
             # Save the applied state, so that the next start is faster.
             host.save()
             raise

@@ -73,7 +73,7 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     window_bytes: int = MIB
     """Maximum size of outputs that wait to be sent, in bytes."""
     progress_bytes: int = 16 * MIB
-    """Amount of log between two progress reports with a digest, while there are inputs.
+    """Amount of log between two progress reports with a digest; under light load, 30 s of log time.
 
     A digest requires encoding the whole state and all pending outputs.
     """

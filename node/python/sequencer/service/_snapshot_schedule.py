@@ -256,6 +256,7 @@ class Keeper:
                 if snapshot is None
                 else Kernel.restore(snapshot, machines, previous=self._previous, **common)
             )
+            kernel.name = settings.name
         self._makes_copies = kernel.copy_with(self._copies)
         return kernel
 

@@ -1,7 +1,9 @@
 """Imports the state machines that a command line names."""
 
 import importlib
+import inspect
 import os
+import re
 import sys
 import traceback
 from collections.abc import Mapping, Sequence
@@ -100,6 +102,16 @@ def handled_schemas(machines: Machines) -> dict[int, int]:
             schema = schema_of(message, machine.__qualname__)
             found[schema.schema_id] = schema.version
     return found
+
+
+def client_schemas_of(machines: Machines) -> list[int]:
+    """Return the handled schemas, except those that the state machines' modules emit as `emit(Class(...))`."""
+    classes = python_machines(machines)
+    source = "".join(inspect.getsource(sys.modules[machine.__module__]) for machine in classes)
+    emitted = set(re.findall(r"\b(?:emit|Reject)\(\s*(?:\w+\.)*(\w+)\(", source))
+    handled = (message for machine in classes for message in machine._spec.handlers)
+    own = {schema_of(message, "machines").schema_id for message in handled if message.__name__ in emitted}
+    return sorted(handled_schemas(machines).keys() - own)
 
 
 def _load(name: str) -> type[StateMachine] | NativeMachine:

@@ -16,7 +16,15 @@ from sequencer.state_machine._errors import (
     StoppedError,
 )
 from sequencer.state_machine._kernel import Kernel
-from sequencer.state_machine._machine import StateMachine, answers, handles, migrates, on_timer, validates
+from sequencer.state_machine._machine import (
+    StateMachine,
+    answers,
+    handles,
+    migrates,
+    on_start,
+    on_timer,
+    validates,
+)
 from sequencer.state_machine._random import Random
 from sequencer.state_machine.inputs import (
     BadInput,
@@ -59,6 +67,7 @@ __all__ = [
     "handles",
     "message",
     "migrates",
+    "on_start",
     "on_timer",
     "schema_of",
     "upcast",

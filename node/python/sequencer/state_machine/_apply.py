@@ -57,6 +57,8 @@ class Applying(EngineView):
         previous: Mapping[int, Sequence[type[StateMachine]]],
     ) -> None:
         self.service = service
+        self.name = str(service)
+        """Name of the service in messages. An owner that knows the name sets it."""
         self.version = version
         self.replica = replica
         self.stopped: StoppedError | None = None
@@ -187,12 +189,12 @@ class Applying(EngineView):
 
     def _hand_over(self, machines: RunningMachines, before: LogVersion, after: LogVersion) -> None:
         acting, at = LogVersion.read(self._acting), self.position
-        what = f"service {self.service}: {after} cannot continue the state of {before} at position {at}"
+        what = f"service {self.name}: {after} cannot continue the state of {before} at position {at}"
         if before != acting:
             raise HandoverError(f"{what}, because this replica lacks the code of {before}", position=at)
         if after.runner < acting.runner:
             raise HandoverError(
-                f"service {self.service}: {after} answers again from position {at} on, with a state that only its own "
+                f"service {self.name}: {after} answers again from position {at} on, with a state that only its own "
                 "replicas have; start this replica from one of their snapshots",
                 position=at,
             )
@@ -227,7 +229,7 @@ class Applying(EngineView):
         position = Position(at)
         if reason == "skipped":
             self.stopped = PoisonError(
-                f"service {self.service} must restart before position {at}, because the log skips the input there",
+                f"service {self.name} must restart before position {at}, because the log skips the input there",
                 position=position,
                 service=self.service,
                 schema_id=0,
@@ -237,7 +239,7 @@ class Applying(EngineView):
             raise self.stopped
         if reason == "continues":
             self.stopped = HandoverError(
-                f"service {self.service}: version {self.version} was promoted at position {at} with the state of the "
+                f"service {self.name}: version {self.version} was promoted at position {at} with the state of the "
                 "version before, but this replica computed its own state from the start of the log: start it with the "
                 "code of that version (`previous`), or from a snapshot of another replica",
                 position=position,
@@ -265,7 +267,7 @@ class Applying(EngineView):
         elif isinstance(error, OverflowError):
             hint = "; an int in a message is limited to 64 bits, so declare a larger number as Decimal or str"
         self.stopped = PoisonError(
-            f"service {self.service} has stopped at position {at} ({what}): "
+            f"service {self.name} has stopped at position {at} ({what}): "
             f"{failure}{type(error).__name__}: {error}{hint}; fix the code, or skip the input",
             position=position,
             service=self.service,

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from sequencer.state_machine._context import Context, Moment
 from sequencer.state_machine._errors import MisuseError
 
 _MUTABLE = (list, dict, set, bytearray, deque)
@@ -61,7 +62,7 @@ def check_method(cls: type, attribute: str, kind: str, message: type | None) -> 
         message: Class of the first argument; None if the annotation of the method declares it.
 
     Returns:
-        Name of the first parameter after `self`.
+        Name of the first parameter after `self`; empty for a timer without a payload.
 
     Raises:
         MisuseError: The signature does not fit.
@@ -79,6 +80,10 @@ def check_method(cls: type, attribute: str, kind: str, message: type | None) -> 
         it.kind in (it.POSITIONAL_ONLY, it.POSITIONAL_OR_KEYWORD) and it.default is it.empty
         for it in parameters
     )
+    if kind == "on_timer" and len(parameters) == 2 and is_positional:
+        only = hints_of(cls, attribute).get(parameters[1].name, Context)
+        if only in (Context, Moment):
+            return ""
     if len(parameters) != 3 or not is_positional:
         raise MisuseError(f"the signature must be `def {attribute}{_SIGNATURES[kind]}`", path=path)
     first = parameters[1].name

@@ -1,5 +1,6 @@
 """Context of a handler: position and time of the input, random numbers, ids, timers and outputs, all from the log."""
 
+from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, runtime_checkable
 
 import msgspec
@@ -44,6 +45,10 @@ class Moment(Protocol):
         """Time of the input by the leader's clock, in ns since the Unix epoch; it never goes back."""
 
     @property
+    def time(self) -> datetime:
+        """`time_ns` as a `datetime` in UTC, rounded down to microseconds."""
+
+    @property
     def source(self) -> Source:
         """Sender of the input."""
 
@@ -86,7 +91,7 @@ class Context(Moment, Protocol):
             MisuseError: The class is not marked with `message`, or one of its fields contains a set.
         """
 
-    def schedule(self, name: str, *, at: int, payload: object = None) -> int:
+    def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:
         """Set a timer of this state machine.
 
         The method marked with `on_timer(name)` runs at the first frame of the log whose time is `at` or later, but
@@ -95,7 +100,7 @@ class Context(Moment, Protocol):
 
         Args:
             name: Name of the timer, as in `@on_timer(name)`.
-            at: Due time, in ns since the Unix epoch. A time in the past is due at the next frame.
+            at: Due time, with a time zone or in ns since the Unix epoch. A past time is due at the next frame.
             payload: Argument for the method, of the type that the method declares. It is encoded at once: later changes
                 of the object have no effect.
 
@@ -103,7 +108,7 @@ class Context(Moment, Protocol):
             Id of the timer, for `cancel`.
 
         Raises:
-            MisuseError: No method has that name, the payload has another type, or `at` is not an int below 2**63.
+            MisuseError: No method has that name, the payload has another type, or `at` is no such time.
         """
 
     def cancel(self, timer: int) -> bool:

@@ -13,7 +13,7 @@ snapshot and replicas that ran through the promotion are the same.
 
 from functools import partial
 
-from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._running_machines import RunningMachines
 
 
@@ -43,3 +43,4 @@ def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new:
     after.install(machines, {name: random for name, (_, _, random) in sources.items()})
     timers, next_timer = before.save_timers()
     after.load_timers([cls._spec.name for cls in before.classes], timers, next_timer)
+    after.schedule_starts({cls._spec.name for cls in before.classes if START in cls._spec.timers})

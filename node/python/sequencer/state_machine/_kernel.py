@@ -26,6 +26,7 @@ from sequencer.state_machine.inputs import (
     Progress,
     Record,
 )
+from sequencer.state_machine.message_types import MessageTypes
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
@@ -189,6 +190,15 @@ class Kernel(Applying):
             for name, data in msgspec.msgpack.decode(saved.state, type=dict[str, msgspec.Raw]).items()
         }
 
+    def state_parts(self) -> dict[str, bytes]:
+        """Return the encoded state machines, random numbers and timers, for `state_differences`."""
+        timers = {one.number: msgspec.structs.asdict(one) for one in self._machines.save_timers()[0]}
+        parts = {}
+        for saved in self._machines.save():
+            parts[saved.name] = bytes(saved.state)
+            parts[f"ctx.random of {saved.name}"] = msgspec.msgpack.encode(str(saved.random))
+        return parts | {"timers": msgspec.msgpack.encode(timers)}
+
     # Skips.
 
     def look_ahead(self, inputs: Sequence[Input]) -> bool:
@@ -237,7 +247,7 @@ class Kernel(Applying):
     def _found(self, told: tuple[int, int, int, int] | None) -> Progress:
         if told is None:
             raise RejectedError(
-                f"service {self.service} is not registered in the log up to {self.position}: register it"
+                f"service {self.name} is not registered in the log up to {self.position}: register it"
             )
         epoch, applied, k, digest = told
         return Progress(epoch, Position(applied), k, digest)
@@ -261,6 +271,15 @@ class Kernel(Applying):
             return []
         self._is_divergence_told = True
         return [self.divergence]
+
+    def describe_divergence(self) -> str:
+        """Return both sides of the first output that differs from the log, decoded; empty if there is none."""
+        if (found := self._native.differing_outputs()) is None:
+            return ""
+        types = MessageTypes(self.emitted_schemas.values())
+        types.add_modules(self._machines.modules())
+        own, logged = found
+        return f"{'no output' if own is None else types.show(*own)} instead of {types.show(*logged)}"
 
     def forget_differences(self) -> None:
         """Forget all differences found so far, and continue to compare outputs."""

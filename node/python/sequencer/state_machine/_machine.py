@@ -24,10 +24,14 @@ from sequencer.state_machine.messages import schema_of
 S = TypeVar("S", bound="StateMachine")
 Msg = TypeVar("Msg", bound=msgspec.Struct)
 Answer = TypeVar("Answer", bound=msgspec.Struct)
-P = TypeVar("P")
+TimerMethod = TypeVar(
+    "TimerMethod", bound=Callable[[Any, Any, Context], None] | Callable[[Any, Context], None]
+)
 Before = TypeVar("Before", bound="StateMachine")
 
 _MARKS = "__sequencer_marks__"
+START = "@on_start"
+"""Name of the timer that runs the method marked with `on_start`."""
 
 
 class Mark(NamedTuple):
@@ -54,8 +58,8 @@ class MachineSpec(NamedTuple):
 class StateMachine:
     """Base class of state machines: keep the state in attributes, and mark the methods that use it.
 
-    Mark methods with `handles`, `validates`, `on_timer` and `answers`. All attributes together are the state. Declare
-    their types in the class, as in `orders: dict[int, Order]`: snapshots save and restore them by these types. An
+    Mark methods with `handles`, `validates`, `on_start`, `on_timer` and `answers`. All attributes are the state.
+    Declare their types in the class: `orders: dict[int, Order]`: snapshots save and restore them by these types. An
     attribute without a declared type may hold None, a bool, a number, text or bytes. To save the state in another form,
     define `snapshot(self) -> X` and `restore(self, saved: X) -> None`, where X is a type that `msgspec` can encode.
 
@@ -94,12 +98,22 @@ def validates(
     return _marker(Mark("validates", message))
 
 
-def on_timer(name: str) -> Callable[[Callable[[S, P, Context], None]], Callable[[S, P, Context], None]]:
+def on_timer(name: str) -> Callable[[TimerMethod], TimerMethod]:
     """Mark the method that runs when a timer of this name is due: `def method(self, payload: int, ctx) -> None`.
 
-    The annotation of the payload is the type that `Context.schedule` accepts; use None for a timer without a payload.
+    The annotation of the payload is the type that `Context.schedule` accepts; without a payload, write
+    `def method(self, ctx)`.
     """
     return _marker(Mark("on_timer", name))
+
+
+def on_start(method: Callable[[S, Context], None]) -> Callable[[S, Context], None]:
+    """Mark the method that runs once, before the first message: `def method(self, ctx) -> None`. It can set timers.
+
+    It runs at the frame after the registration of the service, or when the first version with such a method continues
+    the state. A restart of a replica does not run it again.
+    """
+    return on_timer(START)(method)
 
 
 def answers(
@@ -131,7 +145,7 @@ def migrates(
     return _marker(Mark("migrates", what))
 
 
-def _marker(mark: Mark) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def _marker(mark: Mark) -> Callable[[Any], Any]:
     def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
         path = getattr(function, "__qualname__", repr(function))
         if not isinstance(function, FunctionType):
@@ -213,10 +227,10 @@ def check_methods(cls: type[StateMachine]) -> dict[str, Any]:
     for timer, attribute in spec.timers.items():
         parameter = check_method(cls, attribute, "on_timer", None)
         hints = hints_of(cls, attribute)
-        if parameter not in hints:
+        if parameter and parameter not in hints:
             raise MisuseError(
                 f"annotate the payload type of timer {timer!r}, as in `{parameter}: int`; None stands for no payload",
                 path=f"{cls.__qualname__}.{attribute}",
             )
-        payloads[timer] = hints[parameter]
+        payloads[timer] = hints[parameter] if parameter else type(None)
     return payloads

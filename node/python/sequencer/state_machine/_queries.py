@@ -8,6 +8,7 @@
    misses shows in the progress digests, and `sequencer.testing` finds it at once.
 """
 
+from datetime import datetime
 from typing import TypeVar
 
 import msgspec
@@ -21,6 +22,7 @@ from sequencer.state_machine._routes import Route
 from sequencer.state_machine._running_context import RunningContext, encode
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine.inputs import Record
+from sequencer.state_machine.log_time import to_datetime
 from sequencer.state_machine.messages import schema_of
 from sequencer.types import FrameKind, Position
 
@@ -39,6 +41,10 @@ class Look:
         self._context = context
         self.position = position
         self.time_ns = time_ns
+
+    @property
+    def time(self) -> datetime:
+        return to_datetime(self.time_ns)
 
     @property
     def source(self) -> Source:

@@ -1,5 +1,6 @@
 """Maps the schema of an input to the methods that handle it; built once, when state machines are started."""
 
+import inspect
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
@@ -99,7 +100,7 @@ def make_routes(
             queries[schema.schema_id] = _route(struct, schema, [(context, getattr(machine, name))], ())
         for timer, name in spec.timers.items():
             decode = Decoder(payloads[index][timer]).decode
-            timers[index, timer] = ((context, getattr(machine, name)), decode)
+            timers[index, timer] = ((context, _with_payload(getattr(machine, name))), decode)
     messages = {}
     for struct in dict.fromkeys((*handlers, *validators)):
         schema = schema_of(struct, struct.__qualname__)
@@ -107,6 +108,13 @@ def make_routes(
             struct, schema, tuple(handlers.get(struct, ())), tuple(validators.get(struct, ()))
         )
     return Routes(messages, queries, timers)
+
+
+def _with_payload(method: Callable[..., None]) -> Method:
+    """Return a timer's method in the form that takes a payload."""
+    if len(inspect.signature(method).parameters) > 1:
+        return method
+    return lambda _, context: method(context)
 
 
 def _route(

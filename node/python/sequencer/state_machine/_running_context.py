@@ -4,6 +4,7 @@ Its native base class has the parts that handlers use for every message: positio
 """
 
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, Self, TypeVar
 
 import msgspec
@@ -14,6 +15,7 @@ from sequencer.state_machine._context import Source
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._random import Random
+from sequencer.state_machine.log_time import to_datetime, to_ns
 from sequencer.state_machine.messages import check_fields, schema_of
 from sequencer.types import FrameKind, Position
 
@@ -62,6 +64,10 @@ class RunningContext(MachineContext):
         self.random = random
 
     @property
+    def time(self) -> datetime:
+        return to_datetime(self.time_ns)
+
+    @property
     def source(self) -> Source:
         kind, source_id, epoch, sequence, cause = self._source()
         return Source(FrameKind(kind), source_id, epoch, sequence, Position(cause))
@@ -90,7 +96,7 @@ class RunningContext(MachineContext):
         found = self._shared.schemas[struct] = (schema.schema_id, schema.version)
         return found
 
-    def schedule(self, name: str, *, at: int, payload: object = None) -> int:
+    def schedule(self, name: str, *, at: int | datetime, payload: object = None) -> int:
         if name not in self._payloads:
             known = ", ".join(map(repr, self._payloads)) or "none"
             raise MisuseError(
@@ -109,6 +115,12 @@ class RunningContext(MachineContext):
                 f"the payload of timer {name!r} must be {wanted.__qualname__}, not {type(payload).__qualname__}",
                 path=self._path,
             )
+        if isinstance(at, datetime):
+            if at.utcoffset() is None:
+                raise MisuseError(
+                    f"`at` needs a time zone, which {at} lacks; start from ctx.time", path=self._path
+                )
+            at = to_ns(at)
         wished: object = at
         if not isinstance(wished, int) or at >= 2**63:
             raise MisuseError(f"`at` must be an int in ns, below 2**63, not {at!r}", path=self._path)

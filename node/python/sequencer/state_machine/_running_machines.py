@@ -1,7 +1,7 @@
 """Running state machines of a service with their contexts, timers and routes; created, saved and restored together."""
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from types import ModuleType
 from typing import TypeVar
@@ -9,7 +9,7 @@ from typing import TypeVar
 from sequencer._native import ServiceClock
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._field_types import find_in_type
-from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._random import Random
 from sequencer.state_machine._routes import check_machines, make_routes
 from sequencer.state_machine._running_context import RunningContext, Shared
@@ -38,6 +38,7 @@ class RunningMachines:
         self.install([cls() for cls in self.classes], {})
         for machine, codec in zip(self.machines, self.codecs, strict=True):
             codec.learn(machine)
+        self.schedule_starts(started=())
         # Report state that cannot be saved at the start, not when the first snapshot is due.
         with suppress(UnkeptStateError):
             self.keep()
@@ -55,6 +56,12 @@ class RunningMachines:
                 RunningContext(path, index, self._payloads[index], shared, self.clock, random)
             )
         self.routes = make_routes(machines, self.contexts, self._payloads)
+
+    def schedule_starts(self, started: Collection[str]) -> None:
+        """Make `on_start` due in all state machines except those with these names."""
+        for cls, context in zip(self.classes, self.contexts, strict=True):
+            if START in cls._spec.timers and cls._spec.name not in started:
+                context.schedule(START, at=0)
 
     def modules(self) -> list[ModuleType]:
         """Return the modules that define the classes."""

@@ -4,9 +4,10 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from sequencer.state_machine import Input, Kernel, Progress, StoppedError
+from sequencer.state_machine.state_differences import state_differences
 from sequencer.testing._replicas import CAUSES, ReplayMismatchError, Replicas
 from sequencer.testing._set_order import reorder_sets
-from sequencer.testing._zones import time_zone_of
+from sequencer.testing._zones import running_as
 from sequencer.types import Position
 
 _SNAPSHOTS = 4
@@ -46,7 +47,7 @@ def _replay_in_parts(
 def _apply(kernel: Kernel, log: Sequence[Input], upto: Position, how: str) -> None:
     try:
         # Use another time zone than the replica to compare with.
-        with time_zone_of(kernel.replica + 1):
+        with running_as(kernel.replica + 1):
             kernel.apply(log, upto)
     except StoppedError as error:
         raise ReplayMismatchError(
@@ -55,8 +56,8 @@ def _apply(kernel: Kernel, log: Sequence[Input], upto: Position, how: str) -> No
     found = kernel.divergence
     if found is not None:
         raise ReplayMismatchError(
-            f"a replay {how} computed a different output {found.k} of service {kernel.service} for the input at "
-            f"{found.cause}: {CAUSES}",
+            f"a replay {how} computed a different output {found.k} of service {kernel.name} for the input at "
+            f"{found.cause}: {kernel.describe_divergence()}; {CAUSES}",
             position=found.cause,
         )
 
@@ -65,10 +66,13 @@ def _compare(replayed: Kernel, running: Kernel, how: str) -> None:
     if running.stopped is not None:
         # The state may be partially changed.
         return
-    expected, found = _state(running), _state(replayed)
-    if expected != found:
+    if _state(running) != _state(replayed):
+        found = (
+            "; ".join(state_differences(replayed.state_parts(), running.state_parts()))
+            or "its outputs differ"
+        )
         raise ReplayMismatchError(
-            f"a replay {how} computed a different state at {running.position}: {found} instead of {expected}; {CAUSES}",
+            f"a replay {how} computed a different state at {running.position}: {found}; {CAUSES}",
             position=running.position,
         )
 

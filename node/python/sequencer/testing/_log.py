@@ -1,15 +1,16 @@
 """In-memory log that admits frames like a leader, and the services that follow it."""
 
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 from msgspec.msgpack import Encoder
 
-from sequencer.errors import RejectedError
+from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.state_machine import BadInputPolicy, Input, OutputBatch, StateMachine, StoppedError, schema_of
+from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import CAUSE, KIND, SCHEMA_ID, SOURCE_ID
 from sequencer.state_machine.messages import message_classes
 from sequencer.state_machine.query_failures import read_failure, skipped_positions
@@ -17,6 +18,7 @@ from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
 from sequencer.testing._frames import LoggedFrame, make_input
 from sequencer.testing._replicas import Replicas
+from sequencer.testing._service import TestedService
 from sequencer.types import FrameKind, Position, QueryAnswer
 
 if TYPE_CHECKING:
@@ -32,56 +34,8 @@ _OUTPUTS_MAX = 100_000
 A larger number means that a state machine answers itself in an endless loop.
 """
 
-M = TypeVar("M", bound=StateMachine)
 R = TypeVar("R", bound=msgspec.Struct)
 _ENCODER = Encoder()
-
-
-class TestedService:
-    """Service that follows an in-memory log. `MemoryLog.start` creates it."""
-
-    __test__ = False  # pytest collects classes whose names begin with `Test`
-
-    def __init__(self, log: "MemoryLog", replicas: Replicas) -> None:
-        self._log = log
-        self._replicas = replicas
-        self._taken = 0
-
-    @property
-    def id(self) -> int:
-        """Id of the service in the log."""
-        return self._replicas.service
-
-    @property
-    def version(self) -> int:
-        """Version of the service."""
-        return self._replicas.version
-
-    def machine(self, machine: type[M]) -> M:
-        """Return a state machine of the first replica, for assertions on its state."""
-        return self._replicas.kernels[0].machine(machine)
-
-    @property
-    def outputs(self) -> list[msgspec.Struct]:
-        """All outputs of the service in order, from all versions."""
-        frames = (frame for frame in self._log.frames if frame.kind is FrameKind.OUTPUT)
-        return [frame.message for frame in frames if frame.source == self.id and frame.message is not None]
-
-    def take(self) -> list[msgspec.Struct]:
-        """Return the outputs since the last call."""
-        outputs = self.outputs
-        new = outputs[self._taken :]
-        self._taken = len(outputs)
-        return new
-
-    def snapshot(self) -> bytes:
-        """Take a snapshot at the end of the log. Later restarts begin with it."""
-        self._replicas.snapshot = self._replicas.kernels[0].snapshot()
-        return self._replicas.snapshot
-
-    def restart(self) -> None:
-        """Stop all replicas, and restart them from the newest snapshot or from the start of the log."""
-        self._log._restart(self._replicas)
 
 
 class MemoryLog:
@@ -102,6 +56,8 @@ class MemoryLog:
         self._registered: set[int] = set()
         self._sequences: dict[int, int] = {}
         self._known: dict[tuple[int, int], type[msgspec.Struct]] = {}
+        self.readers: list[Callable[[Input], None]] = []
+        """Functions that receive each new frame."""
         self._append(FrameKind.NEW_TERM, struct.pack("<QQII", 1, 0, 1, 0), source=1)
 
     @property
@@ -114,6 +70,11 @@ class MemoryLog:
         """All frames in order."""
         self._learn_messages()
         return [self._to_frame(item) for item in self._inputs]
+
+    @property
+    def inputs(self) -> Sequence[Input]:
+        """All frames in order, in the form that `readers` receive."""
+        return self._inputs
 
     # Add frames.
 
@@ -153,6 +114,8 @@ class MemoryLog:
             body = struct.pack("<QQQHHI", version, 0, 0, 1, len(name), 0) + name
             added.apply(self._inputs, self.end)
             self._append(FrameKind.SERVICE_REGISTRATION, body, source=service)
+            if any(START in machine._spec.timers for machine in machines):
+                self.advance()
         else:
             added.apply(self._inputs, self.end)
         self._settle()
@@ -174,6 +137,34 @@ class MemoryLog:
         return self.publish_raw(
             _ENCODER.encode(message), schema=(schema.schema_id, schema.version), session=session, cause=cause
         )
+
+    def call(
+        self,
+        service: TestedService,
+        message: msgspec.Struct,
+        answer: "TypeForm[R]",
+        *,
+        where: Callable[[R], bool] | None = None,
+    ) -> R:
+        """Publish a message, and return the answer that it has caused, like `Session.call`.
+
+        Raises:
+            NoAnswerError: The service sent no such answer.
+            As `publish`.
+        """
+        first, at = len(self._inputs), self.publish(message)
+        self._learn_messages()
+        frames = map(self._to_frame, self._inputs[first:])
+        outputs = [frame for frame in frames if (frame.cause, frame.source) == (at, service.id)]
+        for one in outputs:
+            if one.schema_id in message_classes(answer):
+                found = _read_answer(
+                    service, repr(message), answer, (one.schema_id, one.schema_version, one.payload)
+                )
+                if where is None or where(found):
+                    return found
+        sent = ", ".join(repr(one.message) for one in outputs) or "nothing"
+        raise NoAnswerError(f"service {service.name} answered {message!r} with {sent}", position=at)
 
     def publish_raw(
         self, payload: bytes, *, schema: tuple[int, int], session: int = 1_000_001, cause: int = 0
@@ -221,7 +212,7 @@ class MemoryLog:
         if answer is None:
             name = getattr(reply, "__name__", reply)
             raise RejectedError(
-                f"service {service.id} did not answer {what} with {name}", kind="unknown_query"
+                f"service {service.name} did not answer {what} with {name}", kind="unknown_query"
             )
         schema_id, version, _, content = answer[SCHEMA_ID:]
         if (failure := read_failure(schema_id, version, content)) is not None:
@@ -357,6 +348,8 @@ class MemoryLog:
             cause=cause,
         )
         self._inputs.append(item)
+        for reader in self.readers:
+            reader(item)
         if not is_quiet:
             self._apply([item])
         return Position(item[0])
@@ -458,7 +451,7 @@ def _read_answer(
     wanted = message_classes(reply).get(schema_id)
     if wanted is None or schema_of(wanted, "reply").version != version:
         raise RejectedError(
-            f"service {service.id} answered {what} with schema {schema_id} version {version}, which is not "
+            f"service {service.name} answered {what} with schema {schema_id} version {version}, which is not "
             f"{getattr(reply, '__name__', reply)}",
             kind="unexpected_answer",
         )

@@ -16,7 +16,8 @@ from sequencer.state_machine import (
     StateMachine,
     StoppedError,
 )
-from sequencer.testing._zones import time_zone_of
+from sequencer.state_machine.message_types import MessageTypes
+from sequencer.testing._zones import running_as
 from sequencer.types import Position
 
 _BATCH_BYTES = 1 << 20
@@ -48,7 +49,7 @@ class _Common(TypedDict):
     previous: Mapping[int, Sequence[type[StateMachine]]]
 
 
-def _changed_error(what: str, service: int, position: Position) -> ReplayMismatchError:
+def _changed_error(what: str, service: str, position: Position) -> ReplayMismatchError:
     return ReplayMismatchError(
         f"{what} has changed the state of service {service}: a method marked with @answers must only read it; "
         "note that a lookup in a defaultdict adds the key, but `.get` does not",
@@ -95,6 +96,7 @@ class Replicas:
             kernel = Kernel(self.machines, **common)
         else:
             kernel = Kernel.restore(snapshot, self.machines, **common)
+        kernel.name = self.machines[0]._spec.name.lower()
         kernel.look_for_changes()
         kernel.check_state()
         return kernel
@@ -111,7 +113,7 @@ class Replicas:
             if kernel.stopped is not None:
                 continue
             try:
-                with time_zone_of(kernel.replica):
+                with running_as(kernel.replica):
                     kernel.apply(inputs, upto)
             except StoppedError as stopped:
                 error = stopped
@@ -123,12 +125,12 @@ class Replicas:
         found = kernel.divergence
         if found is not None:
             raise ReplayMismatchError(
-                f"replica {kernel.replica} of service {self.service} computed an output {found.k} for the input at "
-                f"{found.cause} that differs from the one in the log: {CAUSES}",
+                f"replica {kernel.replica} of service {kernel.name} computed an output {found.k} for the input at "
+                f"{found.cause} that differs from the one in the log: {kernel.describe_divergence()}; {CAUSES}",
                 position=found.cause,
             )
         if kernel.changing_answer:
-            raise _changed_error(kernel.changing_answer, self.service, kernel.position)
+            raise _changed_error(kernel.changing_answer, kernel.name, kernel.position)
 
     def answer(self, schema_id: int, version: int, payload: bytes) -> Record:
         """Let every replica answer a query that is not in the log.
@@ -142,14 +144,15 @@ class Replicas:
         for kernel in self.kernels:
             before = kernel.measure().digest
             try:
-                with time_zone_of(kernel.replica):
+                with running_as(kernel.replica):
                     answers.append(kernel.answer(schema_id, version, payload))
             finally:
                 if kernel.measure().digest != before:
-                    raise _changed_error(f"answering schema {schema_id}", self.service, kernel.position)
+                    raise _changed_error(f"answering schema {schema_id}", kernel.name, kernel.position)
         if any(answer != answers[0] for answer in answers):
             raise ReplayMismatchError(
-                f"replicas of service {self.service} gave different answers to a query of schema {schema_id}: {CAUSES}",
+                f"replicas of service {self.kernels[0].name} gave different answers to a query of schema {schema_id}: "
+                f"{' and '.join(MessageTypes().show(one[0], one[1], one[3]) for one in answers)}; {CAUSES}",
                 position=self.kernels[0].position,
             )
         return answers[0]

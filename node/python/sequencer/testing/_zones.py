@@ -5,6 +5,7 @@ Code that depends on the local time then gives different results and is detected
 """
 
 import os
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -31,3 +32,16 @@ def time_zone_of(replica: int) -> Iterator[None]:
         else:
             os.environ["TZ"] = before
         time.tzset()
+
+
+@contextmanager
+def running_as(replica: int) -> Iterator[None]:
+    """Use the time zone of a replica. Only the first replica stops at `breakpoint()`, so it stops once per message."""
+    hook = sys.breakpointhook
+    if replica:
+        sys.breakpointhook = lambda *_, **__: None
+    try:
+        with time_zone_of(replica):
+            yield
+    finally:
+        sys.breakpointhook = hook

@@ -161,7 +161,9 @@ impl Bench {
                 Ask::KeepAlive { session, .. } => Asked::KeepAlive { session },
                 Ask::Close { .. } => Asked::Close,
                 Ask::Subscribe { from } => Asked::Subscribe { from: from.0 },
-                Ask::Locate | Ask::ReadLocally => panic!("a node of the first release refuses {ask:?}"),
+                Ask::Locate | Ask::ReadLocally | Ask::Halted { .. } => {
+                    panic!("a node of the first release refuses {ask:?}")
+                }
                 Ask::Unsubscribe => Asked::Unsubscribe,
                 Ask::Command(_) => Asked::Command,
                 Ask::Query(query) => Asked::Query { service: query.service },

@@ -33,7 +33,9 @@ impl ModelNode {
                 self.subscribe(index, head.tag, from);
                 return true;
             }
-            Ask::Locate | Ask::ReadLocally => panic!("a node of the first release refuses {ask:?}"),
+            Ask::Locate | Ask::ReadLocally | Ask::Halted { .. } => {
+                panic!("a node of the first release refuses {ask:?}")
+            }
             Ask::Unsubscribe => {
                 self.connections[index].subscription = None;
                 return true;

@@ -3,8 +3,8 @@
 use std::sync::mpsc::SyncSender;
 
 use sequencer_core::{
-    Answer, Checkpoint, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, ServiceState,
-    TransferError,
+    Answer, Checkpoint, MemberChange, Message, NOBODY, Now, Open, Outcome, Refusal, Request, Role,
+    ServiceState, TransferError,
 };
 use sequencer_sockets::{Listener, Network};
 use sequencer_storage::Disk;
@@ -249,7 +249,13 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
         })
         .collect();
     let retention = core.ledger().retention();
-    let service = |(id, state)| service_status(id, state, retention.held_by(state), shares);
+    let service = |(id, state)| {
+        let mut status = service_status(id, state, retention.held_by(state), shares);
+        if core.admits() {
+            hot.queries.add_health(&mut status, id, state, now);
+        }
+        status
+    };
     let services: Vec<Value> = core.ledger().services().map(service).collect();
     let unattributed = shares.others();
     let is_client =
@@ -337,6 +343,8 @@ fn service_status(id: u32, state: &ServiceState, held_from: Option<Position>, sh
             })
         })
         .collect();
+    let reports =
+        state.reports.iter().filter(|(epoch, replica)| *epoch == state.current.epoch && *replica != NOBODY);
     let LogVersion { code, runner } = LogVersion::read(state.current.version);
     json!({
         "id": id,
@@ -352,5 +360,7 @@ fn service_status(id: u32, state: &ServiceState, held_from: Option<Position>, sh
         "applied": state.progress.applied,
         "held_from": held_from,
         "replicas": replicas,
+        "diverged": reports.map(|(_, replica)| *replica).collect::<Value>(),
+        "is_deleted": state.is_deleted(),
     })
 }

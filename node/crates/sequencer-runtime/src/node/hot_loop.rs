@@ -392,6 +392,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         self.disk = (space.free_bytes, space.is_low);
         self.retain(now);
         self.queries.keep_house(&mut self.links, now);
+        self.queries.watch_services(self.replica.core(), now);
         self.keep_connections(now);
         self.show_counters();
         Ok(())

@@ -115,6 +115,7 @@ pub(crate) fn take_in<D: Disk>(
                     refusal.encode(link.tail(), head.tag);
                 }
             }
+            Ask::Halted { at, reason } => desk.queries.note_halt(Place { index, generation }, at, reason),
             Ask::Serve(serve) => desk.queries.serve(Place { index, generation }, serve),
             Ask::QueryAnswer(answer) => {
                 if let Err(error) = desk.queries.answer(Place { index, generation }, &answer) {
@@ -334,6 +335,7 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
         Ask::Batch(_)
         | Ask::Subscribe { .. }
         | Ask::Unsubscribe
+        | Ask::Halted { .. }
         | Ask::Locate
         | Ask::ReadLocally
         | Ask::Query(_)

@@ -27,6 +27,7 @@ use crate::node::pending_replies::{Answers, Asker};
 use crate::node::queries::refusal::QueryRefusal;
 use crate::replica::Replica;
 
+mod health;
 mod refusal;
 #[cfg(test)]
 mod tests;
@@ -82,6 +83,7 @@ struct Offer {
     serve: Serve,
     /// Number of unanswered queries at the replica.
     asked: usize,
+    halt: Option<(Position, Box<str>)>,
 }
 
 #[derive(Debug)]
@@ -110,6 +112,8 @@ struct Waiting {
 pub(crate) struct Queries {
     term: Term,
     offers: Vec<Offer>,
+    /// Since when each service has lacked working replicas.
+    down_ns: BTreeMap<u32, u64>,
     waiting: BTreeMap<u64, Waiting>,
     /// Queries that wait for a confirmation, in the order of their rounds.
     unconfirmed: VecDeque<u64>,
@@ -224,7 +228,7 @@ impl Queries {
     pub(crate) fn serve(&mut self, place: Place, serve: Serve) {
         self.withdraw(place);
         if serve.is_open {
-            self.offers.push(Offer { place, serve, asked: 0 });
+            self.offers.push(Offer { place, serve, asked: 0, halt: None });
         }
     }
 
@@ -472,7 +476,7 @@ fn choose(
     let mut choice = Choice::None;
     for step in 0..offers.len() {
         let index = (turn + step) % offers.len();
-        let Offer { place, serve, asked } = &offers[index];
+        let Offer { place, serve, asked, .. } = &offers[index];
         let has_diverged = service.reports.contains(&(service.current.epoch, serve.replica));
         if serve.service != waiting.service
             || serve.version != service.current.version

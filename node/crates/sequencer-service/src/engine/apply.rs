@@ -108,6 +108,7 @@ impl<P: Program> Engine<P> {
     fn run<'a>(&mut self, frames: &mut impl Frames<'a>) -> Result<(), Pause<P::Fault>> {
         let mut open = self.state.epochs.open_own();
         while let Some(head) = frames.next().map_err(Pause::Frame)? {
+            self.watch_clock(&head);
             if head.at >= self.alarm || head.time_ns >= self.program.due_ns() {
                 self.check_program(&head)?;
                 self.come_to(&head)?;

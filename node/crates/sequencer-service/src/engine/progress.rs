@@ -8,8 +8,12 @@
 
 use super::Engine;
 use crate::epochs::NOWHERE;
+use crate::frame_header::Head;
 use crate::program::Program;
 use crate::replica_state::{Progress, Purpose};
+
+/// Longest log time between two regular digests while there are inputs.
+const PERIOD_NS: u64 = 30_000_000_000;
 
 /// Where a digest is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -152,6 +156,19 @@ impl<P: Program> Engine<P> {
     pub(super) fn mark_after(&self, at: u64) -> u64 {
         let every = self.settings.progress_bytes;
         at.checked_div(every).map_or(NOWHERE, |past| (past + 1).saturating_mul(every))
+    }
+
+    /// Makes a digest due if a frame is the first of its period. Snapshots contain time and mark, so all replicas choose the same input.
+    #[inline]
+    pub(super) fn watch_clock(&mut self, head: &Head<'_>) {
+        if head.time_ns > self.time_ns
+            && head.time_ns / PERIOD_NS > self.time_ns / PERIOD_NS
+            && self.settings.progress_bytes > 0
+            && self.is_registered()
+        {
+            self.mark = self.mark.min(head.at);
+            self.alarm = self.alarm.min(head.at);
+        }
     }
 
     pub(super) fn take_mark(&mut self, at: u64) -> Result<(), P::Fault> {

@@ -4,7 +4,8 @@ from collections import deque
 
 import msgspec
 
-from sequencer.cli.target import Asked, leader_of
+from sequencer.cli.service_status import ServiceHealth, health_of
+from sequencer.cli.target import AdminAccess, Asked, leader_of
 from sequencer.cli.watching.durations import Percentiles
 from sequencer.cli.watching.log_metrics import LogLook
 from sequencer.cli.watching.node_status import HostLook
@@ -105,6 +106,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[NodePart, ...]
     errors: tuple[str, ...]
     waits: tuple[Waited, ...] = ()
+    health: tuple[ServiceHealth, ...] = ()
 
 
 _Totals = dict[tuple[int, int], int]
@@ -117,7 +119,8 @@ class Reporter:
         window_s: Length of the window for shares, in seconds.
     """
 
-    def __init__(self, *, window_s: float) -> None:
+    def __init__(self, *, window_s: float, admin: AdminAccess | None = None) -> None:
+        self._admin = admin or AdminAccess()
         self._window_s = window_s
         self._totals: deque[tuple[float, _Totals]] = deque()
         self._waits = WaitWindow(window_s)
@@ -168,6 +171,7 @@ class Reporter:
             nodes=tuple(_node(one, commit) for one in asked),
             errors=tuple(errors),
             waits=self._waits.look(status),
+            health=tuple(health_of(status, self._admin)),
         )
 
     def _shares(self, totals: _Totals, now_s: float) -> dict[tuple[int, int], float]:

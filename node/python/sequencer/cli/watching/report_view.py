@@ -59,6 +59,8 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
         yield f"This command lags {size(log.behind_bytes)} behind the committed log.", ""
     if log.looked_at_one_batch_of > 1:
         yield f"Latencies are sampled from one of {log.looked_at_one_batch_of} batches. Counts are exact.", ""
+    for health in report.health:
+        yield from ((line, "red") for line in health.lines())
     for service in report.services:
         for seen in service.divergences[-1:]:
             yield (

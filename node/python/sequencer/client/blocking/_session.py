@@ -2,30 +2,42 @@
 
 import asyncio
 import concurrent.futures
-from collections.abc import Iterable
+from collections.abc import Callable, Coroutine, Iterable
+from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 import msgspec
 
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
-from sequencer.client._session import ASK_TIMEOUT_S, chunks
 from sequencer.client._session import Session as AsyncSession
+from sequencer.client._session import chunks
 from sequencer.client.blocking._portal import Portal
 from sequencer.errors import SequencerError
-from sequencer.types import Position, QueryAnswer
+from sequencer.types import Position
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
-
     from sequencer._native import _Payload as Payload
     from sequencer.client.blocking._client import Client
 
-A = TypeVar("A", bound=msgspec.Struct)
+P = ParamSpec("P")
+T = TypeVar("T")
 
 _CHUNK_MESSAGES = 2048
 """Number of messages that `publish_many` passes to the client's thread at a time."""
+
+
+def _blocking(
+    method: Callable[Concatenate[AsyncSession, P], Coroutine[Any, Any, T]],
+) -> "Callable[Concatenate[Session, P], T]":
+    """Return the blocking form of a method, with the same parameters and documentation."""
+
+    @wraps(method)
+    def run(self: "Session", /, *arguments: P.args, **named: P.kwargs) -> T:
+        return self._portal.run(method(self._inner, *arguments, **named))
+
+    return run
 
 
 class Session:
@@ -79,38 +91,15 @@ class Session:
         """Number of published messages without an acknowledgement."""
         return self._inner.unacknowledged
 
-    def publish(
-        self,
-        payload: "Payload",
-        *,
-        schema_id: int = 0,
-        schema_version: int | None = None,
-        cause: Position | None = None,
-    ) -> Position:
-        """Publish a message and wait until it is committed. Waits for room in the window first.
-
-        Args:
-            payload: Content of the message.
-            schema_id: Schema of the payload; 0 for none.
-            schema_version: Version of that schema; required with a schema.
-            cause: Position of the frame that this message answers.
-
-        Returns:
-            Position of the message. It is 0 when the client had to resend the message so late that the leader no longer
-            knows the position of the first copy.
-
-        Raises:
-            RetryableError: The cluster refused the message for now. It is not in the log.
-            RejectedError: The cluster refused the message. It is not in the log.
-            SessionLostError, FencedError: The message may be in the log; read the log to find out.
-        """
-        return self._portal.run(
-            self._inner.publish(payload, schema_id=schema_id, schema_version=schema_version, cause=cause)
-        )
+    publish = _blocking(AsyncSession.publish)
+    call = _blocking(AsyncSession.call)
+    query = _blocking(AsyncSession.query)
+    ask = _blocking(AsyncSession.ask)
+    flush = _blocking(AsyncSession.flush)
 
     def publish_nowait(
         self,
-        payload: "Payload",
+        payload: "Payload | msgspec.Struct",
         *,
         schema_id: int = 0,
         schema_version: int | None = None,
@@ -145,7 +134,7 @@ class Session:
 
     def publish_many(
         self,
-        payloads: "Iterable[Payload]",
+        payloads: "Iterable[Payload | msgspec.Struct]",
         *,
         into: Positions | None = None,
         schema_id: int = 0,
@@ -190,61 +179,6 @@ class Session:
             raise
         self._portal.run(flow.finish())
         return flow.positions
-
-    def query(
-        self,
-        service: int,
-        payload: "Payload",
-        *,
-        schema_id: int = 0,
-        schema_version: int | None = None,
-        cause: Position | None = None,
-    ) -> Position:
-        """Publish an encoded query. The service answers in the log, with its state at exactly the returned position.
-
-        Raises:
-            As `publish`.
-        """
-        return self._portal.run(
-            self._inner.query(
-                service, payload, schema_id=schema_id, schema_version=schema_version, cause=cause
-            )
-        )
-
-    def ask(
-        self,
-        service: int | str,
-        request: msgspec.Struct,
-        answer: "TypeForm[A]",
-        *,
-        timeout_s: float | None = ASK_TIMEOUT_S,
-    ) -> QueryAnswer[A]:
-        """Query a service through the log. The answer shows the state at exactly the position of the query.
-
-        Query and answer both enter the log exactly once. `Client.query` is faster and leaves no trace in the log.
-
-        Args:
-            service: Name or id of the service.
-            request: Message that a state machine of the service answers.
-            answer: Class of the answer, or a union of classes: `Has | NotFound`.
-            timeout_s: Timeout for query and answer together.
-
-        Returns:
-            The answer and the query's position. Version and replica are 0, because all replicas give the same answer.
-
-        Raises:
-            TimedOutError: No answer arrived in time. The query may still enter the log; it changes no state.
-            RejectedError: The cluster refused the query, the answering method failed (`query_failed`), or the service
-                sent another class than `answer` (`unexpected_answer`).
-            UnavailableError: The client had to resend the query so late that its position is unknown. Ask again.
-            MisuseError: A class is not a message.
-            As `publish`.
-        """
-        return self._portal.run(self._inner.ask(service, request, answer, timeout_s=timeout_s))
-
-    def flush(self) -> None:
-        """Wait until every published message is acknowledged or refused."""
-        self._portal.run(self._inner.flush())
 
     def close(self) -> None:
         """Wait for all acknowledgements, then close the session. Its name can be used for a new session.

@@ -1,0 +1,36 @@
+"""`sequencer log export`: writes decoded messages to a Parquet file."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from sequencer.cli.exits import FailedError
+from sequencer.cli.garbage_collection import collect_rarely
+from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, data_path
+from sequencer.cli.output import print_text
+from sequencer.cli.typed_messages import TypesOption, load_types
+
+DEV_LOG = data_path(DEFAULT_DIRECTORY, 1)
+
+
+def export(
+    file: Annotated[Path, typer.Argument(help="Parquet file to write; an existing one is replaced.")],
+    log: Annotated[Path, typer.Option("--log", help="Data directory of a node.")] = DEV_LOG,
+    types: TypesOption = None,
+) -> None:
+    """Write the committed messages and outputs of some classes to a Parquet file, one row each. Needs pyarrow.
+
+    With one class, each field is a column. With several, each class is a column, and `type` names the filled one.
+    """
+    from sequencer.replay import RecordedLog
+
+    known = load_types(types)
+    if known is None or not known.classes:
+        raise typer.BadParameter("name a module with message classes: --types MODULE.")
+    collect_rarely()
+    try:
+        rows = RecordedLog(log).to_parquet(file, *known.classes.values())
+    except OSError as error:
+        raise FailedError(f"{file} cannot be written: {error}.") from error
+    print_text(f"Wrote {rows:,} messages to {file}.")

@@ -1,0 +1,108 @@
+"""Accounts with transfers and a daily limit."""
+
+from datetime import datetime, time, timedelta
+from zoneinfo import ZoneInfo
+
+from msgspec import Struct
+from sequencer.state_machine import (
+    Context,
+    Moment,
+    Reject,
+    StateMachine,
+    answers,
+    handles,
+    message,
+    on_start,
+    on_timer,
+    validates,
+)
+
+DAILY_LIMIT = 1_000
+NEW_YORK = ZoneInfo("America/New_York")
+
+
+@message(schema=101)
+class Transfer(Struct, frozen=True):
+    """Request of a client. A repetition with the same key is booked once."""
+
+    key: str
+    source: str
+    target: str
+    cents: int
+
+
+@message(schema=102)
+class Booked(Struct, frozen=True):
+    """Answer with the new balance of the source."""
+
+    key: str
+    account: str
+    balance: int
+
+
+@message(schema=103)
+class Refused(Struct, frozen=True):
+    """Answer to a transfer that has changed nothing."""
+
+    key: str
+    reason: str
+
+
+@message(schema=104)
+class GetBalance(Struct, frozen=True):
+    """Query for a balance."""
+
+    account: str
+
+
+@message(schema=105)
+class Balance(Struct, frozen=True):
+    """Answer to `GetBalance`."""
+
+    cents: int
+
+
+class Ledger(StateMachine, name="ledger"):
+    """The attributes are the state. Every replica computes the same one from the log."""
+
+    balances: dict[str, int]
+    spent_today: dict[str, int]
+    booked: dict[str, Booked]
+
+    def __init__(self) -> None:
+        self.balances = {"ann": 10_000, "bob": 0}
+        self.spent_today = {}
+        self.booked = {}
+
+    @validates(Transfer)
+    def check(self, transfer: Transfer, moment: Moment) -> None:
+        """Answer a repeated or invalid transfer before the handler runs."""
+        if transfer.key in self.booked:
+            raise Reject(self.booked[transfer.key])
+        if not 0 < transfer.cents <= self.balances.get(transfer.source, 0):
+            raise Reject(Refused(transfer.key, "invalid amount"))
+        if self.spent_today.get(transfer.source, 0) + transfer.cents > DAILY_LIMIT:
+            raise Reject(Refused(transfer.key, "daily limit"))
+
+    @handles(Transfer)
+    def transfer(self, transfer: Transfer, ctx: Context) -> None:
+        """Move the money."""
+        source, target, cents = transfer.source, transfer.target, transfer.cents
+        self.balances[source] -= cents
+        self.balances[target] = self.balances.get(target, 0) + cents
+        self.spent_today[source] = self.spent_today.get(source, 0) + cents
+        self.booked[transfer.key] = Booked(transfer.key, source, self.balances[source])
+        ctx.emit(self.booked[transfer.key])
+
+    @on_start
+    @on_timer("midnight")
+    def begin_day(self, ctx: Context) -> None:
+        """Reset the limits every day at midnight in New York."""
+        self.spent_today.clear()
+        tomorrow = ctx.time.astimezone(NEW_YORK).date() + timedelta(days=1)
+        ctx.schedule("midnight", at=datetime.combine(tomorrow, time(0), NEW_YORK))
+
+    @answers(GetBalance)
+    def balance(self, query: GetBalance, moment: Moment) -> Balance:
+        """Read the state."""
+        return Balance(self.balances.get(query.account, 0))

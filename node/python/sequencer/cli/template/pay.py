@@ -1,0 +1,12 @@
+"""Transfers money on the cluster of `sequencer dev`: python pay.py CENTS."""
+
+import sys
+from uuid import uuid4
+
+from ledger import Balance, Booked, GetBalance, Refused, Transfer
+from sequencer.client.blocking import Client
+
+with Client.from_directory(".sequencer") as client, client.open_session("payments") as session:
+    transfer = Transfer(uuid4().hex[:12], "ann", "bob", int(sys.argv[1]))
+    print(session.call("ledger", transfer, Booked | Refused))
+    print(client.query("ledger", GetBalance("bob"), Balance).value)

@@ -1,0 +1,97 @@
+"""The `Link` of a gateway in a test; see `sequencer.gateway.testing`."""
+
+import asyncio
+import socket
+from collections.abc import AsyncGenerator, Coroutine
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from sequencer.client.messages import schema_id_of
+from sequencer.errors import NotActiveError
+from sequencer.gateway._decoding import Decoder
+from sequencer.gateway._gateway import Gateway, LogMessage
+from sequencer.gateway._states import GatewayState
+from sequencer.state_machine.inputs import AT, END
+from sequencer.types import Position
+
+if TYPE_CHECKING:
+    from sequencer.gateway.testing import MemoryGateways
+
+
+class MemoryLink:
+    """Connects one gateway with an in-memory log; `Link` documents the members.
+
+    Attributes:
+        port: First port that the gateway has opened; 0 for none.
+        read: Number of frames that the gateway has read.
+    """
+
+    def __init__(self, group: "MemoryGateways[Any]", gateway: Gateway) -> None:
+        self._group, self._gateway, self._decoder = group, gateway, Decoder(gateway.messages)
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.state, self.position = GatewayState.STARTING, Position(0)
+        self.role_epoch = self.port = self.read = 0
+        gateway.link = self
+
+    @property
+    def may_speak(self) -> bool:
+        return self.state is GatewayState.ACTIVE
+
+    @property
+    def other_acts(self) -> bool:
+        return self._group.active is not self._gateway
+
+    @property
+    def active_address(self) -> str:
+        return f"127.0.0.1:{self._group.port()}" if self.other_acts or self.may_speak else ""
+
+    def publish(
+        self, message: msgspec.Struct, *, cause: Position | None = None
+    ) -> "asyncio.Future[Position]":
+        if not self.may_speak:
+            raise NotActiveError("This gateway is not active.", use=self.active_address)
+        schema_id_of(type(message))
+        return self._group._submit(message, cause or 0)
+
+    def listen(self, host: str, port: int) -> socket.socket:
+        # All gateways of a test have the same configuration, so each gets a free port instead.
+        listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.port or listener.getsockname()[1]
+        return listener
+
+    async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
+        for frame in self._group.log.inputs[: self.read]:
+            if begin <= frame[AT] < end and (message := self._decoder.message(frame)) is not None:
+                yield message
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+        def on_done(task: "asyncio.Task[None]") -> None:
+            self._tasks.discard(task)
+            if not task.cancelled() and (error := task.exception()) is not None:
+                self._group._fail(error)
+
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(on_done)
+        return task
+
+    def hand_over(self) -> None:
+        if self.may_speak:
+            asyncio.get_running_loop().call_soon(self._group.hand_over)
+
+    def follow(self, frames: int | None = None) -> None:
+        """Pass the unread frames to the gateway, or only those among the first `frames`."""
+        for frame in self._group.log.inputs[self.read : frames]:
+            if (message := self._decoder.message(frame)) is not None:
+                self.position = message.position
+                self._gateway.on_log_message(message)
+            self.read, self.position = self.read + 1, Position(frame[END])
+
+    async def stop(self) -> None:
+        """End the gateway and its tasks."""
+        self.state = GatewayState.LEAVING
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._gateway.on_stop()

@@ -1,0 +1,36 @@
+"""Errors of a replica that needs a part of the log that the nodes do not have."""
+
+from sequencer.errors import SubscriptionEndedError
+from sequencer.service._settings import ServiceSettings
+from sequencer.types import Position
+
+
+def lost_beginning_error(
+    settings: ServiceSettings, start: Position, registered_at: int
+) -> SubscriptionEndedError:
+    """Return the error for a new replica whose service was registered before the start of the log."""
+    return SubscriptionEndedError(
+        f"The log begins at {start}, after the registration of {settings.name!r} at {registered_at}, so "
+        "the state can no longer be computed from it. Copy a snapshot of another replica into "
+        f"{settings.state}, or give the service a new name.",
+        reason="trimmed",
+        position=start,
+    )
+
+
+def ended_error(
+    settings: ServiceSettings, at: Position, reason: str, position: Position
+) -> SubscriptionEndedError:
+    """Return the error for a replica at `at` whose subscription a node has ended."""
+    state = settings.state
+    if reason == "trimmed":
+        text = (
+            f"The log begins at {position}, but this replica has applied it only up to {at}. Copy a newer snapshot "
+            f"of another replica into {state}, and restart."
+        )
+    else:
+        text = (
+            f"No frame of the log begins at {at}, where this replica continues; the node reported position "
+            f"{position}. Check that {state} belongs to this cluster."
+        )
+    return SubscriptionEndedError(text, reason=reason, position=position)

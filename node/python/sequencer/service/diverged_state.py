@@ -1,0 +1,45 @@
+"""State of a replica at the moment when it halted after a divergence. `sequencer replay --diverged` compares it."""
+
+import logging
+from pathlib import Path
+
+import msgspec
+
+from sequencer.errors import StorageError
+from sequencer.state_machine import Kernel, MisuseError
+
+_FILE = "diverged-state"
+_LOG = logging.getLogger(__name__)
+
+
+class DivergedState(msgspec.Struct, frozen=True):
+    """Result of `Kernel.state_parts` at a position."""
+
+    position: int
+    parts: dict[str, bytes]
+
+
+def save_diverged_state(directory: Path, kernel: Kernel) -> None:
+    """Save the state once per epoch: a restarted replica halts again, but has lost the state that differed."""
+    path = directory / f"{_FILE}-{kernel.epoch}"
+    try:
+        if not path.exists():
+            path.write_bytes(msgspec.msgpack.encode(DivergedState(kernel.position, kernel.state_parts())))
+    except (OSError, MisuseError) as error:
+        _LOG.warning("the state cannot be saved for a comparison", extra={"facts": {"why": str(error)}})
+    else:
+        _LOG.info("`sequencer replay --diverged %s` names the attributes that differ", path)
+
+
+def read_diverged_state(path: Path) -> DivergedState:
+    """Read a saved state.
+
+    Raises:
+        StorageError: The file is missing or damaged.
+    """
+    try:
+        return msgspec.msgpack.decode(path.read_bytes(), type=DivergedState)
+    except (OSError, msgspec.MsgspecError) as error:
+        raise StorageError(
+            f"{path} cannot be read ({error}). Pass a file {_FILE}-* of a replica's state directory."
+        ) from error

@@ -1,0 +1,61 @@
+"""One input of a recorded log with the state before it, so that a unit test can repeat what happened there."""
+
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from sequencer.errors import StorageError
+from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
+from sequencer.state_machine.message_types import MessageTypes
+
+UNKNOWN_VERSION = 2**32 - 1
+"""A kernel of a version that the log does not know computes outputs without comparing or sending them."""
+
+
+class Incident(msgspec.Struct, frozen=True, kw_only=True):
+    """Content of the file that `sequencer replay --test-at` writes. It contains the whole state of the service."""
+
+    name: str
+    service: int
+    snapshot: bytes
+    frame: bytes
+
+    @classmethod
+    def load(cls, path: str | Path) -> Self:
+        """Read an incident.
+
+        Raises:
+            StorageError: The file is missing or damaged.
+        """
+        try:
+            return msgspec.msgpack.decode(Path(path).read_bytes(), type=cls)
+        except (OSError, msgspec.MsgspecError) as error:
+            raise StorageError(
+                f"{path} is no incident ({error}). Write one with `sequencer replay --test-at`."
+            ) from error
+
+    def run(self, *machines: type[StateMachine]) -> list[msgspec.Struct]:
+        """Restore the state, handle the input with these state machines, and return their outputs.
+
+        Raises:
+            StoppedError: A handler has failed.
+            MisuseError: The state does not match the classes.
+        """
+        kernel = Kernel.restore(
+            self.snapshot,
+            machines,
+            service=self.service,
+            version=UNKNOWN_VERSION,
+            bad_input=BadInputPolicy.STOP,
+        )
+        kernel.name, at = self.name, kernel.position
+        kernel.keep_outputs_of(None)
+        kernel.apply_frames(self.frame, at)
+        types = MessageTypes(kernel.emitted_schemas.values())
+        outputs = (
+            types.decode(schema_id, version, payload)
+            for schema_id, version, cause, payload in kernel.take_kept()
+            if cause == at
+        )
+        return [output for output in outputs if output is not None]

@@ -1,0 +1,121 @@
+"""Typed messages, calls and the health of services, with a real node and real replicas."""
+
+import asyncio
+import json
+import shlex
+from collections.abc import Iterator
+from typing import Any, assert_type
+
+import msgspec
+import pytest
+from dev_cluster import WAIT_S, sequencer, wait_for
+from process.harness import Cluster
+from process.service_processes import TESTS, ReplicaProcess
+from sequencer.client import Client as AsyncClient
+from sequencer.client.blocking import Client
+from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.types import FrameKind
+from typed_machines import Divide, Drift, Quotient, Rest
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with Cluster(tmp_path_factory.mktemp("typed"), nodes=1) as cluster, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(TESTS))
+        with replica(cluster, "Divider", 1) as one:
+            one.wait_for_text("ready: ")
+            yield cluster
+
+
+def replica(cluster: Cluster, machine: str, number: int) -> ReplicaProcess:
+    options = ("--from-clients", "--replicas", "2")
+    return ReplicaProcess(
+        cluster, machine.lower(), number, *options, machine=f"typed_machines:{machine}", schemas=()
+    )
+
+
+def health(cluster: Cluster, name: str, state: str) -> dict[str, Any]:
+    def look() -> dict[str, Any] | None:
+        (found,) = json.loads(
+            sequencer("service", "status", name, "--dir", cluster.directory, "-o", "json").stdout
+        )
+        return found if found["state"] == state and (state == "up" or found["down_s"]) else None
+
+    return wait_for(look, f"{name} is {state}")
+
+
+def test_concurrent_calls_get_their_own_answers(cluster: Cluster) -> None:
+    async def calls() -> list[Quotient]:
+        async with (
+            AsyncClient.from_directory(cluster.directory) as client,
+            await client.open_session("many") as session,
+        ):
+            return await asyncio.gather(
+                *(session.call("divider", Divide(2 * n, 2), Quotient, timeout_s=WAIT_S) for n in range(500))
+            )
+
+    assert asyncio.run(calls()) == [Quotient(n) for n in range(500)]
+
+
+def test_a_call_selects_its_answer_or_says_where_its_message_is(cluster: Cluster) -> None:
+    with Client.from_directory(cluster.directory) as client, client.open_session("one") as session:
+        first = session.call("divider", Divide(7, 2), Quotient | Rest, timeout_s=WAIT_S)
+        assert assert_type(first, Quotient | Rest) == Quotient(3)
+        assert session.call(
+            "divider", Divide(7, 2), Quotient | Rest, where=lambda one: one.value == 1
+        ) == Rest(1)
+        with pytest.raises(NoAnswerError, match="divider did not answer Divide as expected") as raised:
+            session.call("divider", Divide(7, 2), Drift, timeout_s=WAIT_S)
+        assert raised.value.position
+        with pytest.raises(NoAnswerError, match="nobody did not answer Divide within"):
+            session.call("nobody", Divide(7, 2), Rest, timeout_s=0.2)
+        with pytest.raises(RejectedError, match="ervice nobody"):
+            client.query("nobody", Divide(7, 2), Rest)
+
+
+def test_messages_and_bytes_are_published_in_order(cluster: Cluster) -> None:
+    with Client.from_directory(cluster.directory) as client, client.open_session("mixed") as session:
+        positions = session.publish_many([Divide(1, 1), b"raw", Divide(2, 1)])
+        with pytest.raises(RejectedError, match="another schema"):
+            session.publish(Divide(3, 1), schema_id=9)
+        frames = list(client.subscribe(positions[0], live=False, kinds=[FrameKind.MESSAGE]))
+    assert [frame.schema_id for frame in frames] == [801, 0, 801]
+    assert frames[2].payload == msgspec.msgpack.encode(Divide(2, 1))
+
+
+def test_a_wrong_field_is_named_and_nothing_is_published(cluster: Cluster) -> None:
+    texts = ('{"whole": 1, "by": 1}', '{"whole": 1, "by": "x"}')
+    result = sequencer("publish", "--type", "typed_machines:Divide", *texts, "--dir", cluster.directory)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert "in message 2" in result.stderr
+
+
+def test_the_printed_command_repairs_a_halted_service_also_after_an_election(cluster: Cluster) -> None:
+    with Client.from_directory(cluster.directory) as client, client.open_session("poison") as session:
+        at = session.publish(Divide(1, 0))
+    health(cluster, "divider", "halted")
+    cluster.terminate(1)
+    cluster.start(1)
+    cluster.leader()
+    found = health(cluster, "divider", "halted")
+    assert f"service divider has stopped at position {at}" in found["why"]
+    (command,) = found["remedies"].values()
+    for words in (["status"], ["top", "--once", "--every", "0.1"]):
+        assert command in sequencer(*words, "--dir", cluster.directory).stdout
+    assert sequencer(*shlex.split(command)[1:]).returncode == 0
+    assert health(cluster, "divider", "up")["replicas"] == [1]
+
+
+def test_a_divergence_is_traced_to_its_attribute(cluster: Cluster) -> None:
+    with replica(cluster, "Drifter", 1) as one:
+        one.wait_for_text("ready: ")
+    assert "--name drifter" in health(cluster, "drifter", "down")["remedies"]["Start one"]
+    with replica(cluster, "Drifter", 2) as one, replica(cluster, "Drifter", 3) as other:
+        with Client.from_directory(cluster.directory) as client, client.open_session("drift") as session:
+            session.publish(Drift())
+        sequencer("service", "snapshot", "drifter", "--dir", cluster.directory)
+        assert one.wait() == other.wait() == 1
+    health(cluster, "drifter", "diverged")
+    options = ("--log", cluster.log_directory(1), "--diverged", one.state / "diverged-state-1")
+    result = sequencer("replay", "typed_machines:Drifter", *options)
+    assert f"Drifter.host is {one.process.pid} instead of" in result.stdout, result.stderr

@@ -1,0 +1,59 @@
+"""State machines for test_typed_messages.py."""
+
+import os
+
+import msgspec
+from sequencer.state_machine import Context, StateMachine, handles, message
+
+PROCESS = os.getpid()
+
+
+@message(schema=801)
+class Divide(msgspec.Struct, frozen=True):
+    """Request with two answers."""
+
+    whole: int
+    by: int
+
+
+@message(schema=802)
+class Quotient(msgspec.Struct, frozen=True):
+    """First answer."""
+
+    value: int
+
+
+@message(schema=803)
+class Rest(msgspec.Struct, frozen=True):
+    """Second answer."""
+
+    value: int
+
+
+@message(schema=804)
+class Drift(msgspec.Struct, frozen=True):
+    """Makes the state depend on the process."""
+
+
+class Divider(StateMachine):
+    """Halts at a division by zero."""
+
+    count: int = 0
+
+    @handles(Divide)
+    def divide(self, divide: Divide, ctx: Context) -> None:
+        """Answer twice."""
+        self.count += 1
+        ctx.emit(Quotient(divide.whole // divide.by))
+        ctx.emit(Rest(divide.whole % divide.by))
+
+
+class Drifter(StateMachine):
+    """Diverges without an output."""
+
+    host: int = 0
+
+    @handles(Drift)
+    def drift(self, drift: Drift, ctx: Context) -> None:
+        """Use a value from outside."""
+        self.host = PROCESS

@@ -1,0 +1,98 @@
+"""The test kit for gateways causes the events of a real group, and finds state that does not follow the log."""
+
+import asyncio
+
+import msgspec
+import pytest
+from ledger import Booked, Ledger, Transfer
+from sequencer.errors import NotActiveError, SessionClosedError
+from sequencer.gateway import DemoteReason, Gateway, LogMessage
+from sequencer.gateway.testing import MemoryGateways
+from sequencer.testing import MemoryLog, ReplayMismatchError
+from sequencer.types import Position
+
+
+class Counting(Gateway):
+    messages = (Booked,)
+    count = 0
+    events: tuple[object, ...] = ()
+
+    def on_log_message(self, message: LogMessage) -> None:
+        self.count += 1
+
+    def on_promote(self, role_epoch: int) -> None:
+        self.events += ((role_epoch, self.count),)
+
+    def on_demote(self, reason: DemoteReason) -> None:
+        self.events += (reason,)
+
+    def snapshot(self) -> bytes:
+        return msgspec.msgpack.encode({"count": self.count})
+
+    def restore(self, state: bytes) -> None:
+        self.count = msgspec.msgpack.decode(state)["count"]
+
+
+class OnlyActive(Counting):
+    def on_log_message(self, message: LogMessage) -> None:
+        self.count += self.link.may_speak
+
+
+class Forgetful(Counting):
+    def restore(self, state: bytes) -> None:
+        pass
+
+
+class Failing(Counting):
+    def on_log_message(self, message: LogMessage) -> None:
+        raise LookupError("a bug")
+
+
+def pair(kind: type[Counting]) -> MemoryGateways[Counting]:
+    log = MemoryLog()
+    log.start(Ledger)
+    return MemoryGateways(log, kind)
+
+
+def pay(gateway: Gateway) -> "asyncio.Future[Position]":
+    return gateway.link.publish(Transfer("a", "ann", "bob", 1))
+
+
+@pytest.mark.parametrize("commit", [False, True])
+def test_a_successor_has_read_everything_before_its_promotion(commit: bool) -> None:
+    async def scene() -> None:
+        async with pair(Counting) as gateways:
+            first, second = gateways.active, gateways.warm
+            at = await pay(first)
+            gateways.expire_lease()
+            for silent in (first, second):
+                with pytest.raises(NotActiveError):
+                    pay(silent)
+            gateways.hand_over()
+            in_flight = pay(second)
+            await gateways.hold()
+            await gateways.crash(commit=commit)
+            assert isinstance(in_flight.exception(), SessionClosedError)
+            assert first.events == ((1, 0), DemoteReason.SILENT, (3, 1 + commit))
+            assert second.events == ((2, 1),)
+            assert len([one async for one in first.link.read_log(at, gateways.log.end)]) == 1 + commit
+
+    asyncio.run(scene())
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        (OnlyActive, "active .* state.count is 6 instead of 0"),
+        (Forgetful, "restored gateway"),
+        (Failing, "a bug"),
+    ],
+)
+def test_mistakes_are_found(kind: type[Counting], text: str) -> None:
+    async def scene() -> None:
+        async with pair(kind) as gateways:
+            for _ in range(6):
+                await pay(gateways.active)
+
+    with pytest.raises((ReplayMismatchError, LookupError), match=text):
+        asyncio.run(scene())
