@@ -55,7 +55,7 @@ CHAOS ?=
 K ?=
 
 .PHONY: help setup build check fix gen unit test test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-down images clean
+	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-down images audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -143,7 +143,8 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	$(CARGO) run $(SIMULATOR) -- run --world streams --seeds $(SOAK_SEEDS)
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
 		cargo run --features mutations $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
-	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test 'fuzz_*'
+	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire -p sequencer-protocol --test 'fuzz_*'
+	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \
 		PYTHONPATH=examples/exchange $(BIN)/python -m exchange.run --orders 200000 --rate 4000 --kills 8 --seed "$$seed" || exit 1; done
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/test_example_gateway.py
@@ -178,6 +179,9 @@ e2e-down: setup  ## Delete the Kubernetes cluster of a run with E2E_KEEP=1, or o
 
 images: setup  ## Build the images of the node, the operator and the exchange, with Docker or buildah.
 	@$(BIN)/python -m e2e.images
+
+audit: setup  ## Write bills of materials to .cache/sbom, and check the dependencies for licences and known flaws; needs the internet.
+	UV=$(UV) scripts/audit.sh
 
 $(UV): scripts/bootstrap_uv.py scripts/uv.txt
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or later is needed; install it, or name one with PYTHON=..." >&2; exit 1; }

@@ -251,6 +251,15 @@ spec:
                   type: integer
                 maxItems: 256
                 type: array
+              publish:
+                items:
+                  maximum: 65535
+                  minimum: 0
+                  type: integer
+                maxItems: 256
+                type: array
+                description: Ids of the schemas that the service may send; all by default. With TLS, the leader refuses others.
+                  Replicas check their code against the list when they start. During a canary, list those of both versions.
               args:
                 default: []
                 description: Extra arguments for `sequencer service` or `sequencer gateway`.

@@ -37,6 +37,11 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     return report
 
 
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Check the requests of the operator last, after the other tests have caused them."""
+    items.sort(key=lambda item: item.path.name == "test_rbac.py")
+
+
 @pytest.fixture(scope="session")
 def say(pytestconfig: pytest.Config) -> Callable[[str], None]:
     """Return a thread-safe function that prints progress immediately, since some steps take minutes."""

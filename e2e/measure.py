@@ -20,10 +20,10 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from urllib.request import Request, urlopen
 
 import msgspec
 from process.harness import Cluster
+from sequencer.cli.admin_client import AdminClient
 from sequencer.client import Client
 from sequencer.node.config import Limits, NodeConfig, PeerAddress
 
@@ -64,20 +64,18 @@ async def publish(make: Callable[[], Client]) -> int:
     return sent
 
 
-def cpu_s(metrics: Request) -> float:
+def cpu_s(node: AdminClient) -> float:
     """Return the CPU time that a node has used, in seconds."""
-    with urlopen(metrics, timeout=10) as answer:  # noqa: S310  # an address of our own
-        text = answer.read().decode()
-    found = re.search(r"^process_cpu_seconds_total (\S+)$", text, re.MULTILINE)
+    found = re.search(r"^process_cpu_seconds_total (\S+)$", node.metrics(), re.MULTILINE)
     assert found is not None, "the metrics contain the CPU time"
     return float(found[1])
 
 
-def cpu_us_per_message(make: Callable[[], Client], metrics: Request) -> float:
+def cpu_us_per_message(make: Callable[[], Client], node: AdminClient) -> float:
     """Return the CPU time of the leader per message, in microseconds."""
-    before_s = cpu_s(metrics)
+    before_s = cpu_s(node)
     sent = asyncio.run(publish(make))
-    return (cpu_s(metrics) - before_s) / sent * 1e6
+    return (cpu_s(node) - before_s) / sent * 1e6
 
 
 def measure_operator(operator: Installation) -> None:
@@ -135,9 +133,8 @@ def measure_leader(cluster: OperatedCluster, provider: LocalProvider) -> None:
     ):
         plain_client = functools.partial(Client, list(plain.addresses.values()), cluster=plain.name)
         for _ in range(ROUNDS):
-            pods.append(cpu_us_per_message(cluster.client, cluster.metrics(cluster.leader())))
-            metrics = Request(f"{plain.admin(plain.leader()).url}/metrics")  # noqa: S310  # as above
-            processes.append(cpu_us_per_message(plain_client, metrics))
+            pods.append(cpu_us_per_message(cluster.client, cluster.admin(cluster.leader())))
+            processes.append(cpu_us_per_message(plain_client, plain.admin(plain.leader())))
     ratios = [pod / process for pod, process in zip(pods, processes, strict=True)]
     tell(
         f"CPU time of the leader per message at {RATE_PER_S}/s",

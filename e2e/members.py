@@ -38,6 +38,10 @@ class Members:
         self.addresses = dict(addresses)
         self._pods = dict(pods)
         self._admin = dict(admin)
+
+    def admin(self, member: int) -> AdminClient:
+        """Return a client for the admin endpoint of a member."""
+        return self._admin[member]
         self._selector = selector
 
     def status(self, member: int) -> NodeStatus | None:

@@ -1,10 +1,13 @@
-"""A `SequencerCluster` from the user's perspective: managed by `kubectl`, and accessed from outside with a secret."""
+"""A `SequencerCluster` as users see it: managed by `kubectl`, and accessed from outside with certificates."""
 
+import atexit
 import base64
 import json
+import shutil
+import tempfile
 import time
+from pathlib import Path
 from typing import Any
-from urllib.request import Request
 
 from sequencer.cli.admin_client import AdminClient
 from sequencer.client import Client
@@ -120,6 +123,8 @@ class OperatedCluster(Members):
         secret = namespace.kubectl.get("secret", f"{name}-credentials", "--namespace", namespace.name)["data"]
         self._secrets = {key: base64.b64decode(value) for key, value in secret.items()}
         token = self._secrets["admin-token"].decode()
+        is_plain = status.get("tls", {}).get("state", "Plain") == "Plain"
+        self._tls, of_admin = ("" if is_plain else self.certificate(one) for one in ("clients", "operator"))
         addresses = {one["id"]: one["address"] for one in status["members"]}
         super().__init__(
             namespace,
@@ -127,7 +132,7 @@ class OperatedCluster(Members):
             addresses,
             pods={member: f"{name}-{member}-0" for member in addresses},
             admin={
-                member: AdminClient(_admin_address(address), token=token, timeout_s=2.0)
+                member: AdminClient(_admin_address(address), token=token, timeout_s=2.0, tls=of_admin)
                 for member, address in addresses.items()
             },
             selector=f"sequencer.dev/cluster={name},sequencer.dev/part=member",
@@ -145,13 +150,19 @@ class OperatedCluster(Members):
             cluster=self.name,
             identity="clients",
             secret=self._secrets["clients"].strip(),
+            tls=self._tls,
         )
 
-    def metrics(self, member: int) -> Request:
-        """Build the request for the metrics of a member."""
-        token = self._secrets["admin-token"].decode()
-        url = f"http://{_admin_address(self.addresses[member])}/metrics"
-        return Request(url, headers={"Authorization": f"Bearer {token}"})
+    def certificate(self, identity: str) -> str:
+        """Copy the Secret of an identity into a new directory, and return its path."""
+        directory = tempfile.mkdtemp(prefix="sequencer-tls-")
+        atexit.register(shutil.rmtree, directory)
+        found = self.resource.namespace.run(
+            "get", "secret", f"{self.resource.name}-tls-{identity}", "--output=jsonpath={.data}"
+        )
+        for name, content in json.loads(found).items():
+            Path(directory, name).write_bytes(base64.b64decode(content))
+        return directory
 
     def uids(self) -> dict[int, str]:
         """Return the uid of each member's pod."""

@@ -6,12 +6,14 @@ deleted, and the exchange restored from object storage has the same books.
 """
 
 import functools
+import re
 from collections.abc import Callable
 
 from process.harness import show
 
 from e2e.exchange import SERVICES, Exchange, Trading
 from e2e.exchange_loss import lose_and_restore
+from e2e.hardening import check_pods
 from e2e.object_store import ObjectStorage
 
 RATE_PER_S = 25
@@ -34,6 +36,11 @@ def disturb(exchange: Exchange, trading: Trading) -> None:
     trading.wait_for_more()
     show("round trip through the gateway", **trading.round_trips_us())
     members = exchange.members()
+    assert any(
+        re.search("sequencer_subscribers_local [1-9]", members.admin(one).metrics())
+        for one in members.addresses
+    )
+    check_pods(exchange.namespace)
     targets = [
         *(f"{service}-0" for service in SERVICES),
         members.pod(members.leader()),

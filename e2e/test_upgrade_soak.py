@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from process.harness import show
 from process.load import Load
+from sequencer.cli.exits import FailedError, RefusedError
 
 from e2e.cluster import Provider, until
 from e2e.exchange import READY_S, Exchange, Trading
@@ -184,3 +185,9 @@ def test_the_release_can_come_back_until_the_upgrade_is_finalized(
         cluster.resource.patch({"image": NODE.next_reference})
         ends_with(cluster, NODE.next_reference)
         load.finish("upgrade from the release, back, and again")
+    assert cluster.resource.condition("Encrypted")["reason"] == "PlainPrograms"
+    cluster.resource.patch({"tls": {"plainPrograms": False}})
+    cluster.resource.wait_for_condition("Encrypted", "True")
+    with pytest.raises((RefusedError, FailedError), match="requires TLS"):
+        cluster.admin(1).status()
+    OperatedCluster(namespace, "main").wait_until_all_agree()

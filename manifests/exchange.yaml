@@ -83,15 +83,16 @@ spec:
       containers:
       - name: opening
         image: localhost/sequencer-exchange:dev
-        command: [python, -m, exchange.opening, --identity, clients, --secret-file, /etc/sequencer-secret/clients]
+        command: [python, -m, exchange.opening]
         env:
+        - {name: SEQUENCER_TLS_DIR, value: /etc/sequencer-tls}
         - name: SEQUENCER_CLUSTER
           valueFrom: {configMapKeyRef: {name: main-members, key: cluster}}
         - name: SEQUENCER_ADDRESSES
           valueFrom: {configMapKeyRef: {name: main-members, key: addresses}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
         volumeMounts:
-        - {name: secret, mountPath: /etc/sequencer-secret, readOnly: true}
+        - {name: tls, mountPath: /etc/sequencer-tls, readOnly: true}
       volumes:
-      - name: secret
-        secret: {secretName: main-credentials, defaultMode: 0440, items: [{key: clients, path: clients}]}
+      - name: tls
+        secret: {secretName: main-tls-clients, defaultMode: 0440}

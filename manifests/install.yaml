@@ -124,6 +124,146 @@ spec:
                   ports:
                     admin: 20001
                     link: 20000
+              tls:
+                description: Encryption and certificates.
+                properties:
+                  mode:
+                    description: Source of the certificates. An encrypted cluster can change it, but not to `Disabled`.
+                    enum:
+                    - Operator
+                    - CertManager
+                    - Secret
+                    - Disabled
+                    type: string
+                    default: Operator
+                  issuerRef:
+                    description: 'With mode `CertManager`: the issuer. It must write `ca.crt`.'
+                    properties:
+                      name:
+                        description: Name of the issuer.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        default: Issuer
+                        description: Its kind, such as `ClusterIssuer`.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      group:
+                        default: cert-manager.io
+                        description: Its API group.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  plainPrograms:
+                    type: boolean
+                    description: Whether programs may still connect without TLS, with the shared secrets. By default only
+                      if the cluster has run without TLS before.
+                  certificateDays:
+                    default: 90
+                    description: Lifetime of certificates. They are renewed after two thirds of it.
+                    maximum: 1200
+                    minimum: 1
+                    type: integer
+                  caDays:
+                    default: 3650
+                    description: Lifetime of the operator's CA. It is replaced after two thirds of it.
+                    maximum: 7300
+                    minimum: 3
+                    type: integer
+                  caOverlapSeconds:
+                    default: 7200
+                    description: Time in which every program gets a changed Secret. A new CA is trusted for this long before
+                      it is used, and the old one for this long afterwards.
+                    maximum: 10368000
+                    minimum: 300
+                    type: integer
+                type: object
+                x-kubernetes-validations:
+                - message: tls.issuerRef and tls.mode CertManager require each other
+                  rule: (self.mode == 'CertManager') == has(self.issuerRef)
+                - message: tls.caDays must be at least 3 times tls.certificateDays
+                  rule: self.caDays >= 3 * self.certificateDays
+                - message: tls.caOverlapSeconds must be at most a tenth of the lifetime in tls.certificateDays
+                  rule: self.caOverlapSeconds <= 8640 * self.certificateDays
+                default:
+                  mode: Operator
+                  certificateDays: 90
+                  caDays: 3650
+                  caOverlapSeconds: 7200
+              identities:
+                default: []
+                description: Identities of your own programs. `clients` always exists; unless it is listed, it may publish,
+                  read and ask everything. A change restarts no pod.
+                items:
+                  description: Identity of your own programs. It has only the permissions that it lists.
+                  properties:
+                    name:
+                      description: Its certificate is in the Secret `CLUSTER-tls-NAME`.
+                      maxLength: 40
+                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                      x-kubernetes-validations:
+                      - message: the identities members, operator, monitor, metrics, backup and service-* belong to the operator
+                        rule: '!(self in [''members'', ''operator'', ''monitor'', ''metrics'', ''backup'']) && !self.startsWith(''service-'')'
+                    publish:
+                      description: Ids of the schemas that it may publish; 0 stands for messages without a schema.
+                      items:
+                        maximum: 65535
+                        minimum: 0
+                        type: integer
+                      maxItems: 256
+                      type: array
+                    publishAll:
+                      description: Whether it may publish every schema of clients.
+                      type: boolean
+                    read:
+                      description: Services whose outputs it may read; `*` for the whole log.
+                      items:
+                        maxLength: 64
+                        pattern: ^(\*|[A-Za-z0-9._-]+)$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    ask:
+                      description: Services that it may query; `*` for all.
+                      items:
+                        maxLength: 64
+                        pattern: ^(\*|[A-Za-z0-9._-]+)$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    groups:
+                      description: Groups of gateways that it may join; `*` for all.
+                      items:
+                        maxLength: 64
+                        pattern: ^(\*|[A-Za-z0-9._-]+)$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    sessions:
+                      maxLength: 64
+                      pattern: ^[ -~]*$
+                      type: string
+                      description: Prefix of the names of its sessions; by default `NAME/`.
+                    monitor:
+                      description: Whether it may read status and metrics of members.
+                      type: boolean
+                    administer:
+                      description: Whether it may do everything.
+                      type: boolean
+                  required:
+                  - name
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               placement:
                 description: Kubernetes nodes for the members.
                 properties:
@@ -712,6 +852,30 @@ spec:
                     description: Commit position when the deletion began. The log up to here must be stored before the data
                       is deleted.
                 type: object
+              tls:
+                description: State of encryption; absent if it is disabled.
+                properties:
+                  state:
+                    description: '`Starting`: no member has answered yet. `Plain`: members accept each other without TLS.
+                      `Upgraded`: they did so earlier. `Encrypted`: they never did.'
+                    enum:
+                    - Starting
+                    - Plain
+                    - Upgraded
+                    - Encrypted
+                    type: string
+                  expiresAt:
+                    format: date-time
+                    type: string
+                    description: Earliest expiry of a certificate.
+                  identities:
+                    additionalProperties:
+                      type: string
+                    description: Identities that the members know, each with a hash of its permissions.
+                    type: object
+                required:
+                - state
+                type: object
               conditions:
                 description: Conditions of the cluster.
                 items:
@@ -764,6 +928,9 @@ spec:
         - message: metadata.name must begin with a letter and contain only a-z, 0-9 and -, since Kubernetes services are named
             after it
           rule: has(self.status) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - message: 'an encrypted cluster cannot change to tls.mode Disabled: set tls.plainPrograms instead'
+          rule: '!has(self.spec.tls) || self.spec.tls.mode != ''Disabled'' || !has(oldSelf.status) || !has(oldSelf.status.tls)
+            || oldSelf.status.tls.state == ''Plain'' || oldSelf.spec.tls.mode == ''Disabled'''
     subresources:
       status: {}
       scale:
@@ -1045,6 +1212,15 @@ spec:
                   type: integer
                 maxItems: 256
                 type: array
+              publish:
+                items:
+                  maximum: 65535
+                  minimum: 0
+                  type: integer
+                maxItems: 256
+                type: array
+                description: Ids of the schemas that the service may send; all by default. With TLS, the leader refuses others.
+                  Replicas check their code against the list when they start. During a canary, list those of both versions.
               args:
                 default: []
                 description: Extra arguments for `sequencer service` or `sequencer gateway`.
@@ -1462,7 +1638,6 @@ rules:
   resources:
   - statefulsets
   verbs:
-  - get
   - list
   - watch
   - create
@@ -1473,7 +1648,6 @@ rules:
   resources:
   - services
   verbs:
-  - get
   - list
   - create
   - patch
@@ -1496,6 +1670,7 @@ rules:
   - list
   - create
   - patch
+  - delete
 - apiGroups:
   - batch
   resources:
@@ -1512,16 +1687,26 @@ rules:
   verbs:
   - get
   - create
+  - patch
+  - delete
+- apiGroups:
+  - cert-manager.io
+  resources:
+  - certificates
+  verbs:
+  - list
+  - create
+  - patch
   - delete
 - apiGroups:
   - ''
   resources:
   - pods
   verbs:
-  - get
   - list
   - watch
   - create
+  - patch
   - delete
 - apiGroups:
   - ''

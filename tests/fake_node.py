@@ -65,6 +65,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # noqa: ANN401  # any field 
         "takeover_ns": None,
         "cluster_version": 1,
         "supported_version": 2,
+        "tls": None,
         "checkpoint": None,
         "waits": [],
         "a_field_of_the_next_release": True,

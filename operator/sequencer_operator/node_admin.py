@@ -16,6 +16,7 @@ from urllib.parse import urlencode
 import aiohttp
 
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.channel import PLAIN, Channel, Way
 from sequencer_operator.plan.actions import ChangeMember, MemberChange, SwitchVersion
 from sequencer_operator.plan.facts import (
     BackupFacts,
@@ -65,10 +66,16 @@ class NodeAdmin:
 
     Args:
         session: HTTP session of the process. The caller closes it.
+        ways: Ways to try for reading. Commands use only the first one.
     """
 
-    def __init__(self, session: aiohttp.ClientSession) -> None:
+    def __init__(self, session: aiohttp.ClientSession, ways: tuple[Way, ...] = (PLAIN,)) -> None:
         self._session = session
+        self._ways = ways
+
+    def to(self, channel: Channel, identity: str) -> "NodeAdmin":
+        """Return a client for the pods of one identity."""
+        return NodeAdmin(self._session, channel.ways_to(identity))
 
     async def read_all(self, addresses: dict[int, str], token: str) -> dict[int, NodeFacts]:
         """Read the status of all members concurrently; members that do not answer in time are left out.
@@ -87,7 +94,7 @@ class NodeAdmin:
         Args:
             address: Endpoint of the pod, as host:port.
         """
-        found = await self._get(f"http://{address}/v1/backup", {})
+        found = await self._get(f"{address}/v1/backup", {})
         try:
             return None if found is None else _backup_facts(found)
         except (ValueError, KeyError, TypeError) as error:
@@ -174,7 +181,7 @@ class NodeAdmin:
             address: Endpoint of the replica's metrics, as host:port.
             gates: Conditions, whose violations the replica reports.
         """
-        found = await self._get(f"http://{address}/canary?{urlencode(gates)}", {})
+        found = await self._get(f"{address}/canary?{urlencode(gates)}", {})
         try:
             return None if found is None or found["report"] is None else _canary_facts(found)
         except (ValueError, KeyError, TypeError) as error:
@@ -183,7 +190,7 @@ class NodeAdmin:
 
     async def read_schemas(self, address: str) -> dict[int, int]:
         """Read the newest schema version that a replica can read, by schema id; empty if it does not answer."""
-        found = await self._get(f"http://{address}/schemas", {})
+        found = await self._get(f"{address}/schemas", {})
         try:
             return (
                 {} if found is None else {int(key): int(version) for key, version in found["reads"].items()}
@@ -198,22 +205,28 @@ class NodeAdmin:
         Args:
             address: Endpoint of the gateway's metrics, as host:port.
         """
-        found = await self._get(f"http://{address}/role", {})
+        found = await self._get(f"{address}/role", {})
         is_active = None if found is None else found.get("is_active")
         return is_active if isinstance(is_active, bool) else None
 
     async def _read(self, address: str, token: str) -> NodeFacts | None:
-        found = await self._get(f"http://{address}/v1/status", {"authorization": f"Bearer {token}"})
+        found = await self._get(f"{address}/v1/status", {"authorization": f"Bearer {token}"})
         try:
             return None if found is None else _node_facts(found)
         except (ValueError, KeyError, TypeError) as error:
             logger.debug("the node at %s answered with an unknown status: %r", address, error)
             return None
 
-    async def _get(self, url: str, headers: dict[str, str]) -> JsonObject | None:
+    async def _get(self, target: str, headers: dict[str, str]) -> JsonObject | None:
+        for scheme, options in self._ways:
+            if (found := await self._try(f"{scheme}://{target}", options | {"headers": headers})) is not None:
+                return found
+        return None
+
+    async def _try(self, url: str, options: JsonObject) -> JsonObject | None:
         try:
             async with self._session.get(
-                url, headers=headers, timeout=aiohttp.ClientTimeout(total=ASK_S_MAX)
+                url, timeout=aiohttp.ClientTimeout(total=ASK_S_MAX), **options
             ) as answer:
                 if answer.status != 200:
                     logger.debug("%s answered with HTTP status %d", url, answer.status)
@@ -225,13 +238,15 @@ class NodeAdmin:
             return None
 
     async def _order(self, method: str, address: str, path: str, token: str, body: JsonObject) -> JsonObject:
+        scheme, options = self._ways[0]
         try:
             async with self._session.request(
                 method,
-                f"http://{address}{path}",
+                f"{scheme}://{address}{path}",
                 headers={"authorization": f"Bearer {token}"},
                 json=body,
                 timeout=aiohttp.ClientTimeout(total=ORDER_S_MAX),
+                **options,
             ) as answer:
                 found: JsonObject = await answer.json()
                 if answer.status != 200:
@@ -248,6 +263,7 @@ class NodeAdmin:
 def _node_facts(status: JsonObject) -> NodeFacts:
     leader, retention = status["leader"], status.get("retention") or {}
     point, takeover_ns = status.get("checkpoint"), status.get("takeover_ns")
+    tls = status.get("tls") or {}
     return NodeFacts(
         id=int(status["node"]),
         data=str(status["data"]),
@@ -274,6 +290,9 @@ def _node_facts(status: JsonObject) -> NodeFacts:
         if point is None
         else Checkpoint(end=(int(point["term"]), int(point["position"])), digest=str(point["digest"])),
         takeover_ms=None if takeover_ns is None else math.ceil(takeover_ns / 1e6),
+        tls_digest=str(tls.get("digest", "")),
+        plain_members=int(tls.get("plain_members", 0)),
+        plain_programs=tuple(tls.get("plain_programs", ())),
         is_disk_low=bool((status.get("disk") or {}).get("is_low")),
         is_replaced=bool(retention.get("is_replaced")),
         are_gateways_off=bool(retention.get("are_gateways_off")),

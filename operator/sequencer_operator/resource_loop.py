@@ -167,6 +167,9 @@ class Reconciler:
             return True, True
         found = await self._api.read(*key)
         if found is None:
+            if key[0] == "StateMachineService":
+                # Its cluster withdraws its permissions.
+                self.wake_all("SequencerCluster", key[1])
             return False, False
         if key[0] == "SequencerCluster":
             return True, await self._cluster(key, found)
@@ -186,7 +189,7 @@ class Reconciler:
             await self._reporter.report(facts.owner, found, facts.status, status, facts.now)
         orders: Orders | None = None
         if facts.identity is not None:
-            orders = self._orders(facts.identity.cluster, seen.admin, seen.token)
+            orders = self._orders(facts.identity.cluster, seen.client, seen.admin, seen.token)
             if status.leader is not None and status.leader in facts.nodes:
                 await _fence(orders, status.leader, facts.owner.name)
         actions = plan_cluster(facts)
@@ -196,6 +199,8 @@ class Reconciler:
     async def _service(self, key: Key, found: JsonObject) -> bool:
         seen = await observe_service(self._api, self._admin, found, self._now())
         facts = replace(seen.facts, writes=self._writes.get(key, UNKNOWN))
+        if facts.awaits_permissions:
+            self.wake(("SequencerCluster", key[1], facts.spec.cluster_ref))
         judged = judge_service(facts)
         status = judged.model_copy(update={"conditions": self._steady(key, facts, judged.conditions)})
         self._watching.resources.report(key, _lasting(facts.owner, status.conditions))
@@ -203,16 +208,16 @@ class Reconciler:
             await self._reporter.report(facts.owner, found, facts.status, status, facts.now)
         orders: Orders | None = None
         if facts.identity is not None and facts.leader is not None:
-            orders = self._orders(facts.identity.cluster, seen.admin, seen.token)
+            orders = self._orders(facts.identity.cluster, seen.client, seen.admin, seen.token)
         actions = plan_service(facts)
         await self._do(key, facts.owner, found, actions, orders)
         if status.canary is not None:
             return True
         return bool(actions) or status.phase not in {"Ready", "Paused"} or bool(self._held_back[key])
 
-    def _orders(self, cluster: str, endpoints: dict[int, str], token: str) -> Orders:
+    def _orders(self, cluster: str, client: NodeAdmin, endpoints: dict[int, str], token: str) -> Orders:
         return Orders(
-            self._admin,
+            client,
             self._leases,
             cluster=cluster,
             epoch=self._lease.epoch,

@@ -217,9 +217,15 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "The rolling restart of SequencerCluster trading/main has not advanced for 20m 0s.",
     ),
     (
+        "SequencerCertificatesExpiring",
+        {**condition("CertificatesValid", "Expiring", 0)},
+        OF_CLUSTER,
+        "Certificates of cluster trading/main are not being renewed.",
+    ),
+    (
         # A condition that no other rule knows.
         "SequencerConditionReported",
-        {**condition("Encrypted", "CertificateExpired", 0)},
+        {**condition("Encrypted", "PlainPrograms", 0)},
         {**OF_CLUSTER, "type": "Encrypted"},
         "The condition Encrypted of SequencerCluster trading/main reports a problem.",
     ),

@@ -1,4 +1,4 @@
-"""Typed messages, calls and the health of services, with a real node and real replicas."""
+"""Typed messages, calls and the health of services, with real nodes and real replicas."""
 
 import asyncio
 import json
@@ -11,6 +11,7 @@ import pytest
 from dev_cluster import WAIT_S, sequencer, wait_for
 from process.harness import Cluster
 from process.service_processes import TESTS, ReplicaProcess
+from sequencer.cli.local_cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.errors import NoAnswerError, RejectedError
@@ -20,7 +21,11 @@ from typed_machines import Divide, Drift, Quotient, Rest
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("typed"), nodes=1) as cluster, pytest.MonkeyPatch.context() as patch:
+    with Cluster(tmp_path_factory.mktemp("typed")) as cluster, pytest.MonkeyPatch.context() as patch:
+        nodes = tuple(
+            LocalNode(id=one.node, address=one.listen, admin=one.admin) for one in cluster.configs.values()
+        )
+        write_cluster(cluster.directory, LocalCluster(cluster=cluster.name, insecure=True, nodes=nodes))
         patch.setenv("PYTHONPATH", str(TESTS))
         with replica(cluster, "Divider", 1) as one:
             one.wait_for_text("ready: ")
@@ -94,9 +99,9 @@ def test_the_printed_command_repairs_a_halted_service_also_after_an_election(clu
     with Client.from_directory(cluster.directory) as client, client.open_session("poison") as session:
         at = session.publish(Divide(1, 0))
     health(cluster, "divider", "halted")
-    cluster.terminate(1)
-    cluster.start(1)
-    cluster.leader()
+    cluster.terminate(leader := cluster.leader())
+    cluster.start(leader)
+    cluster.wait_until_all_agree()
     found = health(cluster, "divider", "halted")
     assert f"service divider has stopped at position {at}" in found["why"]
     (command,) = found["remedies"].values()

@@ -25,28 +25,32 @@ rules:
   # Objects that the operator creates for these resources.
   - apiGroups: [apps]
     resources: [statefulsets]
-    verbs: [get, list, watch, create, patch, delete]
+    verbs: [list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [services]
-    verbs: [get, list, create, patch, delete]
+    verbs: [list, create, patch, delete]
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, list, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [list, create, patch]
+    verbs: [list, create, patch, delete]
   # Drills: regular tests of the backups.
   - apiGroups: [batch]
     resources: [cronjobs]
     verbs: [list, create, patch, delete]
-  # Credentials of clusters. The operator reads them by name, and cannot list Secrets.
+  # Credentials and certificates of clusters. The operator reads them by name, and cannot list Secrets.
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [get, create, delete]
-  # The operator deletes pods one by one, and creates the pods that delete data.
+    verbs: [get, create, patch, delete]
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [list, create, patch, delete]
+  # The operator deletes pods one by one, and creates those that pull images or delete data. It annotates a pod so that
+  # its kubelet updates the certificates at once.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list, watch, create, delete]
+    verbs: [list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, patch, delete]

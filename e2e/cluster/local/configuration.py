@@ -9,6 +9,8 @@ from .layout import PAUSE_IMAGE, SERVICE_CIDR, Layout, node_name
 
 CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 CNI_FOLDERS = ("/usr/lib/cni", "/opt/cni/bin")
+REQUESTS = "operator-requests.log"
+"""File beside the kubeconfig with all requests of the operator."""
 MONITOR_GRACE = "16s"
 """Time without status reports after which a node counts as not ready: four missed reports."""
 
@@ -20,6 +22,14 @@ def control_plane_services(layout: Layout, programs: dict[str, Path], folder: Pa
         f".:53 {{\n  bind {layout.api_address}\n  ready {layout.api_address}:8181\n  errors\n"
         "  kubernetes cluster.local in-addr.arpa {\n"
         f"    kubeconfig {kubeconfig_of(layout, 'dns')}\n    ttl 5\n    pods verified\n  }}\n}}\n"
+    )
+    rule = {
+        "level": "Metadata",
+        "userGroups": ["system:serviceaccounts:sequencer-system"],
+        "omitStages": ["RequestReceived"],
+    }
+    (folder / "audit.json").write_text(
+        json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [rule]})
     )
     apiserver = [
         str(programs["kube-apiserver"]),
@@ -34,6 +44,8 @@ def control_plane_services(layout: Layout, programs: dict[str, Path], folder: Pa
         f"--service-account-signing-key-file={pki}/accounts.key",
         "--service-account-issuer=https://kubernetes.default.svc",
         f"--service-cluster-ip-range={SERVICE_CIDR}",
+        f"--audit-policy-file={folder}/audit.json",
+        f"--audit-log-path={layout.kubeconfig.with_name(REQUESTS)}",
         "--allow-privileged",
         f"--kubelet-client-certificate={pki}/admin.crt",
         f"--kubelet-client-key={pki}/admin.key",

@@ -25,6 +25,7 @@ __all__ = [
     "NativeEcho",
     "Node",
     "ServiceClock",
+    "certified_name",
     "decode_body",
     "decode_frames",
     "decode_inputs",
@@ -379,6 +380,12 @@ class Node:
     """
 
     def __new__(cls, config: bytes) -> Node: ...
+    def secure(self, rules: bytes) -> None:
+        """Replace the rules of access, and read the certificates again. After a `ConfigError`, the old ones stay."""
+
+    def take_audit(self) -> bytes:
+        """Return the administrative commands of clients since the last call, as a JSON array."""
+
     @staticmethod
     def init(config: bytes) -> None:
         """Initialise the configured directory for a new member. Idempotent for the same member.
@@ -492,6 +499,7 @@ class Client:
         identity: Name of the credentials.
         secret: Secret of the credentials; None only for nodes that require none.
         role: `client`, or `operator` to send commands.
+        tls: Directory with certificates; empty for none. Default: the variable SEQUENCER_TLS_DIR.
 
     Raises:
         ConfigError: A setting is out of bounds.
@@ -505,6 +513,7 @@ class Client:
         identity: str = "",
         secret: bytes | None = None,
         role: str = "client",
+        tls: str | None = None,
     ) -> Client: ...
     def open_session(
         self,
@@ -949,3 +958,6 @@ def unseal(key: bytes, nonce: bytes, data: bytes, bound: bytes) -> bytes:
         CorruptionError: The data was changed, or one of the other arguments differs.
         ConfigError: An argument has another size.
     """
+
+def certified_name(directory: str) -> tuple[str, str]:
+    """Check a directory of certificates, and return identity and domain; `ConfigError` if it is invalid."""

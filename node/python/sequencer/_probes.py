@@ -1,22 +1,34 @@
-"""Serves metrics and health probes in a separate thread, until the process ends."""
+"""Serves metrics and health probes in a separate thread, until the process ends.
 
+With SEQUENCER_TLS_DIR, only probes are answered without a certificate, unless SEQUENCER_PLAIN_METRICS is 1.
+"""
+
+import contextlib
+import os
 import socket
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from types import MappingProxyType
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
 import msgspec
 from prometheus_client import CollectorRegistry, make_wsgi_app
 from prometheus_client.exposition import ThreadingWSGIServer
 
-from sequencer.errors import StartError
+from sequencer._tls import HANDSHAKE, MEMBERS, Tls, own_directory
+from sequencer.errors import ConfigError, StartError
 from sequencer.node.config_check import split_address
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
+CONNECTIONS_MAX = 64
+"""A further connection evicts the oldest one."""
+_READERS = (MEMBERS, "operator", "backup", "monitor")
+"""Identities that may read metrics. The last one may not read pages, which contain messages."""
+_OPEN_PAGES = ("/role",)
 
 
 class ProbeAnswer(NamedTuple):
@@ -30,11 +42,57 @@ class ProbeAnswer(NamedTuple):
 class _Silent(WSGIRequestHandler):
     """Request handler without an access log, because probes arrive every few seconds."""
 
+    timeout = 5
+    identity: str | None = None
+
+    def setup(self) -> None:
+        """Begin TLS if the client does. The certificates are read each time, so renewals need no restart."""
+        self.request.settimeout(self.timeout)
+        if own_directory() and self.request.recv(1, socket.MSG_PEEK) == HANDSHAKE:
+            tls = Tls(own_directory(), is_server=True)
+            # The server keeps the original socket, to evict or close the connection.
+            self.request = tls.context.wrap_socket(self.request.dup(), server_side=True)
+            self.identity = tls.identity_of(self.request)
+        super().setup()
+
+    def finish(self) -> None:
+        super().finish()
+        if self.identity is not None:
+            self.request.close()
+
+    def get_environ(self) -> "WSGIEnvironment":
+        return super().get_environ() | {"sequencer.identity": self.identity}
+
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  # the library's name
         """Log nothing."""
 
 
-class _Ipv6Server(ThreadingWSGIServer):
+class _Server(ThreadingWSGIServer):
+    """Server with a limit for connections, each of which has a thread."""
+
+    request_queue_size = CONNECTIONS_MAX
+    _open: tuple[socket.socket, ...] = ()
+
+    def verify_request(self, request: Any, client_address: object) -> bool:  # noqa: ANN401  # a socket
+        self._open = (*(one for one in self._open if one.fileno() >= 0), request)
+        for evicted in self._open[:-CONNECTIONS_MAX]:
+            with contextlib.suppress(OSError):
+                evicted.shutdown(socket.SHUT_RDWR)
+        return True
+
+    def finish_request(self, request: Any, client_address: object) -> None:  # noqa: ANN401  # a socket
+        # Strangers must not fill the log with tracebacks.
+        with contextlib.suppress(OSError, ConfigError):
+            super().finish_request(request, client_address)
+
+
+def _may_read(identity: str | None, *, is_page: bool) -> bool:
+    if identity is None:
+        return not own_directory() or os.environ.get("SEQUENCER_PLAIN_METRICS") == "1"
+    return identity in (_READERS[:-1] if is_page else _READERS)
+
+
+class _Ipv6Server(_Server):
     """Server for an IPv6 address; with `::` it accepts IPv4 as well."""
 
     address_family = socket.AF_INET6
@@ -61,6 +119,10 @@ def serve_probes(
 
     def answer(environ: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
         page = pages.get(environ["PATH_INFO"])
+        is_open = environ["PATH_INFO"] in (*probes, *_OPEN_PAGES)
+        if not is_open and not _may_read(environ["sequencer.identity"], is_page=page is not None):
+            start_response("403 Forbidden", [("Content-Type", "text/plain; charset=utf-8")])
+            return [b"This needs TLS with the certificate of `operator`, or for metrics that of `monitor`.\n"]
         if page is not None:
             try:
                 body, status = page(environ.get("QUERY_STRING", "")), HTTPStatus.OK
@@ -79,7 +141,7 @@ def serve_probes(
     try:
         found = socket.getaddrinfo(*split, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         is_ipv6 = found[0][0] is socket.AF_INET6
-        server_class = _Ipv6Server if is_ipv6 else ThreadingWSGIServer
+        server_class = _Ipv6Server if is_ipv6 else _Server
         server = make_server(*split, answer, server_class, handler_class=_Silent)
     except OSError as error:
         text = (

@@ -18,6 +18,7 @@ from sequencer_operator.api.common import (
     rule,
     rules,
 )
+from sequencer_operator.api.security import ProgramIdentity, Tls, TlsStatus
 
 
 class NetworkMode(StrEnum):
@@ -316,6 +317,17 @@ class SequencerClusterSpec(Model):
     """Secrets with credentials of a private registry, as in a pod."""
     network: Network = Network()
     """Network of the members."""
+    tls: Tls = Tls()
+    """Encryption and certificates."""
+    identities: Annotated[
+        list[ProgramIdentity],
+        Field(
+            max_length=64,
+            json_schema_extra={"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]},
+        ),
+    ] = []
+    """Identities of your own programs. `clients` always exists; unless it is listed, it may publish, read and ask
+    everything. A change restarts no pod."""
     placement: Placement = Placement()
     """Kubernetes nodes for the members."""
     resources: Resources = Resources()
@@ -499,6 +511,8 @@ class SequencerClusterStatus(Model):
     """Versions of the formats and rules that the members share."""
     backup: BackupState | None = None
     """State of the copies in object storage; absent without `spec.backup`."""
+    tls: TlsStatus | None = None
+    """State of encryption; absent if it is disabled."""
     conditions: Annotated[
         list[Condition],
         Field(
@@ -512,7 +526,17 @@ class SequencerClusterStatus(Model):
 class SequencerCluster(Model):
     """Sequencer nodes that replicate one totally ordered log by Raft."""
 
-    model_config = ConfigDict(json_schema_extra=rules(*name_rules()))
+    model_config = ConfigDict(
+        json_schema_extra=rules(
+            *name_rules(),
+            rule(
+                "!has(self.spec.tls) || self.spec.tls.mode != 'Disabled' || !has(oldSelf.status)"
+                " || !has(oldSelf.status.tls)"
+                " || oldSelf.status.tls.state == 'Plain' || oldSelf.spec.tls.mode == 'Disabled'",
+                "an encrypted cluster cannot change to tls.mode Disabled: set tls.plainPrograms instead",
+            ),
+        )
+    )
 
     spec: SequencerClusterSpec
     """Desired state."""

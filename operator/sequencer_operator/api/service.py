@@ -19,6 +19,7 @@ from sequencer_operator.api.common import (
     rule,
     rules,
 )
+from sequencer_operator.api.security import SchemaIds
 
 
 class ServiceKind(StrEnum):
@@ -232,6 +233,9 @@ class StateMachineServiceSpec(Model):
     """What replicas do with a message that they cannot decode."""
     client_schemas: Annotated[list[Annotated[int, Field(ge=1, le=65535)]], Field(max_length=256)] = []
     """Schema ids of client messages. The service registers them in the log."""
+    publish: SchemaIds | None = None
+    """Ids of the schemas that the service may send; all by default. With TLS, the leader refuses others. Replicas
+    check their code against the list when they start. During a canary, list those of both versions."""
     args: Annotated[list[Annotated[str, Field(max_length=1024)]], Field(max_length=64)] = []
     """Extra arguments for `sequencer service` or `sequencer gateway`."""
     env: Annotated[

@@ -47,12 +47,10 @@ class Reporter:
         there = found.get("status") or {}
         if there == wanted:
             return False
-        # A merge patch keeps fields that it does not contain, so removed fields are set to null.
-        gone = dict.fromkeys(there.keys() - wanted.keys())
         patch = {
             # If another operator has changed the resource, this write fails, and the next round decides again.
             "metadata": {"resourceVersion": found["metadata"]["resourceVersion"]},
-            "status": {**wanted, **gone},
+            "status": _replacing(there, wanted),
         }
         try:
             version = await self._api.merge(owner.kind, owner.namespace, owner.name, patch, part="status")
@@ -121,3 +119,10 @@ class Reporter:
         except KubeError as error:
             # Events are only informative: the conditions contain the same message.
             logger.warning("%s/%s: cannot write an event: %s", owner.namespace, owner.name, error)
+
+
+def _replacing(there: object, wanted: object) -> object:
+    """Build a merge patch. It would keep fields that it does not contain, so removed ones are null, at every depth."""
+    if not (isinstance(there, dict) and isinstance(wanted, dict)):
+        return wanted
+    return dict.fromkeys(there) | {name: _replacing(there.get(name), inner) for name, inner in wanted.items()}

@@ -30,6 +30,7 @@ PATHS: Final = {
     "CronJob": ("/apis/batch/v1", "cronjobs"),
     "PodDisruptionBudget": ("/apis/policy/v1", "poddisruptionbudgets"),
     "Lease": ("/apis/coordination.k8s.io/v1", "leases"),
+    "Certificate": ("/apis/cert-manager.io/v1", "certificates"),
     "SequencerCluster": (f"/apis/{GROUP}/{VERSION}", "sequencerclusters"),
     "StateMachineService": (f"/apis/{GROUP}/{VERSION}", "statemachineservices"),
 }

@@ -8,6 +8,7 @@ from datetime import datetime
 
 from sequencer_operator.api.cluster import SequencerCluster
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.channel import Channel
 from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.events import read_refused_pods
@@ -19,6 +20,7 @@ from sequencer_operator.observe.objects import (
     set_facts,
     taken_ports,
 )
+from sequencer_operator.observe.tls import observe_tls
 from sequencer_operator.plan.backup import STATUS_PORT
 from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity, PodFacts
 from sequencer_operator.plan.health import NO_POD
@@ -31,6 +33,7 @@ from sequencer_operator.plan.names import (
     members_name,
 )
 from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, bracketed
+from sequencer_operator.plan.permissions import BACKUP, MEMBERS, OPERATOR
 
 logger = logging.getLogger(__name__)
 
@@ -44,6 +47,7 @@ class ObservedCluster:
     """Token of the admin endpoints; empty while there is none."""
     admin: dict[int, str]
     """Admin endpoint of each member, as host:port."""
+    client: NodeAdmin
 
 
 async def observe_cluster(
@@ -87,12 +91,18 @@ async def observe_cluster(
     objects |= {("StatefulSet", one["metadata"]["name"]): one for one in sets if _part(one) == "backup"}
     identity = _identity(objects.get(("ConfigMap", members_name(owner.name))))
     # While the record is missing, the status provides the addresses of the members.
-    endpoints = admin_endpoints(resource, identity or identity_from_status(resource.spec, resource.status))
+    known = identity or identity_from_status(resource.spec, resource.status)
+    endpoints = admin_endpoints(resource, known)
+    tls = await observe_tls(api, owner, resource.spec, known, secret)
+    channel = Channel(
+        owner.name, namespace, resource.spec.tls, known, None if tls is None else tls.secrets.get(OPERATOR)
+    )
+    client = admin.to(channel, MEMBERS)
     token = admin_token(secret)
     copier = next((one for one in pods if _part(one) == "backup"), None)
     nodes, backup = await asyncio.gather(
-        admin.read_all(endpoints if token else {}, token),
-        _read_backup(admin, copier),
+        client.read_all(endpoints if token else {}, token),
+        _read_backup(admin.to(channel, BACKUP), copier),
     )
     # Kubernetes needs a moment to create the pods of a new StatefulSet. So events are read only if pods were missing in
     # the previous round, too.
@@ -107,6 +117,7 @@ async def observe_cluster(
         now=now,
         identity=identity,
         has_credentials=secret is not None,
+        tls=tls,
         objects=objects,
         sets={
             _member(one): set_facts(one, refused.get(one["metadata"]["name"], ""))
@@ -123,7 +134,7 @@ async def observe_cluster(
         backup_pod=None if copier is None else pod_facts(copier),
         backup=backup,
     )
-    return ObservedCluster(facts, token, endpoints)
+    return ObservedCluster(facts, token, endpoints, client)
 
 
 def _identity(record: JsonObject | None) -> Identity | None:

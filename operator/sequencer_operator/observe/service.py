@@ -7,11 +7,13 @@ from datetime import datetime
 from sequencer_operator.api.cluster import SequencerCluster, StorageType
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ServiceKind, StateMachineService, StateMachineServiceSpec
+from sequencer_operator.channel import Channel
 from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
 from sequencer_operator.observe.objects import owner_of, pod_facts, set_facts
+from sequencer_operator.observe.tls import tls_secret
 from sequencer_operator.plan.canary import active_version, canary_gates
 from sequencer_operator.plan.facts import CanaryFacts, Lane, OtherVersion, PodFacts, ServiceFacts
 from sequencer_operator.plan.identity import parse_identity
@@ -21,9 +23,18 @@ from sequencer_operator.plan.names import (
     RETURN_ANNOTATION,
     SERVICE_LABEL,
     credentials_name,
+    digest,
     members_name,
+    tls_name,
 )
 from sequencer_operator.plan.node_config import bracketed
+from sequencer_operator.plan.permissions import (
+    MEMBERS,
+    OPERATOR,
+    pod_tls,
+    service_identity,
+    service_permissions,
+)
 from sequencer_operator.plan.service_command import METRICS_PORT
 from sequencer_operator.plan.versions import (
     expected_arguments,
@@ -44,6 +55,7 @@ class ObservedService:
     token: str
     admin: dict[int, str]
     """Admin endpoint of each member, as host:port; empty if no command can be necessary."""
+    client: NodeAdmin
 
 
 async def observe_service(
@@ -103,11 +115,30 @@ async def observe_service(
         lane=Lane() if held is None else read_lane(held, owner.name),
         others=others,
     )
+    own = service_identity(owner.name)
+    if cluster is not None and identity is not None and (tls := pod_tls(cluster.spec.tls, identity)):
+        known = (
+            None
+            if cluster.status.tls is None or identity.tls == "Starting"
+            else cluster.status.tls.identities.get(own)
+        )
+        facts = replace(
+            facts, tls=tls, awaits_permissions=known != digest(service_permissions(owner.name, spec))
+        )
     if cluster is None or identity is None or not (others or RETURN_ANNOTATION in owner.annotations):
-        return ObservedService(facts, "", {})
+        return ObservedService(facts, "", {}, admin)
     secret = await api.read("Secret", owner.namespace, credentials_name(spec.cluster_ref))
     token, endpoints = admin_token(secret), admin_endpoints(cluster, identity)
-    nodes = await admin.read_all(endpoints if token else {}, token)
+    certificate = await api.read("Secret", owner.namespace, tls_name(spec.cluster_ref, OPERATOR))
+    channel = Channel(
+        spec.cluster_ref,
+        owner.namespace,
+        cluster.spec.tls,
+        identity,
+        tls_secret(certificate) if certificate else None,
+    )
+    client = admin.to(channel, MEMBERS)
+    nodes = await client.read_all(endpoints if token else {}, token)
     leader = next((node for node in nodes.values() if node.leader == node.id), None)
     log = None if leader is None else next((one for one in leader.services if one.name == owner.name), None)
     facts = replace(facts, log=log, leader=None if leader is None else leader.id)
@@ -124,12 +155,15 @@ async def observe_service(
     if others:
         conditions = canary_gates(facts)
         reports = await asyncio.gather(
-            *(_read_canary(admin, one, conditions) for one in sorted(own_pods, key=lambda pod: _name(pod)))
+            *(
+                _read_canary(admin.to(channel, own), one, conditions)
+                for one in sorted(own_pods, key=lambda pod: _name(pod))
+            )
         )
         facts = replace(facts, reports=tuple(reports))
         if any(report.newer for report in reports if report is not None):
-            facts = replace(facts, readers=await _read_readers(api, admin, facts))
-    return ObservedService(facts, token, endpoints)
+            facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
+    return ObservedService(facts, token, endpoints, client)
 
 
 def _is_of(found: JsonObject, spec: StateMachineServiceSpec) -> bool:
@@ -186,7 +220,9 @@ async def _read_canary(admin: NodeAdmin, pod: JsonObject, gates: dict[str, str])
     return await admin.read_canary(f"{bracketed(address)}:{METRICS_PORT}", gates) if address else None
 
 
-async def _read_readers(api: KubeApi, admin: NodeAdmin, facts: ServiceFacts) -> dict[str, dict[int, int]]:
+async def _read_readers(
+    api: KubeApi, admin: NodeAdmin, channel: Channel, facts: ServiceFacts
+) -> dict[str, dict[int, int]]:
     """Ask the replicas of the other services of the cluster which schema versions they all read."""
     labels = f"{FOLLOWS_LABEL}={facts.spec.cluster_ref},{PART_LABEL}=replica"
     pods = [
@@ -196,7 +232,10 @@ async def _read_readers(api: KubeApi, admin: NodeAdmin, facts: ServiceFacts) -> 
         and (address := pod.get("status", {}).get("podIP"))
     ]
     found = await asyncio.gather(
-        *(admin.read_schemas(f"{bracketed(address)}:{METRICS_PORT}") for _, address in pods)
+        *(
+            admin.to(channel, service_identity(service)).read_schemas(f"{bracketed(address)}:{METRICS_PORT}")
+            for service, address in pods
+        )
     )
     readers: dict[str, dict[int, int]] = {}
     for (service, _), reads in zip(pods, found, strict=True):

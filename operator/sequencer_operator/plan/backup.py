@@ -24,7 +24,8 @@ from sequencer_operator.plan.names import (
     owned,
 )
 from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, wildcard
-from sequencer_operator.plan.pod_parts import locked_down, unprivileged_pod
+from sequencer_operator.plan.permissions import BACKUP, pod_tls
+from sequencer_operator.plan.pod_parts import locked_down, unprivileged_pod, with_certificate
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 
 STATUS_PORT: Final = 9464
@@ -44,6 +45,9 @@ def plan_backup(facts: ClusterFacts, identity: Identity) -> list[Action]:
             return []
         uid = found["metadata"].get("uid", "")
         return [DeleteObject(kind="StatefulSet", name=name, uid=uid, reason=Reason.UNUSED)]
+    if facts.tls is not None and (facts.status.tls is None or BACKUP not in facts.status.tls.identities):
+        # The members would refuse the pod.
+        return []
     wanted = backup_set(_with_proved_image(facts, found), facts.spec.backup, identity)
     template = wanted["metadata"]["annotations"][TEMPLATE_LABEL]
     if found is None:
@@ -67,8 +71,9 @@ def backup_set(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
     labels = {**cluster_labels(owner.name), PART_LABEL: "backup"}
     of_backup = backup.model_dump(mode="json", exclude={"verify_schedule", "every_bytes"})
     fields = [spec.image, spec.image_pull_policy.value, of_backup, identity.is_ipv6]
-    template = digest(fields)
-    return {
+    tls = pod_tls(spec.tls, identity)
+    template = digest([*fields, tls] if tls else fields)
+    built: JsonObject = {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
         "metadata": {
@@ -108,6 +113,7 @@ def backup_set(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
             },
         },
     }
+    return with_certificate(built, owner.name, BACKUP, tls)
 
 
 def _container(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonObject:

@@ -3,11 +3,12 @@
 1. `deletion` plans the deletion of a resource. A paused resource gets no actions.
 2. The identity and the secrets of the cluster are recorded before any object that depends on them.
 3. All objects except pods are created or updated. These changes never stop a member.
-4. Missing StatefulSets are created all at once, since the initial members wait for each other.
+4. Missing StatefulSets are created all at once, since the initial members wait for each other. From here on,
+   the members need their certificate.
 5. Members join and leave one at a time; see `membership`.
 6. Pods are replaced in the order of `rollout`. A pod that has ended is deleted, so that its StatefulSet creates a new
    one.
-7. Configurations that no pod uses any more are deleted.
+7. Configurations that no pod uses any more are deleted, and certificates are renewed; see `tls`.
 8. Members are compared, an upgrade is finalized, and volumes grow. A refusal ends a round, so these come last.
 
 Invariant: a plan may be interrupted after any action. Planning again from the state at that time leads to the same
@@ -42,6 +43,7 @@ from sequencer_operator.plan.operation import as_it_runs
 from sequencer_operator.plan.preparation import PREPARING, plan_clean_up
 from sequencer_operator.plan.retries import plan_retries
 from sequencer_operator.plan.rollout import is_outdated, plan_rollout
+from sequencer_operator.plan.tls import lacks_certificates, plan_tls
 from sequencer_operator.plan.volumes import plan_volumes
 
 
@@ -69,6 +71,8 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     actions += [
         _make(facts, manifest) for manifest in cluster_objects(facts) if not _is_there(facts, manifest)
     ]
+    if lacks_certificates(facts):
+        return actions + _ended_pods(facts) + plan_tls(facts, identity)
     templates = {template_hash(facts.spec, identity, member) for member in identity.members}
     actions += [
         CreateObject(manifest=config_manifest(facts, identity, template), reason=Reason.MISSING)
@@ -89,6 +93,7 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     if operation is None or operation.state not in PREPARING:
         actions += plan_clean_up(facts)
     actions += _unused(facts, identity, templates)
+    actions += plan_tls(facts, identity)
     if UNCOMPARED in health.reasons.values() and health.leader is not None:
         actions.append(CompareMembers(leader=health.leader, reason=Reason.CHANGED))
     return actions + plan_finalization(facts, identity, health) + plan_volumes(facts, identity)

@@ -32,6 +32,7 @@ from sequencer_operator.plan.node_config import link_address
 from sequencer_operator.plan.operation import as_it_runs, judge_history, judge_operation, judge_rejection
 from sequencer_operator.plan.preparation import PREPARING, why_unprepared
 from sequencer_operator.plan.refusal import applied_claim
+from sequencer_operator.plan.tls_status import tls_claims, tls_status
 
 Phase = Literal["Pending", "Forming", "Ready", "Degraded", "Restarting", "QuorumLost", "Paused", "Deleting"]
 _ROLES: dict[str, Literal["Leader", "Follower", "Candidate", "Learner"]] = {
@@ -72,6 +73,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         rejected=rejected,
         versions=judge_versions(facts, identity, health),
         backup=backup_state(facts),
+        tls=tls_status(facts, identity),
         conditions=_conditions(facts, identity, health, operation, rejected),
     )
 
@@ -170,7 +172,7 @@ def _conditions(
     if facts.owner.deleted_at is not None:
         claims += _deletion(facts)
     else:
-        claims += backup_claims(facts)
+        claims += [*backup_claims(facts), *tls_claims(facts, identity)]
     return _merge(facts, claims)
 
 

@@ -109,4 +109,4 @@ def transitions(before: list[Condition], after: list[Condition]) -> list[Conditi
     ]
 
 
-_TRUE_AT_THE_START = {"PlacementSatisfied", "ChangesApplied"}
+_TRUE_AT_THE_START = {"PlacementSatisfied", "ChangesApplied", "CertificatesValid"}

@@ -1,12 +1,19 @@
 """Observed state as frozen values: `observe` reads them, and `plan` evaluates them. Times are in UTC."""
 
+import hashlib
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Literal
 
 from sequencer_operator.api.cluster import Backup, SequencerClusterSpec, SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
+from sequencer_operator.certificates import KeyPair
 from sequencer_operator.plan.refusal import Writes
+
+PodTls = Literal["", "optional", "required"]
+"""Whether a pod has no certificate, also serves its metrics without TLS, or only with it."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -72,6 +79,7 @@ class Identity:
     """Port of each member for members and clients, and that of its admin endpoint. None without the host's network."""
     is_ipv6: bool = False
     """Kubernetes nodes, and therefore pods, have an IPv6 address as their first address."""
+    tls: TlsState = "Plain"
 
     @property
     def founders(self) -> tuple[Member, ...]:
@@ -213,6 +221,12 @@ class NodeFacts:
     """Newest checkpoint since the start of its process."""
     takeover_ms: int | None = None
     """For a leader, the time from the last message of the previous one until it accepted messages."""
+    tls_digest: str = ""
+    """Digest of its certificates and rules; empty without TLS."""
+    plain_members: int = 0
+    """Its connections to members without TLS."""
+    plain_programs: tuple[str, ...] = ()
+    """Credentials of its clients without TLS."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -243,6 +257,46 @@ class BackupFacts:
 
 
 @dataclass(frozen=True, kw_only=True)
+class TlsSecret:
+    """Secret with the certificate of one identity."""
+
+    pair: KeyPair
+    rules: str = ""
+    """For members, the content of access.toml."""
+    issuer: str = ""
+    """Hash of the CAs of the source from which the certificate came."""
+    trusted_at: datetime | None = None
+    """Last change of its trusted CAs."""
+    switched_at: datetime | None = None
+    """Last change of its issuer."""
+
+    @property
+    def digest(self) -> str:
+        """What a member reports once it has loaded this content."""
+        return hashlib.sha256((self.pair.trusted + self.pair.chain + self.rules).encode()).hexdigest()[:16]
+
+
+@dataclass(frozen=True, kw_only=True)
+class TlsFacts:
+    """Certificates of a cluster. The keys of `permissions`, `secrets` and `sources` are identities."""
+
+    owner_uid: str
+    """Uid of the Secret with the credentials; empty while it is missing."""
+    permissions: dict[str, JsonObject]
+    secrets: dict[str, TlsSecret]
+    authority: KeyPair | None
+    sources: dict[str, KeyPair]
+    requests: dict[str, JsonObject]
+    """Objects of cert-manager, by name."""
+    unused: dict[str, str]
+    """Uids of the Secrets of former identities, by name."""
+    foreign: frozenset[str]
+    """Secrets of others whose names the operator needs."""
+    has_plain_pods: bool
+    """Whether replicas from before the switch to TLS still run."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class ClusterFacts:
     """Desired and observed state of a cluster."""
 
@@ -252,6 +306,8 @@ class ClusterFacts:
     now: datetime
     identity: Identity | None = None
     has_credentials: bool = False
+    tls: TlsFacts | None = None
+    """None if TLS is disabled."""
     objects: dict[tuple[str, str], JsonObject] = field(default_factory=dict)
     """API objects of the cluster by kind and name: services, budgets and ConfigMaps."""
     sets: dict[int, SetFacts] = field(default_factory=dict)
@@ -323,6 +379,9 @@ class ServiceFacts:
     """Identity of the cluster whose log the service reads; None if there is no such cluster."""
     is_cluster_restarting: bool = False
     """Whether its members are restarted one after another, for example with another image."""
+    tls: PodTls = ""
+    awaits_permissions: bool = False
+    """Whether the members do not know the current permissions of this service yet."""
     election_timeout_ms: int = 0
     """Election timeout of that cluster."""
     data_path: str = ""

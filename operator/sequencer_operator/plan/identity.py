@@ -13,9 +13,11 @@ from dataclasses import replace
 
 from sequencer_operator.api.cluster import NetworkMode, Ports, SequencerClusterSpec, SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.api.security import TlsStatus
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
 from sequencer_operator.plan.names import cluster_labels, member_name, members_name, peers_name
 from sequencer_operator.plan.node_config import bracketed, link_address
+from sequencer_operator.plan.permissions import next_state
 from sequencer_operator.plan.placement import choose_ports, is_pinned
 
 FORMER_KEY = "former.json"
@@ -48,7 +50,9 @@ def found_identity(facts: ClusterFacts) -> Identity | str:
         )
         for number, machine in enumerate(machines, start=1)
     )
-    return Identity(cluster=str(uuid.uuid5(space, "cluster")), members=members, ports=_ports(spec))
+    return Identity(
+        cluster=str(uuid.uuid5(space, "cluster")), members=members, ports=_ports(spec), tls="Starting"
+    )
 
 
 def with_ports(facts: ClusterFacts, identity: Identity) -> ClusterFacts:
@@ -67,7 +71,7 @@ def _ports(spec: SequencerClusterSpec) -> tuple[int, int] | None:
 
 
 def learnt(facts: ClusterFacts, identity: Identity) -> Identity:
-    """Update the identity: members that have answered with their own data, and new addresses of Kubernetes nodes."""
+    """Update the identity: members that have answered with their own data, addresses of Kubernetes nodes, and TLS."""
     machines = {machine.name: machine for machine in facts.kube_nodes}
 
     def update(member: Member) -> Member:
@@ -80,7 +84,12 @@ def learnt(facts: ClusterFacts, identity: Identity) -> Identity:
         return replace(member, is_initialised=member.is_initialised or has_answered, host=host)
 
     is_ipv6 = any(":" in machine.address for machine in facts.kube_nodes) or identity.is_ipv6
-    return replace(identity, members=tuple(update(member) for member in identity.members), is_ipv6=is_ipv6)
+    return replace(
+        identity,
+        members=tuple(update(member) for member in identity.members),
+        is_ipv6=is_ipv6,
+        tls=next_state(facts, identity),
+    )
 
 
 def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
@@ -91,6 +100,7 @@ def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
         "admin": ",".join(
             f"{bracketed(member.host)}:{facts.spec.network.ports.admin}" for member in identity.members
         ),
+        "tls": identity.tls,
         "members.json": json.dumps(
             [
                 {
@@ -180,6 +190,7 @@ def parse_identity(data: dict[str, str]) -> Identity:
             former=former,
             ports=(int(ports[0][0]), int(ports[0][1])) if ports else None,
             is_ipv6=data.get(FAMILY_KEY) == "IPv6",
+            tls=TlsStatus.model_validate({"state": data.get("tls", "Plain")}).state,
         )
     except (KeyError, TypeError) as error:
         raise ValueError(f"the ConfigMap with the record of the members lacks {error}") from error
@@ -210,4 +221,9 @@ def identity_from_status(spec: SequencerClusterSpec, status: SequencerClusterSta
     # Only a cluster without ports in its resource may have others. There, the admin port is the next one.
     link = int(status.members[0].address.rpartition(":")[2] or 0)
     is_chosen = spec.network.mode is NetworkMode.HOST and spec.network.ports == Ports() and link > 0
-    return Identity(cluster=status.cluster_id, members=members, ports=(link, link + 1) if is_chosen else None)
+    return Identity(
+        cluster=status.cluster_id,
+        members=members,
+        ports=(link, link + 1) if is_chosen else None,
+        tls="Plain" if status.tls is None else status.tls.state,
+    )

@@ -15,6 +15,10 @@ FOLLOWS_LABEL = f"{PREFIX}/follows"
 VERSION_LABEL = f"{PREFIX}/version"
 TEMPLATE_LABEL = f"{PREFIX}/template"
 PART_LABEL = f"{PREFIX}/part"
+TLS_LABEL = f"{PREFIX}/tls"
+ISSUER_ANNOTATION = f"{PREFIX}/issuer"
+TRUSTED_ANNOTATION = f"{PREFIX}/trusted-at"
+SWITCHED_ANNOTATION = f"{PREFIX}/switched-at"
 CONFIG_ANNOTATION = f"{PREFIX}/config"
 RETRIED_ANNOTATION = f"{PREFIX}/retried-at"
 PREVIOUS_ANNOTATION = f"{PREFIX}/previous"
@@ -57,6 +61,26 @@ def members_name(cluster: str) -> str:
 def credentials_name(cluster: str) -> str:
     """Return the name of the Secret for members, services, clients and the operator; it is kept with the data."""
     return f"{cluster}-credentials"
+
+
+def authority_name(cluster: str) -> str:
+    """Return the name of the Secret with the operator's CA."""
+    return f"{cluster}-ca"
+
+
+def tls_name(cluster: str, identity: str) -> str:
+    """Return the name of the Secret that the programs of an identity mount."""
+    return f"{cluster}-tls-{identity}"
+
+
+def source_name(cluster: str, identity: str) -> str:
+    """Return the name of the Secret from which the operator copies a certificate of another CA."""
+    return f"{cluster}-source-{identity}"
+
+
+def certified_name(cluster: str, namespace: str, identity: str) -> str:
+    """Return the DNS name in the certificate of an identity. Nobody resolves it."""
+    return f"{identity}.{cluster}.{namespace}.sequencer"
 
 
 def config_name(cluster: str, template: str) -> str:

@@ -3,7 +3,11 @@
 from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import StateMachineServiceSpec
-from sequencer_operator.plan.names import USER_ID
+from sequencer_operator.plan.facts import PodTls
+from sequencer_operator.plan.names import TLS_LABEL, USER_ID, tls_name
+from sequencer_operator.plan.permissions import MEMBERS
+
+TLS_PATH = "/etc/sequencer-tls"
 
 
 def unprivileged_pod(spec: SequencerClusterSpec | StateMachineServiceSpec) -> JsonObject:
@@ -31,6 +35,31 @@ def pull_secrets(spec: SequencerClusterSpec | StateMachineServiceSpec) -> JsonOb
     if not spec.image_pull_secrets:
         return {}
     return {"imagePullSecrets": [{"name": one.name} for one in spec.image_pull_secrets]}
+
+
+def with_certificate(built: JsonObject, cluster: str, identity: str, tls: PodTls) -> JsonObject:
+    """Give the pods of a StatefulSet the certificate of an identity. Images of the first release ignore it."""
+    if not tls:
+        return built
+    template = built["spec"]["template"]
+    variables = {"SEQUENCER_TLS_DIR": TLS_PATH}
+    if identity == MEMBERS:
+        variables["SEQUENCER_NODE_TLS_DIR"] = TLS_PATH
+    else:
+        template["metadata"]["labels"][TLS_LABEL] = tls
+    if tls == "optional":
+        variables["SEQUENCER_PLAIN_METRICS"] = "1"
+    template["spec"]["volumes"].append(
+        {"name": "tls", "secret": {"secretName": tls_name(cluster, identity), "defaultMode": 0o440}}
+    )
+    container = template["spec"]["containers"][0]
+    container["volumeMounts"].append({"name": "tls", "mountPath": TLS_PATH, "readOnly": True})
+    # Server-side apply refuses a variable that the resource sets as well.
+    taken = {one["name"] for one in container["env"]}
+    container["env"] += [
+        {"name": name, "value": value} for name, value in variables.items() if name not in taken
+    ]
+    return built
 
 
 def amounts(cpu: str, memory: str) -> JsonObject:

@@ -1,6 +1,6 @@
 """Plans the next actions for a service, and computes its status.
 
-1. No object is created before the identity of the cluster is recorded.
+1. No object is created before the identity of the cluster is recorded, and its members know the permissions.
 2. The StatefulSet and the other objects of the service are created or updated.
 3. Pods are replaced in the order of `service_rollout`.
 4. Objects that are no longer used are deleted.
@@ -45,7 +45,12 @@ Phase = Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"
 
 def plan_service(facts: ServiceFacts) -> list[Action]:
     """Choose the next safe actions; empty if the service matches its resource, or no change is allowed now."""
-    if facts.owner.deleted_at is not None or facts.spec.paused or facts.identity is None:
+    if (
+        facts.owner.deleted_at is not None
+        or facts.spec.paused
+        or facts.identity is None
+        or facts.awaits_permissions
+    ):
         return []
     actions: list[Action] = []
     for manifest in service_objects(facts):
@@ -183,6 +188,10 @@ def _claims(
     said = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items())
     rest = f"; {said}. {next_steps}".rstrip(".") if troubles else ""
     ref = facts.spec.cluster_ref
+    if facts.awaits_permissions:
+        rest += (
+            f"; the members do not have the permissions of this service yet: see `kubectl describe seq {ref}`"
+        )
     return [
         applied_claim(facts.writes, facts.status.conditions, facts.owner.namespace),
         Claim(

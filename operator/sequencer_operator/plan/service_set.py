@@ -22,7 +22,8 @@ from sequencer_operator.plan.names import (
     owned,
     service_labels,
 )
-from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod
+from sequencer_operator.plan.permissions import service_identity
+from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod, with_certificate
 from sequencer_operator.plan.service_command import (
     CONFIG_PATH,
     METRICS_PORT,
@@ -50,6 +51,8 @@ def service_template_hash(facts: ServiceFacts) -> str:
         wanted = [wanted, takeover_timeout_s(facts)]
     if facts.lane.previous:
         wanted = [wanted, write_lane(facts.lane)]
+    if facts.tls:
+        wanted = [wanted, facts.tls]
     return digest(
         wanted if facts.backup is None else [wanted, _stores(facts.backup), store_credentials(facts.backup)]
     )
@@ -108,7 +111,7 @@ def service_set(facts: ServiceFacts) -> JsonObject:
                 "spec": claim,
             }
         ]
-    return built
+    return with_certificate(built, spec.cluster_ref, service_identity(owner.name), facts.tls)
 
 
 def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
@@ -225,6 +228,11 @@ def _container(facts: ServiceFacts) -> JsonObject:
             if spec.kind is ServiceKind.MACHINE
             else {"name": "SEQUENCER_LINGER_S", "value": f"{LINGER_S:g}"},
             *(_members(facts) if facts.data_path else []),
+            *(
+                []
+                if spec.publish is None
+                else [{"name": "SEQUENCER_PUBLISH", "value": ",".join(map(str, spec.publish))}]
+            ),
             *({"name": one.name, "value": one.value} for one in spec.env),
         ],
         **store_credentials(backup),
@@ -254,7 +262,7 @@ def _probes(kind: ServiceKind) -> JsonObject:
 
     if kind is ServiceKind.MACHINE:
         # Images of the first release answer every path with their metrics.
-        started, alive, ready = "/metrics", "/metrics", "/readyz"
+        started, alive, ready = "/healthz", "/healthz", "/readyz"
     else:
         started, alive, ready = "/startedz", "/healthz", "/readyz"
     return {

@@ -10,6 +10,7 @@ from typing import Any
 
 from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.api.security import TlsMode
 from sequencer_operator.api.service import StateMachineServiceSpec
 
 Fields = Mapping[str, Any]
@@ -36,6 +37,9 @@ _NOT_OF_MEMBERS: Fields = {
     # Other pods use these fields. Members use them only to restore their log when they begin.
     "backup": True,
     "bootstrap": True,
+    # Members load these fields while they run. Only `Disabled` changes their pods.
+    "tls": True,
+    "identities": True,
     # Only the operator uses these fields.
     "upgrade": True,
     "paused": True,
@@ -77,7 +81,8 @@ _NOT_OF_REPLICAS: Fields = {
 
 def member_fields(spec: SequencerClusterSpec) -> JsonObject:
     """Return the fields that the pod of a member depends on."""
-    return _depended_on(spec, _MEMBER_FIELDS, _NOT_OF_MEMBERS)
+    found = _depended_on(spec, _MEMBER_FIELDS, _NOT_OF_MEMBERS)
+    return found | {"tls": False} if spec.tls.mode is TlsMode.DISABLED else found
 
 
 def replica_fields(spec: StateMachineServiceSpec) -> JsonObject:

@@ -9,6 +9,10 @@
 - {what: a port of the system, kind: SequencerCluster, spec: {network: {ports: {admin: 80}}}, says: should be greater than or equal to 1024}
 - {what: a port among the NodePorts, kind: SequencerCluster, spec: {network: {ports: {link: 30000}}}, says: should be less than or equal to 29999}
 - {what: other ports, kind: SequencerCluster, spec: {}, then: {network: {ports: {link: 21000}}}, says: network.ports is immutable}
+- {what: cert-manager without an issuer, kind: SequencerCluster, spec: {tls: {mode: CertManager}}, says: require each other}
+- {what: a short-lived CA, kind: SequencerCluster, spec: {tls: {caDays: 100}}, says: tls.caDays must be at least 3 times}
+- {what: a long overlap, kind: SequencerCluster, spec: {tls: {caOverlapSeconds: 1000000}}, says: must be at most a tenth}
+- {what: a reserved identity, kind: SequencerCluster, spec: {identities: [{name: members}]}, says: belong to the operator}
 - {what: an unknown network, kind: SequencerCluster, spec: {network: {mode: Bridge}}, says: 'supported values: "Host", "Pod"'}
 - {what: another network, kind: SequencerCluster, spec: {}, then: {network: {mode: Pod}}, says: network.mode is immutable}
 - {what: an election sooner than five heartbeats, kind: SequencerCluster, spec: {consensus: {heartbeatMs: 300}}, says: must be at least 5 times consensus.heartbeatMs}

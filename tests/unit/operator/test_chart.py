@@ -7,6 +7,7 @@ skipped. The end-to-end tests build helm; with REQUIRE_HELM=1, a missing helm is
 import json
 import os
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,11 @@ from generate_operator import CHART, FOR_KUBERNETES, INSTALL, ROOT, find_helm, i
 from operator_world import settled
 from sequencer_operator.api import SequencerCluster, StateMachineService
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
+from sequencer_operator.plan.backup import backup_set
 from sequencer_operator.plan.facts import Identity, Owner, ServiceFacts
-from sequencer_operator.plan.names import credentials_name
-from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY
+from sequencer_operator.plan.names import tls_name
 from sequencer_operator.plan.service_set import service_set
+from sequencer_operator.plan.tls import dns_names
 
 
 @pytest.fixture(scope="module")
@@ -103,7 +105,10 @@ def selects(monitor: dict[str, Any], template: dict[str, Any]) -> bool:
     ports = {port["name"] for one in template["spec"]["containers"] for port in one.get("ports", [])}
     return (
         selector.get("matchLabels", {}).items() <= labels.items()
-        and all(labels.get(one["key"]) in one["values"] for one in selector.get("matchExpressions", []))
+        and all(
+            (labels.get(one["key"]) in one["values"]) == (one["operator"] == "In")
+            for one in selector.get("matchExpressions", [])
+        )
         and monitor["spec"]["podMetricsEndpoints"][0]["port"] in ports
     )
 
@@ -121,16 +126,25 @@ def test_each_pod_is_selected_by_one_pod_monitor(helm: str) -> None:
     )
     operator = next(one for one in rendered if one["kind"] == "Deployment")
     sets = [*world.sets.values(), world.objects["StatefulSet", "main-backup"], service_set(service), operator]
+    facts = world.facts()
+    assert facts.spec.backup is not None
+    sets += [
+        service_set(replace(service, tls="required")),
+        backup_set(facts, facts.spec.backup, Identity(cluster="c", members=(), tls="Encrypted")),
+    ]
     found = [
         [name for name, monitor in monitors.items() if selects(monitor, one["spec"]["template"])]
         for one in sets
     ]
     member, services = "sequencer-operator-cluster-main", "sequencer-operator-services"
-    assert found == [[member]] * 3 + [[services]] * 2 + [["sequencer-operator"]]
+    assert found == [[member]] * 3 + [[services]] * 2 + [
+        [f"sequencer-operator{end}"] for end in ("", "-replica-main", "-backup-main")
+    ]
     for one in monitors.values():
         assert one["metadata"]["labels"]["release"] == "prometheus"
-    credentials = monitors[member]["spec"]["podMetricsEndpoints"][0]["authorization"]["credentials"]
-    assert credentials == {"name": credentials_name("main"), "key": ADMIN_TOKEN_KEY}
+    tls = monitors[member]["spec"]["podMetricsEndpoints"][0]["tlsConfig"]
+    assert tls["keySecret"]["name"] == tls_name("main", "monitor")
+    assert all(tls["serverName"] in dns_names(facts, one) for one in ("members", "backup", "service-risk"))
     assert monitors[member]["metadata"]["namespace"] == "trading"
 
 
@@ -159,7 +173,7 @@ def test_the_operator_may_do_what_it_does_and_no_more() -> None:
     rules = next(one for one in installed() if one["kind"] == "ClusterRole")["rules"]
     granted = {resource: set(one["verbs"]) for one in rules for resource in one["resources"]}
     assert all("*" not in verbs for verbs in granted.values())
-    assert granted["secrets"] == {"get", "create", "delete"}
+    assert granted["secrets"] == {"get", "create", "patch", "delete"}
     assert granted["nodes"] == {"list"}
     assert granted["sequencerclusters"] == {"get", "list", "watch", "patch"}
     assert "leases" not in granted

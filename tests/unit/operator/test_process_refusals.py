@@ -50,7 +50,8 @@ def test_every_refused_write_is_a_condition_until_it_is_accepted(tmp_path: Path)
         await stage.until_looked(lambda: "Pod main-2-0" in told()["message"], "the pod must stay")
         refused.clear()
         await stage.until_looked(lambda: stage.phase() == "Ready", "all are restarted")
-        assert len(stage.events("ChangesApplied is False")) == 2
+        # The round that writes the certificates succeeds before the StatefulSets are refused.
+        assert len(stage.events("ChangesApplied is False")) == 3
         # If the status itself is refused, the operator reports it with an event.
         stage.kube.refuses = lambda method, key: "no patches" if key[0] == "sequencerclusters" else ""
         stage.kube.remove("pods", "main-3-0")

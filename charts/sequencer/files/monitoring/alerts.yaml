@@ -276,6 +276,14 @@ groups:
             {{ $labels.namespace }}/{{ $labels.name }}.
           runbook_url: docs/guides/alerts.md#sequencerchangesrefused
 
+      - alert: SequencerCertificatesExpiring
+        expr: max by (kind, namespace, name) (sequencer_operator_problem{type="CertificatesValid"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Certificates of cluster {{ $labels.namespace }}/{{ $labels.name }} are not being renewed.
+          runbook_url: docs/guides/alerts.md#sequencercertificatesexpiring
+
       - alert: SequencerRestartStuck
         expr: |
           min by (kind, namespace, name) (sequencer_operator_unchanged_seconds) > 900
@@ -292,7 +300,7 @@ groups:
       - alert: SequencerConditionReported
         expr: |
           max by (kind, namespace, name, type) (sequencer_operator_problem{
-            type!~"Archiving|Available|BackupReady|BackupVerified|Canary|ChangesApplied|QuorumLost|Ready"
+            type!~"Archiving|Available|BackupReady|BackupVerified|Canary|CertificatesValid|ChangesApplied|QuorumLost|Ready"
           }) == 1
         for: 10m
         labels: {severity: warning}

@@ -15,7 +15,7 @@ spec:
       # The labels `namespace` and `name` of these metrics identify resources, not the operator.
       honorLabels: true
 ---
-# Replicas of services, gateways and backups, in all namespaces.
+# Replicas of services, gateways and backups that need no certificate, in all namespaces.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -30,6 +30,7 @@ spec:
       app.kubernetes.io/managed-by: sequencer-operator
     matchExpressions:
       - { key: sequencer.dev/part, operator: In, values: [replica, backup] }
+      - { key: sequencer.dev/tls, operator: NotIn, values: [required] }
   podMetricsEndpoints:
     - port: metrics
       interval: {{ .interval | default "30s" }}
@@ -41,30 +42,45 @@ spec:
         - sourceLabels: [__meta_kubernetes_pod_label_sequencer_dev_cluster]
           regex: (.+)
           targetLabel: sequencer_cluster
-{{- range .clusters }}
+{{- range $cluster := .clusters }}
+{{- range $part, $label := dict "member" "cluster" "backup" "cluster" "replica" "follows" }}
+{{- $isMember := eq $part "member" }}
 ---
-# Members need the token of their cluster, which only a PodMonitor in the same namespace can read.
+# Only a PodMonitor in the namespace of a cluster can read its Secrets.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "sequencer.name" $ }}-cluster-{{ .name }}
-  namespace: {{ .namespace }}
+  name: {{ include "sequencer.name" $ }}-{{ ternary "cluster" $part $isMember }}-{{ $cluster.name }}
+  namespace: {{ $cluster.namespace }}
   labels: {{- include "sequencer.monitoringLabels" $ | nindent 4 }}
 spec:
   selector:
     matchLabels:
-      sequencer.dev/cluster: {{ .name }}
-      sequencer.dev/part: member
+      sequencer.dev/{{ $label }}: {{ $cluster.name }}
+      sequencer.dev/part: {{ $part }}
+      {{- if not $isMember }}
+      sequencer.dev/tls: required
+      {{- end }}
   podMetricsEndpoints:
-    - port: admin
+    - port: {{ ternary "admin" "metrics" $isMember }}
       interval: {{ $.Values.monitoring.podMonitor.interval | default "30s" }}
+      {{- if $cluster.plain }}
       authorization:
-        credentials:
-          name: {{ .name }}-credentials
-          key: admin-token
+        credentials: { name: {{ $cluster.name }}-credentials, key: admin-token }
+      {{- else }}
+      scheme: https
+      tlsConfig:
+        serverName: metrics.{{ $cluster.name }}.{{ $cluster.namespace }}.sequencer
+        ca:
+          secret: { name: {{ $cluster.name }}-tls-monitor, key: ca.crt }
+        cert:
+          secret: { name: {{ $cluster.name }}-tls-monitor, key: tls.crt }
+        keySecret: { name: {{ $cluster.name }}-tls-monitor, key: tls.key }
+      {{- end }}
       relabelings:
-        - sourceLabels: [__meta_kubernetes_pod_label_sequencer_dev_cluster]
+        - sourceLabels: [__meta_kubernetes_pod_label_sequencer_dev_{{ $label }}]
           targetLabel: sequencer_cluster
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -8,7 +8,7 @@ use std::time::Duration;
 use mio::Waker;
 use sequencer_names::{Found, Names};
 use sequencer_protocol::{Command, Hello, NONCE_BYTES, Query, QueryAnswer, Record};
-use sequencer_sockets::{Network, Ready};
+use sequencer_sockets::{Certificates, Network, Ready};
 use sequencer_wire::{ClusterVersion, NodeId, Position};
 
 use crate::connection::{Intake, Link};
@@ -89,6 +89,9 @@ impl<S: System> Client<S> {
     /// [`ClientError::Setting`], [`ClientError::System`].
     pub fn with_system(settings: Settings, mut system: S, names: Names) -> Result<Self, ClientError> {
         settings.validate()?;
+        if let Some(directory) = &settings.tls {
+            system.network().secure(Certificates::load(directory)?);
+        }
         let mut seed = [0; 8];
         system
             .fill_random(&mut seed)
@@ -366,6 +369,10 @@ impl<S: System> Client<S> {
             Found::Failed(error) => return Err(Disconnect::Resolve(error)),
         };
         self.lookups[purpose as usize] = None;
+        // In the middle of a renewal, the files may not fit together. Then the previous ones still work.
+        if let Some(Ok(renewed)) = self.settings.tls.as_deref().map(Certificates::load) {
+            self.system.network().secure(renewed);
+        }
         self.links[purpose as usize].dial(place, self.system.network())
     }
 
@@ -437,7 +444,10 @@ impl<S: System> Client<S> {
     ) -> Result<(), Disconnect> {
         let link = &mut self.links[purpose as usize];
         let (settings, system) = (&self.settings, &mut self.system);
-        if link.connected(|| hello(settings, system), settings.secret.as_ref())? {
+        if link.connected(
+            || hello(settings, system),
+            settings.secret.as_ref().filter(|_| settings.tls.is_none()),
+        )? {
             self.engine.greeting(purpose, now_ns);
         }
         if !link.is_readable() || link.read()? == Intake::Nothing {

@@ -6,9 +6,10 @@ use std::io::{ErrorKind, IoSlice};
 use std::net::SocketAddr;
 
 use sequencer_protocol::{
-    Hello, Initiator, InputBuffer, MESSAGE_BYTES_MAX, OutputBuffer, Welcomed, peek_message,
+    Hello, Initiator, InputBuffer, MESSAGE_BYTES_MAX, OutputBuffer, RefusalCode, Refused, Welcomed,
+    peek_message,
 };
-use sequencer_sockets::{Network, Ready, Stream};
+use sequencer_sockets::{Network, Ready, Stream, Transport};
 
 use crate::error::Disconnect;
 
@@ -90,6 +91,10 @@ impl<T: Stream> Link<T> {
             socket.is_readable |= ready.is_readable;
             socket.is_writable |= ready.is_writable;
             socket.is_finished |= ready.is_finished;
+            if ready.is_writable && !matches!(socket.phase, Phase::Connecting) {
+                // TLS may have records left. The next write reports an error.
+                let _later = socket.stream.flush();
+            }
         }
     }
 
@@ -177,6 +182,16 @@ impl<T: Stream> Link<T> {
                 Ok(Intake::Nothing)
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(Intake::Nothing),
+            Err(error) if error.kind() == ErrorKind::InvalidData && !matches!(socket.phase, Phase::Open) => {
+                let message = if socket.stream.transport() == Transport::Unsupported {
+                    "the node does not use TLS; connect without certificates (SEQUENCER_TLS_DIR)".to_owned()
+                } else {
+                    format!(
+                        "TLS: {error}; check that the certificates are current and belong to this cluster"
+                    )
+                };
+                Err(Disconnect::Refused(Refused { code: RefusalCode::NotAuthorized, message }))
+            }
             Err(error) => Err(Disconnect::Broken(error)),
         }
     }

@@ -127,8 +127,11 @@ impl Engine {
 
     pub(crate) fn open_outputs(&mut self, settings: OutputSettings) -> Result<(), ClientError> {
         settings.validate()?;
+        // A replica that finishes the epoch of another version changes only its number, and the leader keeps its offer.
+        if self.outputs.as_ref().is_none_or(|before| before.settings.service != settings.service) {
+            self.serving = None;
+        }
         self.outputs = Some(Outputs::new(settings));
-        self.serving = None;
         Ok(())
     }
 

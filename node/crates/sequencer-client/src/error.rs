@@ -83,6 +83,9 @@ pub enum ClientError {
         /// Largest number of unanswered queries.
         limit: usize,
     },
+    /// The certificates cannot be read.
+    #[error(transparent)]
+    Certificates(#[from] sequencer_sockets::CertificateError),
     /// No outputs were opened.
     #[error("no outputs are open; open the outputs of a service first")]
     NoOutputs,

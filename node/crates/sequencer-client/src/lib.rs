@@ -35,6 +35,8 @@ pub use event::{Event, Purpose, Refusal};
 pub use local_log::LocalLog;
 pub use settings::{OutputSettings, SESSION_WINDOW_BYTES_MAX, SessionSettings, Settings, SubscribeAt};
 
+pub use sequencer_sockets::Certificates;
+
 // Types of the protocol that callers need.
 pub use sequencer_protocol::{
     Command, Content, Done, EndReason, Leader, Positions, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer,

@@ -100,11 +100,12 @@ impl Engine {
                 self.connection(purpose).works(now_ns);
                 Ok(())
             }
-            Tell::Located { token, directory, is_crowded } => {
+            Tell::Located { token, directory, is_crowded, is_filtered } => {
                 let node = self.connection(purpose).node;
                 if let Some(subscription) =
                     self.subscription.as_mut().filter(|held| held.purpose() == purpose)
                 {
+                    subscription.is_filtered = is_filtered;
                     subscription
                         .on_located(Offer { node, token, directory: directory.to_owned() }, is_crowded);
                 }

@@ -1,5 +1,6 @@
 //! Settings of a client, its session, its outputs and its subscription.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use sequencer_protocol::{ADDRESS_BYTES_MAX, IDENTITY_BYTES_MAX, Role, SECRET_BYTES_MIN};
@@ -22,6 +23,9 @@ pub struct Settings {
     pub addresses: Vec<String>,
     /// Whether to use TCP even for a node on this host, instead of its Unix socket and its files.
     pub tcp_only: bool,
+    /// Directory with `ca.crt`, `tls.crt` and `tls.key`, which each new connection reads again. With it, the client uses only TLS, and the certificate
+    /// replaces `identity` and `secret`.
+    pub tls: Option<PathBuf>,
     /// Name of the credentials.
     pub identity: String,
     /// Secret of the credentials; `None` only for nodes that require none.
@@ -33,12 +37,13 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Settings without credentials, and with a timeout of 2 s.
+    /// Settings with the certificates in `SEQUENCER_TLS_DIR`, or without credentials, and with a timeout of 2 s.
     pub fn new(cluster: ClusterId, addresses: Vec<String>) -> Self {
         Self {
             cluster,
             addresses,
             tcp_only: false,
+            tls: std::env::var_os("SEQUENCER_TLS_DIR").filter(|path| !path.is_empty()).map(PathBuf::from),
             identity: String::new(),
             secret: None,
             role: Role::Client,

@@ -1,7 +1,8 @@
 //! Position of a subscription, and the check that received frames continue it.
 //!
 //! Invariant: frames are delivered in order of position, each once and without a gap, whichever nodes they come from. Only complete messages with verified
-//! frames advance the position, and the client requests frames from there on at every new connection.
+//! frames advance the position, and the client requests frames from there on at every new connection. The only gaps are frames that the identity
+//! may not read.
 
 use sequencer_protocol::{Ask, EndReason};
 use sequencer_wire::{Frames, NodeId, Position, Term};
@@ -71,6 +72,8 @@ pub(crate) struct Subscription {
     /// The client has to ask where the log is, and whether the node is crowded.
     pub(crate) has_to_locate: bool,
     is_crowded: bool,
+    /// The node leaves out the frames that this identity may not read.
+    pub(crate) is_filtered: bool,
     /// When a client that had to return to the crowded leader tries the followers again, in ns.
     move_again_ns: u64,
 }
@@ -94,6 +97,7 @@ impl Subscription {
             is_confirmed: false,
             has_to_locate: true,
             is_crowded: false,
+            is_filtered: false,
             move_again_ns: 0,
         }
     }
@@ -126,7 +130,7 @@ impl Subscription {
     /// Handles the loss of the connection.
     pub(crate) fn on_lost(&mut self) {
         (self.tag, self.source, self.has_to_locate) = (None, Source::Undecided, true);
-        (self.is_confirmed, self.is_crowded) = (false, false);
+        (self.is_confirmed, self.is_crowded, self.is_filtered) = (false, false, false);
     }
 
     /// Handles the answer to [`Ask::Locate`].
@@ -177,10 +181,11 @@ impl Subscription {
         previous: Term,
         frames: &[u8],
     ) -> Result<(), Disconnect> {
-        if let Some(expected) = self.position.filter(|expected| *expected != from) {
+        let is_skip = self.is_filtered && self.position < Some(from);
+        if let Some(expected) = self.position.filter(|expected| *expected != from && !is_skip) {
             return Err(Disconnect::Gap { found: from, expected });
         }
-        if let Some(expected) = self.term.filter(|expected| *expected != previous) {
+        if let Some(expected) = self.term.filter(|expected| *expected != previous && !is_skip) {
             return Err(Disconnect::History { at: from, found: previous, expected });
         }
         // The checksums in the files depend on the term, which only a walk over the frames finds.
@@ -208,7 +213,7 @@ impl Subscription {
     pub(crate) fn on_ended(&mut self, reason: EndReason, position: Position, now_ns: u64) -> AfterEnd {
         (self.tag, self.is_confirmed) = (None, false);
         let is_over = match reason {
-            EndReason::Trimmed => true,
+            EndReason::Trimmed | EndReason::NotPermitted => true,
             EndReason::Damaged => false,
             EndReason::NoSuchPosition => {
                 let since = *self.refused_since_ns.get_or_insert(now_ns);

@@ -491,6 +491,11 @@ impl Ledger {
         self.sessions.count()
     }
 
+    /// Name and class of a session, which show who may use it.
+    pub fn session_name_and_class(&self, id: u32) -> Option<(&str, u16)> {
+        self.sessions.name_and_class(id)
+    }
+
     /// Approximate size of a snapshot, in bytes, so that its buffer does not have to grow.
     pub(crate) fn encoded_bytes(&self) -> usize {
         self.sessions.count() * 160 + (self.services.len() + self.groups.len()) * 256 + (64 << 10)

@@ -147,6 +147,12 @@ pub enum Refusal {
     MemberSilent { id: NodeId },
     #[error("node {id} supports cluster version {supported}, but not {version}; upgrade it first")]
     MemberOutdated { id: NodeId, supported: ClusterVersion, version: ClusterVersion },
+
+    // Permissions.
+    #[error(
+        "this identity lacks the permission `{permission}` for {what} {id}; ask the administrator of the cluster"
+    )]
+    NotPermitted { permission: &'static str, what: &'static str, id: u32 },
 }
 
 impl Refusal {

@@ -2,7 +2,7 @@
 //!
 //! Both sides have the secret of an identity, and each contributes a nonce. Each MAC (HMAC-SHA-256, RFC 2104) covers a constant for the side that computes it
 //! and both previous messages, including nonces, ids and roles. So a proof cannot be replayed, reflected, or used for another node or role. The handshake
-//! does not protect the data that follows: use TLS around the connection for this.
+//! does not protect the data that follows: TLS does, and then certificates replace the secrets.
 //!
 //! Invariant: an initiator with a secret requires a proof of the acceptor, so an attacker cannot disable the authentication.
 

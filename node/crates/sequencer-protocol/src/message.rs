@@ -212,6 +212,8 @@ pub enum Tell<'a> {
         directory: &'a str,
         /// The node leads and has many subscribers, so a client that has a choice should subscribe at another node.
         is_crowded: bool,
+        /// The identity may read only some frames, so its subscription has gaps.
+        is_filtered: bool,
     },
 }
 
@@ -239,6 +241,8 @@ pub enum EndReason {
     NoSuchPosition = 2,
     /// The node cannot read its log.
     Damaged = 3,
+    /// The identity may read nothing. Only connections with TLS have permissions.
+    NotPermitted = 4,
 }
 
 /// List of positions in a message.

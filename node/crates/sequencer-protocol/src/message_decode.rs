@@ -267,7 +267,12 @@ pub fn decode_tell(message: &[u8]) -> Result<(Head, Tell<'_>), LinkError> {
             let length = usize::from(u16_at(bytes, 8));
             body.exactly(16 + length)?;
             let directory = body.text("the directory", 16, length)?;
-            Tell::Located { token: u64_at(bytes, 0), directory, is_crowded: bytes[10] != 0 }
+            Tell::Located {
+                token: u64_at(bytes, 0),
+                directory,
+                is_crowded: bytes[10] != 0,
+                is_filtered: bytes[11] != 0,
+            }
         }
         Kind::QueryWanted => Tell::QueryWanted(QueryWanted::decode(&body)?),
         Kind::QueryAnswered => Tell::QueryAnswered(QueryAnswered::decode(&body)?),

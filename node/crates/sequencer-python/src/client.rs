@@ -1,6 +1,7 @@
 //! `Client`: one session, one subscription, and the outputs of one replica, controlled by the caller.
 
 use std::os::fd::AsRawFd;
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
@@ -29,15 +30,16 @@ struct State {
 #[pymethods]
 impl Client {
     #[new]
-    #[pyo3(signature = (cluster, addresses, *, identity = "", secret = None, role = "client"))]
+    #[pyo3(signature = (cluster, addresses, *, identity = "", secret = None, role = "client", tls = None))]
     fn new(
         cluster: &str,
         addresses: Vec<String>,
         identity: &str,
         secret: Option<Vec<u8>>,
         role: &str,
+        tls: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        let settings = Settings {
+        let mut settings = Settings {
             identity: identity.to_owned(),
             secret,
             role: match role {
@@ -47,6 +49,7 @@ impl Client {
             },
             ..Settings::new(cluster_id(cluster)?, addresses)
         };
+        settings.tls = tls.or(settings.tls).filter(|path| !path.as_os_str().is_empty());
         let client = sequencer_client::Client::new(settings)?;
         Ok(Self(Mutex::new(State { client, heard: Heard::default() })))
     }
@@ -320,6 +323,13 @@ impl Client {
             Err(TryLockError::Poisoned(_)) => Err(Error::Broken),
         }
     }
+}
+
+/// Check a directory of certificates, and return identity and domain.
+#[pyfunction]
+pub(crate) fn certified_name(directory: PathBuf) -> Result<(String, String), Error> {
+    let found = sequencer_client::Certificates::load(&directory).map_err(ClientError::from)?;
+    Ok((found.identity.clone(), found.domain.clone()))
 }
 
 /// Polls repeatedly until there is an event or the timeout has passed.

@@ -175,6 +175,10 @@ fn client_class(error: &ClientError, facts: &Bound<'_, PyDict>) -> PyResult<&'st
             facts.set_item("path", field)?;
             "ConfigError"
         }
+        ClientError::Certificates(_) => {
+            facts.set_item("path", "tls")?;
+            "ConfigError"
+        }
         ClientError::WindowFull { messages, bytes, .. } => {
             facts.set_item("messages", messages)?;
             facts.set_item("bytes", bytes)?;

@@ -42,7 +42,7 @@ mod _native {
     use super::sealing::{seal, unseal};
 
     #[pymodule_export]
-    use super::client::Client;
+    use super::client::{Client, certified_name};
 
     #[pymodule_export]
     use super::log::{LogWriter, read_log, scan_log};

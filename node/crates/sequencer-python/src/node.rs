@@ -47,6 +47,14 @@ impl Node {
         Ok(PyBytes::new(py, &json))
     }
 
+    fn secure(&self, py: Python<'_>, rules: &[u8]) -> Result<(), Error> {
+        Ok(py.detach(|| self.0.secure(rules))?)
+    }
+
+    fn take_audit(&self) -> Vec<u8> {
+        self.0.take_audit()
+    }
+
     fn command<'py>(
         &self,
         py: Python<'py>,

@@ -4,6 +4,8 @@
 //! threads of a node (`node`). What does not: decisions about terms, votes or commits, which `sequencer-core` makes, and the layout of files, which belongs
 //! to `sequencer-storage`.
 
+#![recursion_limit = "256"]
+
 mod error;
 mod host;
 pub mod node;

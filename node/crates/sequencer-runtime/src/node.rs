@@ -3,6 +3,8 @@
 //! Reading order of the modules: `event_loop`, `hot_loop`, then `handshakes`, `connections`, `ingress`, `pending_replies`, `egress`, `queries`,
 //! `peer_connections`, `peer_liveness`, `housekeeping`, `control`.
 
+mod access;
+mod audit;
 mod catch_up;
 mod clock;
 mod config;
@@ -20,6 +22,7 @@ mod ingress;
 mod peer_connections;
 mod peer_liveness;
 mod pending_replies;
+mod permissions;
 mod queries;
 mod replica_outputs;
 mod restored_log;
@@ -44,6 +47,7 @@ use sequencer_wire::LogHealth;
 use serde_json::json;
 
 use crate::error::ReplicaError;
+use crate::node::access::Access;
 use crate::node::catch_up::CatchUp;
 pub use crate::node::catch_up::ReadLog;
 use crate::node::clock::Clock;
@@ -69,6 +73,7 @@ pub struct Node {
     ended: Mutex<Ended>,
     thread: Option<JoinHandle<()>>,
     address: SocketAddr,
+    audit: audit::Audit,
     /// Report of the log's recovery.
     pub report: RecoveryReport,
 }
@@ -110,6 +115,7 @@ impl Node {
         let config = NodeConfig::parse(config)?;
         raise_descriptor_limit();
         let keys = config.keys()?;
+        let access = config.access.clone().map(Access::load).transpose()?;
         let seed = u64::from_le_bytes(hot_loop::nonce()[..8].try_into().expect("the nonce has 32 bytes"));
         let settings = config.settings(seed)?;
         let poll = Poll::new().map_err(|source| NodeError::Io { what: "epoll".to_owned(), source })?;
@@ -159,7 +165,12 @@ impl Node {
             names: Names::new(|| {}),
             controls: taken,
         };
-        let hot = EventLoop { hot: Hot::new(parts, now), poll, clock, _waker: Arc::clone(&waker) };
+        let mut hot = Hot::new(parts, now);
+        let audit = hot.audit.clone();
+        if let Some(access) = access {
+            hot.secure(access);
+        }
+        let hot = EventLoop { hot, poll, clock, _waker: Arc::clone(&waker) };
         let run = move || {
             let outcome = hot.run();
             // The receiver lives as long as the handle; without the handle, the result is not needed.
@@ -170,7 +181,7 @@ impl Node {
             .spawn(run)
             .map_err(failed("cannot start the thread of the event loop".to_owned()))?;
         let ended = Mutex::new(Ended { outcome, why: None });
-        Ok(Self { controls, waker, ended, thread: Some(thread), address, report })
+        Ok(Self { controls, waker, ended, thread: Some(thread), address, audit, report })
     }
 
     /// Report of the log's recovery, as JSON.
@@ -220,6 +231,25 @@ impl Node {
         let command = Command::parse(json)?;
         let (reply, answer) = sync_channel(1);
         self.ask(Control::Command(Box::new(command), reply), &answer, timeout)
+    }
+
+    /// Replaces the rules of access, given as JSON, and reads the certificates again.
+    ///
+    /// # Errors
+    /// `Config`: the previous ones stay. `Stopped`.
+    pub fn secure(&self, rules: &[u8]) -> Result<(), NodeError> {
+        let rules = serde_json::from_slice(rules)
+            .map_err(|error| NodeError::config("tls_directory", error.to_string()))?;
+        self.controls
+            .send(Control::Secure(Box::new(Access::load(rules)?)))
+            .map_err(|_| NodeError::Stopped)?;
+        self.wake();
+        Ok(())
+    }
+
+    /// Returns the administrative commands of clients since the last call, as a JSON array; also after the node has ended.
+    pub fn take_audit(&self) -> Vec<u8> {
+        self.audit.take()
     }
 
     /// Asks the node to make its log durable and to end. With `hand_over` a leader hands leadership over first. See [`Node::wait`].

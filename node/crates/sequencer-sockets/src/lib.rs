@@ -6,14 +6,37 @@
 
 #![forbid(unsafe_code)]
 
+mod certificates;
 mod local;
 mod system;
+mod tls;
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
+pub use crate::certificates::{CertificateError, Certificates, MEMBERS};
 pub use crate::local::{LocalListener, is_local_enabled};
 pub use crate::system::{Socket, Sockets};
+pub use crate::tls::Connection;
+
+/// Protection of a connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Transport {
+    /// No TLS.
+    Plain,
+    /// The TLS handshake is not complete.
+    Handshake,
+    /// The other side has answered the TLS handshake with something else.
+    Unsupported,
+    /// The other side has a valid certificate. Both names are empty if it has no DNS name.
+    Certified {
+        /// First label of the name.
+        identity: String,
+        /// Rest of the name.
+        domain: String,
+    },
+}
 
 /// A connection that never blocks.
 pub trait Stream: Read + Write {
@@ -28,6 +51,11 @@ pub trait Stream: Read + Write {
     /// # Errors
     /// The attempt has failed.
     fn is_connected(&self) -> io::Result<bool>;
+
+    /// Returns the protection of the connection.
+    fn transport(&self) -> Transport {
+        Transport::Plain
+    }
 }
 
 /// Opens connections, and registers them with the poll of their owner.
@@ -40,6 +68,17 @@ pub trait Network {
     /// # Errors
     /// There is no route to the address, or no free descriptor.
     fn connect(&mut self, to: SocketAddr) -> io::Result<Self::Stream>;
+
+    /// Like [`Network::connect`], but never with TLS.
+    ///
+    /// # Errors
+    /// Same as [`Network::connect`].
+    fn connect_plain(&mut self, to: SocketAddr) -> io::Result<Self::Stream> {
+        self.connect(to)
+    }
+
+    /// Uses TLS with these certificates for new connections. The simulator's network has no TLS.
+    fn secure(&mut self, _certificates: Arc<Certificates>) {}
 
     /// Registers the connection with the owner's poll, which reports each change of its readiness once, under `token`. Written bytes leave without delay.
     ///

@@ -2,19 +2,22 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use mio::event::Event;
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token};
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg, sockopt};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg, sockopt};
 
-use crate::{Network, Ready, Stream, local};
+use crate::{Certificates, Connection, Network, Ready, Stream, local};
 
 /// Connections that are registered with one poll.
 #[derive(Debug)]
 pub struct Sockets {
     registry: Registry,
     prefers_local: bool,
+    /// Certificates for new connections.
+    pub certificates: Option<Arc<Certificates>>,
 }
 
 /// One connection.
@@ -38,12 +41,21 @@ macro_rules! either {
 impl Sockets {
     /// Creates a network that connects by TCP.
     pub fn tcp(registry: Registry) -> Self {
-        Self { registry, prefers_local: false }
+        Self { registry, certificates: None, prefers_local: false }
     }
 
     /// Creates a network that connects by the Unix socket of a node where that is possible, and otherwise by TCP.
     pub fn nearest(registry: Registry) -> Self {
-        Self { registry, prefers_local: local::is_local_enabled() }
+        Self { registry, certificates: None, prefers_local: local::is_local_enabled() }
+    }
+}
+
+impl Socket {
+    /// Returns the next byte without consuming it; 0 at the end of the stream.
+    pub(crate) fn peek(&self) -> io::Result<u8> {
+        let mut byte = [0];
+        either!(self, stream => recv(stream, &mut byte[..], RecvFlags::PEEK))?;
+        Ok(byte[0])
     }
 }
 
@@ -84,16 +96,25 @@ impl Stream for Socket {
 }
 
 impl Network for Sockets {
-    type Stream = Socket;
+    type Stream = Connection;
 
-    fn connect(&mut self, to: SocketAddr) -> io::Result<Socket> {
-        match self.prefers_local.then(|| local::connect(to)).flatten() {
-            Some(stream) => Ok(Socket::Local(stream)),
-            None => TcpStream::connect(to).map(Socket::Tcp),
-        }
+    fn connect(&mut self, to: SocketAddr) -> io::Result<Connection> {
+        Connection::dialed(self.connect_plain(to)?.socket, self.certificates.as_deref())
     }
 
-    fn watch(&mut self, socket: &mut Socket, token: usize) -> io::Result<()> {
+    fn connect_plain(&mut self, to: SocketAddr) -> io::Result<Connection> {
+        let socket = match self.prefers_local.then(|| local::connect(to)).flatten() {
+            Some(stream) => Socket::Local(stream),
+            None => Socket::Tcp(TcpStream::connect(to)?),
+        };
+        Connection::dialed(socket, None)
+    }
+
+    fn secure(&mut self, certificates: Arc<Certificates>) {
+        self.certificates = Some(certificates);
+    }
+
+    fn watch(&mut self, Connection { socket, .. }: &mut Connection, token: usize) -> io::Result<()> {
         match socket {
             // The callers build the batches, so a small one must not wait for the next (Nagle's algorithm).
             Socket::Tcp(stream) => stream.set_nodelay(true)?,
@@ -103,7 +124,7 @@ impl Network for Sockets {
         either!(socket, stream => self.registry.register(stream, Token(token), interest))
     }
 
-    fn unwatch(&mut self, socket: &mut Socket) {
+    fn unwatch(&mut self, Connection { socket, .. }: &mut Connection) {
         // Deregistration fails only for an unregistered socket, which needs none.
         let _unregistered = either!(socket, stream => self.registry.deregister(stream));
     }

@@ -40,8 +40,9 @@ impl LogWriter {
     /// # Errors
     /// `Full`, `NotFrames`: nothing was appended. `Disk`: the log is incomplete.
     pub fn append(&mut self, frames: &[u8]) -> Result<(), StorageError> {
+        // The append writes the watermark, and limits the commit position in it to the end of the log.
+        self.0.note_commit(Position(u64::MAX));
         self.0.append(&[frames])?;
-        self.0.note_commit(self.0.end());
         self.0.maintain()
     }
 

@@ -210,6 +210,7 @@ def serve_backup(monitor: BackupMonitor, address: str) -> WSGIServer:
     probes = {
         "/healthz": lambda: ProbeAnswer(is_good=True, text="running"),
         "/readyz": monitor.is_ready,
-        "/v1/backup": lambda: ProbeAnswer(is_good=True, text=msgspec.json.encode(monitor.status()).decode()),
     }
-    return serve_probes(registry, probes, address)
+    return serve_probes(
+        registry, probes, address, {"/v1/backup": lambda _: msgspec.json.encode(monitor.status())}
+    )

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from sequencer._tls import MEMBERS, Tls, own_directory
 from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.errors import UnavailableError
 from sequencer.node.config_file import read_token_file
@@ -19,12 +20,18 @@ _ANSWER_BYTES_MAX = 64 * 2**20
 class AdminClient:
     """Client for the admin endpoint of one node. Each request uses a new connection.
 
+    Args:
+        tls: Directory with certificates; empty for none. Default: the variable SEQUENCER_TLS_DIR.
+
     Attributes:
         url: URL of the endpoint, as http://host:port.
     """
 
-    def __init__(self, url: str, *, token: str | None = None, timeout_s: float = 12.0) -> None:
-        self.url = url if "://" in url else f"http://{url}"
+    def __init__(
+        self, url: str, *, token: str | None = None, timeout_s: float = 12.0, tls: str | None = None
+    ) -> None:
+        self._tls = own_directory() if tls is None else tls
+        self.url = url if "://" in url else f"{'https' if self._tls else 'http'}://{url}"
         parts = urlsplit(self.url)
         if parts.scheme not in {"http", "https"} or not parts.hostname or parts.path not in {"", "/"}:
             raise FailedError(f"{url!r} is not the address of an admin endpoint. Write http://host:port.")
@@ -47,6 +54,10 @@ class AdminClient:
             raise FailedError(
                 f"{self.url} did not return a node status that this release can read: {error}."
             ) from error
+
+    def metrics(self) -> str:
+        """Return the metrics of the node, in the text format of Prometheus."""
+        return self._request("GET", "/metrics", None).decode()
 
     def is_ready(self) -> bool:
         """Return whether the node is ready; false if it does not answer."""
@@ -80,9 +91,17 @@ class AdminClient:
             headers["content-type"] = "application/json"
         if self._token is not None:
             headers["authorization"] = f"Bearer {self._token}"
-        make = http.client.HTTPSConnection if self._is_tls else http.client.HTTPConnection
+        tls = Tls(self._tls, is_server=False) if self._tls and self._is_tls else None
+        make = http.client.HTTPSConnection if self._is_tls and tls is None else http.client.HTTPConnection
         connection = make(self._host, self._port, timeout=timeout_s or self._timeout_s)
         try:
+            if tls is not None:
+                connection.connect()
+                connection.sock = tls.context.wrap_socket(connection.sock)
+                if tls.identity_of(connection.sock) != MEMBERS:
+                    raise FailedError(
+                        f"{self.url} has no certificate of {MEMBERS}.{tls.domain}. Check the address."
+                    )
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             data = response.read(_ANSWER_BYTES_MAX)

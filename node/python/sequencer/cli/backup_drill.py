@@ -11,6 +11,7 @@ from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay import BadInputOption, MachinesArgument, replay
+from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.store_option import StoresOption, stores_of
 from sequencer.errors import ConfigError
 
@@ -66,6 +67,7 @@ def drill(
             )
         replay(
             machines,
+            Inspection(),
             log=log,
             service=name,
             version=version,

@@ -106,8 +106,8 @@ class DevService:
 
     def _file_times(self) -> dict[Path, int]:
         """Return when the files near the code were changed. Broken code may import files that are not recorded yet."""
-        named = (Path(machine.partition(":")[0].replace(".", "/")) for machine in self._machines)
-        times = {}
+        named = (machine.partition(":")[0].replace(".", "/") for machine in self._machines)
+        times: dict[Path, int] = {}
         for folder in {Path(one).absolute().parent for one in (*named, *self._code.files)} | {Path.cwd()}:
             with contextlib.suppress(OSError):
                 times |= {file: file.lstat().st_mtime_ns for file in folder.glob("*.py")}

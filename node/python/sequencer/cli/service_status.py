@@ -78,7 +78,7 @@ def health_of(leader: NodeStatus | None, admin: AdminAccess) -> list[ServiceHeal
     if admin.node:
         addresses = ",".join(member.address for member in leader.members if member.address)
         options = f" --connect {shlex.quote(addresses)} --cluster {leader.cluster}"
-        options += "" if leader.insecure else " --identity NAME --secret-file FILE"
+        options += "" if leader.insecure or leader.tls else " --identity NAME --secret-file FILE"
     return [judge(service, options) for service in leader.services if not service.is_deleted]
 
 

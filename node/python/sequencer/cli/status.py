@@ -87,6 +87,13 @@ def headlines(asked: list[Asked]) -> list[str]:
         lines.append(f"Cluster {statuses[0].cluster} has no leader.")
     if any(found.insecure for found in statuses):
         lines.append("The cluster is insecure: clients need no credentials.")
+    lines += [
+        f"Node {found.node} has connections without TLS: {tls.plain_members} of members"
+        + "".join(f", {count} of {name}" for name, count in tls.plain_programs.items())
+        + "."
+        for found in statuses
+        if (tls := found.tls) is not None and (tls.plain_members or tls.plain_programs)
+    ]
     if leader is not None and leader.status is not None and leader.status.retention.holder is not None:
         lines.append(describe_holder(leader.status.retention.holder))
     lines += [

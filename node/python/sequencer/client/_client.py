@@ -46,6 +46,8 @@ class Client:
         cluster: UUID of the cluster. The client refuses to talk to nodes of other clusters.
         identity: Name of the credentials.
         secret: Secret of these credentials; None for clusters without authentication.
+        tls: Directory with ca.crt, tls.crt and tls.key, which replace identity and secret; empty for no TLS. Default:
+            the variable SEQUENCER_TLS_DIR.
         stores: URLs of object stores with a copy of the log. Subscriptions read the part from there that the nodes have
             trimmed.
 
@@ -61,12 +63,14 @@ class Client:
         identity: str = "",
         secret: bytes | None = None,
         stores: Sequence[str] = (),
+        tls: str | Path | None = None,
     ) -> None:
         self._stores = tuple(stores)
         self._addresses = list(addresses)
         self._cluster = str(cluster)
         self._identity = identity
         self._secret = secret
+        self._tls = None if tls is None else str(tls)
         self._is_connected = False
         self._open: set[Session | Feed] = set()
         self._querying: Querying | None = None
@@ -353,7 +357,9 @@ class Client:
         await asyncio.sleep(0)
 
     def _native(self) -> NativeClient:
-        return NativeClient(self._cluster, self._addresses, identity=self._identity, secret=self._secret)
+        return NativeClient(
+            self._cluster, self._addresses, identity=self._identity, secret=self._secret, tls=self._tls
+        )
 
 
 async def connect(

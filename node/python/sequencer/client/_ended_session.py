@@ -1,11 +1,16 @@
 """Closes the session of a process that has ended, so that the cluster need not wait for the session's timeout."""
 
 import asyncio
+import contextlib
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from sequencer._native import Client as NativeClient
+from sequencer._tls import FILES
 from sequencer.client._session import Session
 from sequencer.client.refusals import Troubles
 from sequencer.errors import FencedError, UnavailableError
@@ -30,6 +35,8 @@ class EndedSession(msgspec.Struct, frozen=True, kw_only=True):
     """Its id; 0 while the process has no session."""
     epoch: int
     """Its epoch in the process that has ended."""
+    certificates: tuple[bytes, ...] = ()
+    """Content of its files for TLS. The node must not lend its own permissions."""
 
 
 async def close_ended(ended: EndedSession) -> bool:
@@ -41,7 +48,26 @@ async def close_ended(ended: EndedSession) -> bool:
         UnavailableError: No leader has closed the session in time.
         RejectedError: The cluster refuses the credentials.
     """
-    native = NativeClient(ended.cluster, list(ended.addresses), identity=ended.identity, secret=ended.secret)
+    with _directory_of(ended.certificates) as tls:
+        return await _close(ended, tls)
+
+
+@contextlib.contextmanager
+def _directory_of(certificates: tuple[bytes, ...]) -> Iterator[str]:
+    if not certificates:
+        yield ""
+        return
+    # In memory, so that the key reaches no disk.
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        for name, content in zip(FILES, certificates, strict=False):
+            Path(directory, name).write_bytes(content)
+        yield directory
+
+
+async def _close(ended: EndedSession, tls: str) -> bool:
+    native = NativeClient(
+        ended.cluster, list(ended.addresses), identity=ended.identity, secret=ended.secret, tls=tls
+    )
     native.end_session(ended.name, ended.id, ended.epoch)
     troubles = Troubles(ended.addresses)
     session = Session(native, ended.name, troubles, on_end=lambda _: None)

@@ -8,7 +8,7 @@ from sequencer._native import Client as NativeClient
 from sequencer.client._batch import Batch
 from sequencer.client._driver import Driver
 from sequencer.client.refusals import Troubles
-from sequencer.errors import SequencerError, SubscriptionEndedError
+from sequencer.errors import NotAuthorizedError, SequencerError, SubscriptionEndedError
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -89,6 +89,9 @@ class Feed:
         match event:
             case ("frames", position, previous_term, commit, frames):
                 self._on_frames(Batch(position, previous_term, commit, frames))
+            case ("subscription_ended", "not_permitted", _):
+                text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
+                self._fail(NotAuthorizedError(text, kind="not_permitted"))
             case ("subscription_ended", reason, position):
                 where = "the log begins at" if reason == "trimmed" else "the committed log ends at"
                 text = f"The log cannot be read from position {self._position} on ({reason}): {where} {position}."

@@ -39,6 +39,8 @@ def refusal_error(why: "Why") -> SequencerError:
             return NotLeaderError(text, leader=facts.get("leader") or facts.get("target"))
         case "not_active":
             return NotActiveError(text)
+        case "not_permitted":
+            return NotAuthorizedError(text, kind=kind, facts=facts)
         case "log_full":
             return LogFullError(text, retry_after_s=_RETRY_AFTER_S, kind=kind)
         case "backpressure":

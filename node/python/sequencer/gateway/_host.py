@@ -30,6 +30,7 @@ from sequencer.gateway._snapshots import Keeper, open_snapshots
 from sequencer.gateway._states import GatewayState
 from sequencer.gateway._stored_state import StoredState
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID
+from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -319,6 +320,7 @@ async def run_gateway(
         SequencerError: As `GatewayHost.run`.
     """
     settings.check()
+    check_declared([type(gateway)])
     read_at = await asyncio.to_thread(resolve_near, settings.read_at, settings.addresses)
     settings = msgspec.structs.replace(settings, read_at=read_at)
     with contextlib.ExitStack() as stack:

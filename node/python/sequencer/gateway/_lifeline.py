@@ -4,16 +4,20 @@ import asyncio
 import contextlib
 import glob
 import logging
+import time
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from sequencer._lifeline_path import short_path
+from sequencer._tls import FILES, own_directory
 from sequencer.client._ended_session import EndedSession
 from sequencer.gateway._settings import GatewaySettings
 
 _LOG = logging.getLogger(__name__)
+_RENEW_S = 60.0
+"""Interval at which the node gets the current certificates."""
 _AGAIN_S: Final = 0.2
 
 
@@ -23,11 +27,13 @@ class Lifeline:
     def __init__(self, settings: GatewaySettings) -> None:
         self._settings = settings
         self._session = (0, 0)
+        self._told_s = time.monotonic()
         self._writer: asyncio.StreamWriter | None = None
 
     def tell(self, session: int, epoch: int) -> None:
         """Tell the node the current session, if it has changed. Id 0 means that there is none."""
-        if (session, epoch) != self._session:
+        if (session, epoch) != self._session or time.monotonic() - self._told_s > _RENEW_S:
+            self._told_s = time.monotonic()
             self._session = session, epoch
             self._send()
 
@@ -65,5 +71,14 @@ class Lifeline:
             name=settings.session,
             id=session,
             epoch=epoch,
+            certificates=_certificates(),
         )
         self._writer.write(msgspec.json.encode(line) + b"\n")
+
+
+def _certificates() -> tuple[bytes, ...]:
+    try:
+        return tuple(Path(own_directory(), name).read_bytes() for name in FILES if own_directory())
+    except OSError:
+        # Without them, the session of a dead gateway ends by its timeout.
+        return ()

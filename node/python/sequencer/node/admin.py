@@ -15,6 +15,7 @@ from starlette.responses import Response
 from starlette.routing import Route as HttpRoute
 
 from sequencer.errors import UnavailableError
+from sequencer.node.access import Access, Permissions
 from sequencer.node.admin_bodies import Lease
 from sequencer.node.admin_openapi import describe_admin
 from sequencer.node.admin_routes import (
@@ -28,6 +29,9 @@ from sequencer.node.admin_routes import (
 from sequencer.node.native import Refusal
 
 logger = logging.getLogger(__name__)
+audit = logging.getLogger("sequencer.audit")
+# The level of the process must not hide these records.
+audit.setLevel(logging.INFO)
 
 _BODY_BYTES_MAX = 64 * 1024
 _JSON = "application/json"
@@ -41,22 +45,26 @@ _KINDS: dict[int, str] = {
 }
 
 
-def make_admin(surface: Surface, *, token: str | None) -> Starlette:
+def make_admin(surface: Surface, *, token: str | None, access: Access | None = None) -> Starlette:
     """Create the application.
 
     Args:
         surface: Node and metrics that the handlers use.
         token: Bearer token for all requests except the two probes; None if only this host can connect, or if the node
             is configured `insecure`.
+        access: Rules for callers with and without certificates; None without TLS.
     """
 
     async def get_description(request: Request) -> Response:
-        _authorize(request, token)
+        await _identify(request, token, access)
         return Response(describe_admin(), media_type=_JSON)
 
     return Starlette(
         routes=[
-            *(HttpRoute(one.path, _serve(one, surface, token), methods=[one.method]) for one in ROUTES),
+            *(
+                HttpRoute(one.path, _serve(one, surface, token, access), methods=[one.method])
+                for one in ROUTES
+            ),
             HttpRoute("/openapi/v1.json", get_description),
         ],
         exception_handlers={
@@ -68,7 +76,9 @@ def make_admin(surface: Surface, *, token: str | None) -> Starlette:
     )
 
 
-def _serve(route: Route, surface: Surface, token: str | None) -> Callable[[Request], Awaitable[Response]]:
+def _serve(
+    route: Route, surface: Surface, token: str | None, access: Access | None
+) -> Callable[[Request], Awaitable[Response]]:
     """Create the function that decodes the requests of a route and encodes the answers of its handler."""
     hints = {
         name: hint
@@ -77,9 +87,11 @@ def _serve(route: Route, surface: Surface, token: str | None) -> Callable[[Reque
     }
 
     async def serve(request: Request) -> Response:
-        if not route.is_open:
-            _authorize(request, token)
+        identity = "" if route.is_open else await _identify(request, token, access)
         arguments = await _decode(request, hints)
+        if route.method != "GET":
+            facts = {"identity": identity, "action": f"{route.method} {request.scope['path']}", **arguments}
+            audit.info("administrative request", extra={"facts": facts})
         answer = await run_in_threadpool(route.handler, surface, **arguments)
         if not isinstance(answer, Answer):
             answer = Answer(answer)
@@ -87,6 +99,34 @@ def _serve(route: Route, surface: Surface, token: str | None) -> Callable[[Reque
         return Response(body, status_code=answer.status, media_type=route.media_type)
 
     return serve
+
+
+async def _identify(request: Request, token: str | None, access: Access | None) -> str:
+    """Return who sends a request, after checking its certificate or token.
+
+    Raises:
+        HTTPException: The caller may not send this request.
+    """
+    identity: str | None = None if access is None else await request.state.caller.identity
+    if access is None or (identity is None and access.rules.plain_programs and token is not None):
+        _authorize(request, token)
+        return "(anybody)" if token is None else "(token)"
+    if identity is None:
+        text = "This node requires TLS. Name a directory with certificates in SEQUENCER_TLS_DIR."
+        raise HTTPException(HTTPStatus.UNAUTHORIZED, text)
+    may = access.rules.identities.get(identity, Permissions())
+    needed = (
+        "monitor" if request.scope["path"] in ("/metrics", "/v1/status", "/openapi/v1.json") else "administer"
+    )
+    if not (may.administer or (may.monitor and needed == "monitor")):
+        facts = {
+            "identity": identity,
+            "action": f"{request.method} {request.scope['path']}",
+            "outcome": "not_permitted",
+        }
+        audit.info("administrative request", extra={"facts": facts})
+        raise HTTPException(HTTPStatus.FORBIDDEN, f"Identity {identity!r} lacks the permission `{needed}`.")
+    return identity
 
 
 def _authorize(request: Request, token: str | None) -> None:
@@ -125,7 +165,7 @@ async def _decode(request: Request, hints: Mapping[str, Any]) -> dict[str, objec
                 found[name] = _read_lease(request)
             else:
                 found[name] = msgspec.convert(request.path_params[name], hint, strict=False)
-    except msgspec.MsgspecError as error:
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise HTTPException(HTTPStatus.BAD_REQUEST, f"The request is invalid: {error}.") from error
     return found
 

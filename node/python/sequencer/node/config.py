@@ -263,6 +263,14 @@ class NodeConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             "a loopback address or `insecure` is true. `/healthz` and `/readyz` need no token."
         ),
     ] = ""
+    tls_directory: Annotated[
+        str,
+        Meta(
+            description="Directory with ca.crt, tls.crt, tls.key and access.toml, which the node reads again when they "
+            "change; see security.md. With it, both ports require TLS, and neither credentials nor a token. Default: "
+            "the variable SEQUENCER_NODE_TLS_DIR."
+        ),
+    ] = ""
     durability: Annotated[
         Durability, Meta(description="When the leader acknowledges a message; the same on all members.")
     ] = Durability.FSYNC

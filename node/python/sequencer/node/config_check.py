@@ -136,7 +136,7 @@ def _credentials(config: NodeConfig) -> Iterator[Break]:
     for name in _repeated([credential.name for credential in config.credentials]):
         yield Break("credentials", f"The name {name!r} occurs twice. Names must be unique.")
     has_peer = any(credential.role is CredentialRole.PEER for credential in config.credentials)
-    if not config.insecure and not has_peer:
+    if not (config.insecure or has_peer or config.tls_directory):
         yield Break(
             "credentials",
             "No credentials have the role `peer`, which members need to authenticate each other. Add them, or set "
@@ -146,7 +146,7 @@ def _credentials(config: NodeConfig) -> Iterator[Break]:
 
 def _admin(config: NodeConfig) -> Iterator[Break]:
     address = split_address(config.admin) if config.admin else None
-    if address is None or config.admin_token_file or config.insecure:
+    if address is None or config.admin_token_file or config.insecure or config.tls_directory:
         return
     if not is_loopback(address[0]):
         yield Break(

@@ -1,6 +1,7 @@
 """Reads a configuration from TOML, and writes it as TOML for users and as JSON for the native node."""
 
 import json
+import os
 import re
 import tomllib
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ from sequencer.node.config_check import check_config
 TOKEN_BYTES_MIN = 32
 
 # Fields for the Python process alone. The native node would reject them as unknown.
-_PYTHON_ONLY = ("admin", "admin_token_file")
+_PYTHON_ONLY = ("admin", "admin_token_file", "tls_directory")
 _WHERE = re.compile(r"^(?P<what>.*?)(?: - at `(?P<path>[^`]*)`)?$", re.DOTALL)
 _NAMED_FIELD = re.compile(r"(?:unknown|required) field `(?P<name>[^`]+)`")
 
@@ -58,8 +59,10 @@ def parse_config(text: str) -> NodeConfig:
     """
     try:
         tree = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+    except (ValueError, RecursionError) as error:
         raise ConfigError(f"Invalid TOML: {error}.", path="") from error
+    # Unlike a field, a variable does not stop a node of the first release.
+    tree["tls_directory"] = tree.get("tls_directory") or os.environ.get("SEQUENCER_NODE_TLS_DIR", "")
     try:
         config = msgspec.convert(tree, NodeConfig, strict=True)
     except msgspec.ValidationError as error:
@@ -162,6 +165,7 @@ def _anchored(config: NodeConfig, folder: Path) -> NodeConfig:
         config,
         directory=anchor(config.directory),
         admin_token_file=anchor(config.admin_token_file),
+        tls_directory=anchor(config.tls_directory),
         credentials=credentials,
     )
 

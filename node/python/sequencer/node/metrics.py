@@ -16,7 +16,7 @@ from sequencer.node.status import NodeStatus, Role
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
 
 # Values of the counters file that can decrease, and values that the status already contains.
-_GAUGES = {"answers_waiting", "queries_waiting", "query_replicas"}
+_GAUGES = {"subscribers_local", "answers_waiting", "queries_waiting", "query_replicas"}
 _IN_STATUS = {
     "is_leader",
     "term",
@@ -145,6 +145,9 @@ def status_metrics(status: NodeStatus) -> Iterator[Metric]:
     yield _gauge("sessions", "Sessions in the log, including idle ones.", status.sessions)
     yield _gauge("connections", "Client connections.", status.connections)
     yield _gauge("subscribers", "Connections that subscribe to the log.", status.subscribers)
+    if (tls := status.tls) is not None:
+        yield _gauge("plain_members", "Connections to members without TLS.", tls.plain_members)
+        yield _gauge("plain_programs", "Client connections without TLS.", sum(tls.plain_programs.values()))
     yield _gauge("uptime_seconds", "Time since the node started.", status.uptime_s)
     yield from _member_metrics(status)
     yield from _service_metrics(status)

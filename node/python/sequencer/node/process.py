@@ -20,12 +20,15 @@ from pathlib import Path
 
 import msgspec
 import uvicorn
+from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from sequencer import _native
 from sequencer._stop_requests import stop_requests
 from sequencer.counters import CountersError, read_counters
 from sequencer.errors import NotFormattedError, StartError, UnavailableError
-from sequencer.node.admin import make_admin
+from sequencer.node.access import Access
+from sequencer.node.admin import audit, make_admin
+from sequencer.node.admin_listener import Caller, accept_forever
 from sequencer.node.admin_routes import Surface
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_check import split_address
@@ -41,7 +44,8 @@ logger = logging.getLogger(__name__)
 
 WAIT_SLICE_S = 0.25
 """Longest single wait for the node to stop. After a cancellation, the waiting thread ends within this time."""
-ADMIN_CONNECTIONS_MAX = 64
+ADMIN_CONNECTIONS_MAX = 256
+REFRESH_S = 0.5
 ADMIN_CLOSE_S_MAX = 1
 
 
@@ -66,31 +70,35 @@ def run_node(config: NodeConfig, *, stop_at_end_of: int | None = None, lifeline:
         NodeEndedError: The node stopped without a request.
     """
     token = read_admin_token(config)
+    access = Access(config.tls_directory) if config.tls_directory else None
     with contextlib.ExitStack() as stack:
         # The admin endpoint binds its port first, because a node that cannot be monitored must not start.
         admin_socket = stack.enter_context(bind_admin(config.admin)) if config.admin else None
         stack.enter_context(_interrupt_ends_at_once())
         asyncio.run(
             serve(
-                lambda: start_node(config),
+                lambda: start_node(config, access),
                 config,
                 token=token,
                 admin_socket=admin_socket,
                 stop_at_end_of=stop_at_end_of,
                 lifeline=lifeline,
+                access=access,
             )
         )
 
 
-def start_node(config: NodeConfig) -> NativeNode:
+def start_node(config: NodeConfig, access: Access | None = None) -> NativeNode:
     """Open the log and start the native node. Reading the newest part of the log takes most of the time.
 
     Raises:
         UnavailableError: The disk is full, or too many files are open; nothing has changed.
         NotFormattedError, StorageError, StartError: As for `run_node`.
     """
+    fields = msgspec.json.decode(config_to_json(config))
+    fields["access"] = None if access is None else msgspec.Raw(access.native)
     try:
-        node = _native.Node(config_to_json(config))
+        node = _native.Node(msgspec.json.encode(fields))
     except NotFormattedError as error:
         raise NotFormattedError(
             f"{config.directory} contains no log. If this node is new, start it once with --init. If it has run "
@@ -152,6 +160,7 @@ async def serve(
     admin_socket: socket.socket | None,
     stop_at_end_of: int | None,
     lifeline: Path | None = None,
+    access: Access | None = None,
 ) -> None:
     """Serve the admin endpoint, start a node and monitor it until it stops.
 
@@ -162,6 +171,7 @@ async def serve(
         admin_socket: Listening socket of the admin endpoint; None for no endpoint.
         stop_at_end_of: As for `run_node`.
         lifeline: As for `run_node`.
+        access: Certificates and rules; None without TLS.
 
     Raises:
         NodeEndedError: The node stopped without a request.
@@ -179,13 +189,15 @@ async def serve(
     )
     async with contextlib.AsyncExitStack() as stack:
         if admin_socket is not None:
-            await stack.enter_async_context(_admin(surface, token, admin_socket))
+            await stack.enter_async_context(_admin(surface, token, access, admin_socket))
         node = await opening.open(start, watch)
         if lifeline is not None:
             await stack.enter_async_context(serve_lifelines(lifeline))
         asked = Asked(node)
         stack.enter_context(stop_requests(asked.stop, stdin=stop_at_end_of))
         await stack.enter_async_context(_background(watch.run()))
+        if isinstance(node, _native.Node):
+            await stack.enter_async_context(_background(_guard(node, access)))
         why = await _wait(node)
     if why or not asked.is_stopping:
         raise NodeEndedError(why or "it stopped without a request")
@@ -213,6 +225,19 @@ class _AdminServer(uvicorn.Server):
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
         yield
+
+
+async def _guard(node: _native.Node, access: Access | None) -> None:
+    """Apply changed certificates and rules, and log administrative commands, a last time when cancelled."""
+    while True:
+        try:
+            await asyncio.sleep(REFRESH_S)
+            if access is not None:
+                with contextlib.suppress(UnavailableError):
+                    await asyncio.to_thread(access.refresh, node.secure)
+        finally:
+            for facts in msgspec.json.decode(node.take_audit()):
+                audit.info("administrative command", extra={"facts": facts})
 
 
 async def _wait(node: NativeNode) -> str:
@@ -249,10 +274,12 @@ async def _background(work: Coroutine[None, None, None]) -> AsyncIterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def _admin(surface: Surface, token: str | None, bound: socket.socket) -> AsyncIterator[None]:
+async def _admin(
+    surface: Surface, token: str | None, access: Access | None, bound: socket.socket
+) -> AsyncIterator[None]:
     """Serve the admin endpoint while the body runs."""
     settings = uvicorn.Config(
-        make_admin(surface, token=token),
+        make_admin(surface, token=token, access=access),
         log_config=None,
         access_log=False,
         lifespan="off",
@@ -262,12 +289,18 @@ async def _admin(surface: Surface, token: str | None, bound: socket.socket) -> A
         server_header=False,
     )
     server = _AdminServer(settings)
-    task = asyncio.create_task(server.serve(sockets=[bound]))
+    task = asyncio.create_task(server.serve(sockets=[]))
+
+    def make_protocol(caller: Caller) -> asyncio.Protocol:
+        return H11Protocol(settings, server.server_state, {"caller": caller})
+
     host, port = bound.getsockname()[:2]
     logger.info("the admin endpoint is listening", extra={"facts": {"address": f"{host}:{port}"}})
     try:
-        yield
+        async with _background(accept_forever(bound, access, make_protocol)):
+            yield
     finally:
+        bound.close()
         server.should_exit = True
         await task
 

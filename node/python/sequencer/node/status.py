@@ -266,6 +266,16 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     is_deleted: Annotated[bool, Meta(description="Whether an operator has deleted the service.")] = False
 
 
+class TlsStatus(Struct, frozen=True, kw_only=True):
+    """Certificates and rules in use, and who still connects without TLS."""
+
+    digest: Annotated[str, Meta(description="Start of the SHA-256 of ca.crt, tls.crt and access.toml.")]
+    plain_members: Annotated[int, Meta(description="Connections to members without TLS.")]
+    plain_programs: Annotated[
+        dict[str, int], Meta(description="Other connections without TLS, by credentials.")
+    ]
+
+
 class WaitBucket(Struct, frozen=True, kw_only=True):
     """Messages that this node acknowledged after a similar time, estimated from samples."""
 
@@ -341,6 +351,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     waits: Annotated[
         tuple[WaitBucket, ...], Meta(description="Where messages have waited since the start.")
     ] = ()
+    tls: Annotated[TlsStatus | None, Meta(description="Null if the node has no certificates.")] = None
     uptime_s: float = 0.0
 
 

@@ -19,6 +19,7 @@ from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
 from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Kernel
+from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import with_service_name
 
 
@@ -50,6 +51,7 @@ def run_service(
         SequencerError: As for `Host.run`.
     """
     settings.check()
+    check_declared(python_machines(machines))
     handled = handled_schemas(machines)
     for schema_id in settings.client_schemas:
         if schema_id not in handled:

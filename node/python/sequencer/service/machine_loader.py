@@ -1,9 +1,7 @@
 """Imports the state machines that a command line names."""
 
 import importlib
-import inspect
 import os
-import re
 import sys
 import traceback
 from collections.abc import Mapping, Sequence
@@ -14,6 +12,7 @@ from typing import TypeAlias
 from sequencer.errors import ConfigError
 from sequencer.service._native_kernel import NativeMachine, is_native
 from sequencer.state_machine import MisuseError, StateMachine, schema_of
+from sequencer.state_machine.sent_messages import sent_schemas
 
 Machines: TypeAlias = Sequence[type[StateMachine] | NativeMachine]
 """Classes in Python, in the order in which they handle each input; or a single one in Rust."""
@@ -105,13 +104,8 @@ def handled_schemas(machines: Machines) -> dict[int, int]:
 
 
 def client_schemas_of(machines: Machines) -> list[int]:
-    """Return the handled schemas, except those that the state machines' modules emit as `emit(Class(...))`."""
-    classes = python_machines(machines)
-    source = "".join(inspect.getsource(sys.modules[machine.__module__]) for machine in classes)
-    emitted = set(re.findall(r"\b(?:emit|Reject)\(\s*(?:\w+\.)*(\w+)\(", source))
-    handled = (message for machine in classes for message in machine._spec.handlers)
-    own = {schema_of(message, "machines").schema_id for message in handled if message.__name__ in emitted}
-    return sorted(handled_schemas(machines).keys() - own)
+    """Return the handled schemas, except those that the state machines visibly emit themselves."""
+    return sorted(handled_schemas(machines).keys() - sent_schemas(python_machines(machines)).keys())
 
 
 def _load(name: str) -> type[StateMachine] | NativeMachine:

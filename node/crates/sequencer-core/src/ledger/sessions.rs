@@ -101,6 +101,10 @@ impl Sessions {
         &self.slots[slot]
     }
 
+    pub(crate) fn name_and_class(&self, id: u32) -> Option<(&str, u16)> {
+        Some((&self.cold.get(&id)?.name, self.hot(self.find(id)?).class))
+    }
+
     /// Number of sessions, including idle ones.
     pub(crate) fn count(&self) -> usize {
         self.cold.len()

@@ -35,6 +35,8 @@ pub(crate) struct NodeConfig {
     pub(crate) credentials: Vec<CredentialFile>,
     pub(crate) limits: Limits,
     pub(crate) timing: Timing,
+    #[serde(default)]
+    pub(crate) access: Option<crate::node::access::Rules>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -247,7 +249,7 @@ impl NodeConfig {
         };
         let credentials = self.credentials.iter().map(read).collect::<Result<Vec<_>, NodeError>>()?;
         let is_peer = |credential: &Credential| credential.role == Role::Peer;
-        if !self.insecure && !credentials.iter().any(is_peer) {
+        if !self.insecure && self.access.is_none() && !credentials.iter().any(is_peer) {
             let text = "No credentials have the role `peer`, which members need to authenticate each other. Add them, or set `insecure = true` if nobody else can connect.";
             return Err(NodeError::config("credentials", text));
         }

@@ -6,9 +6,10 @@
 
 use std::io::{ErrorKind, IoSlice, Read};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use sequencer_protocol::{Acceptor, Initiator, InputBuffer, OutputBuffer, Role};
-use sequencer_sockets::{Listener, Network, Ready, Stream};
+use sequencer_sockets::{Certificates, Listener, Network, Ready, Stream, Transport};
 use sequencer_wire::NodeId;
 use sequencer_wire::mutations::{self, Bug};
 
@@ -16,6 +17,7 @@ use crate::host::Host;
 use crate::node::egress::Subscription;
 use crate::node::ingress::OUTPUT_BYTES_MAX;
 use crate::node::peer_liveness::{Pulse, Traffic};
+use crate::node::permissions::Permissions;
 use crate::node::queries::{Outlet, Place};
 
 /// Size of one read from a socket, in bytes.
@@ -41,6 +43,9 @@ pub(crate) enum Stage {
 pub(crate) struct ClientLink {
     pub(crate) class: u16,
     pub(crate) role: Role,
+    pub(crate) identity: String,
+    /// `None` without TLS; then only the role limits the client.
+    pub(crate) permissions: Option<Arc<Permissions>>,
     /// Number of records of the oldest input message that were admitted before the log had no more room.
     pub(crate) taken: u32,
     /// Tag of a transmission of outputs in which one was refused. Its other messages are dropped, because they would only leave a gap.
@@ -48,6 +53,13 @@ pub(crate) struct ClientLink {
     pub(crate) subscription: Option<Subscription>,
     /// The client reads the log in the node's files.
     pub(crate) reads_locally: bool,
+}
+
+impl ClientLink {
+    /// The permissions, if they hide a part of the log.
+    pub(crate) fn filter(&self) -> Option<Arc<Permissions>> {
+        self.permissions.as_ref().filter(|may| may.read.is_some()).cloned()
+    }
 }
 
 pub(crate) struct Link<T> {
@@ -128,8 +140,12 @@ impl<N: Network> Links<N> {
     ///
     /// # Errors
     /// Same as [`Network::connect`].
-    pub(crate) fn connect(&mut self, to: SocketAddr) -> std::io::Result<N::Stream> {
-        self.network.connect(to)
+    pub(crate) fn connect(&mut self, to: SocketAddr, is_plain: bool) -> std::io::Result<N::Stream> {
+        if is_plain { self.network.connect_plain(to) } else { self.network.connect(to) }
+    }
+
+    pub(crate) fn secure(&mut self, certificates: Arc<Certificates>) {
+        self.network.secure(certificates);
     }
 
     /// Adds a connection; returns its index, or `None` if it broke at once.
@@ -317,6 +333,14 @@ impl<T: Stream> Link<T> {
         self.is_readable |= ready.is_readable;
         self.is_writable |= ready.is_writable;
         self.is_finished |= ready.is_finished;
+        if ready.is_writable {
+            // TLS may have records left. The next write reports an error.
+            let _later = self.stream.flush();
+        }
+    }
+
+    pub(crate) fn transport(&self) -> Transport {
+        self.stream.transport()
     }
 
     /// Whether an attempt to connect has failed.

@@ -31,6 +31,8 @@ pub(crate) enum Control {
     Status(SyncSender<Vec<u8>>),
     /// Execute a command; the reply is JSON.
     Command(Box<Command>, SyncSender<Vec<u8>>),
+    /// Apply new rules of access and certificates.
+    Secure(Box<crate::node::access::Access>),
     /// Stop the node.
     Stop { hand_over: bool },
 }
@@ -319,6 +321,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
         "subscribers": subscribers,
         "services": services,
         "unattributed_outputs": unattributed.admitted + unattributed.repeated + unattributed.voted,
+        "tls": hot.tls_status(),
         "waits": waits.to_json(),
         "uptime_s": uptime_ns as f64 / 1e9,
     })

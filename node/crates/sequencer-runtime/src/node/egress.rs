@@ -7,13 +7,13 @@
 //! 4. A subscriber on this host continues in the files. All of those together cost one system call per turn (`sequencer_storage::local_readers`).
 
 use sequencer_protocol::{EndReason, Tell, encode_frames_head, encode_tell};
-use sequencer_sockets::Network;
+use sequencer_sockets::{Network, Stream};
 use sequencer_storage::local_readers::SharedLog;
 use sequencer_storage::{Disk, ReadError};
-use sequencer_wire::Position;
+use sequencer_wire::{Frames, Position, Term};
 
 use crate::node::catch_up::{CatchUp, Piece, Wanted};
-use crate::node::connections::{Links, Stage};
+use crate::node::connections::{Link, Links, Stage};
 use crate::replica::Replica;
 
 /// Size of the frames that one subscriber gets in a turn, in bytes.
@@ -74,11 +74,17 @@ impl Egress {
     }
 
     /// Returns the location of the log, for a client that is about to subscribe.
-    pub(crate) fn locate(&mut self, is_leader: bool) -> Tell<'_> {
+    pub(crate) fn locate(&mut self, is_leader: bool, is_filtered: bool) -> Tell<'_> {
         // Many clients may ask in one turn, at whose end `serve` counts again.
         self.subscribers += 1;
-        let (token, directory) = self.shared.as_ref().map(SharedLog::offer).unwrap_or_default();
-        Tell::Located { token, directory, is_crowded: is_leader && self.subscribers > LEADER_SUBSCRIBERS }
+        let (token, directory) =
+            self.shared.as_ref().filter(|_| !is_filtered).map(SharedLog::offer).unwrap_or_default();
+        Tell::Located {
+            token,
+            directory,
+            is_filtered,
+            is_crowded: is_leader && self.subscribers > LEADER_SUBSCRIBERS,
+        }
     }
 
     /// Sends new frames at the end of a turn; returns true when a subscriber has more to get at once.
@@ -100,16 +106,7 @@ impl Egress {
                 // The first slice is the rest of one block, so it holds complete frames.
                 let Some(bytes) = core.log_bytes(subscription.at, readable).next() else { break };
                 let previous = core.terms().term_before(subscription.at);
-                self.head.clear();
-                encode_frames_head(
-                    &mut self.head,
-                    subscription.tag,
-                    subscription.at,
-                    previous,
-                    readable,
-                    bytes.len(),
-                );
-                link.send(&self.head, bytes, &mut sent_bytes);
+                sent_bytes += self.send(link, &subscription, previous, readable, bytes);
                 subscription.at = subscription.at.advanced(bytes.len() as u64);
                 self.frames_bytes += bytes.len() as u64;
                 budget = budget.saturating_sub(bytes.len() as u64);
@@ -125,6 +122,36 @@ impl Egress {
         }
         self.ask(replica, links);
         wants_more
+    }
+
+    /// Sends the next frames of a subscription, as far as its identity may read them. Returns the number of bytes that have left.
+    fn send(
+        &mut self,
+        link: &mut Link<impl Stream>,
+        subscription: &Subscription,
+        previous: Term,
+        commit: Position,
+        bytes: &[u8],
+    ) -> u64 {
+        let Stage::Client(client) = &link.stage else { unreachable!("only clients subscribe") };
+        let (Subscription { tag, at, .. }, mut sent_bytes) = (*subscription, 0);
+        self.head.clear();
+        if let Some(may) = client.filter() {
+            let mut frames = Frames::new(bytes, at, previous);
+            for frame in frames.by_ref().flatten().filter(|frame| may.shows(&frame.fields)) {
+                encode_tell(
+                    &mut self.head,
+                    tag,
+                    &Tell::Frames { from: frame.at, previous: frame.term, commit, frames: frame.bytes },
+                );
+            }
+            encode_frames_head(&mut self.head, tag, frames.position(), frames.term(), commit, 0);
+            link.send(&self.head, &[], &mut sent_bytes);
+        } else {
+            encode_frames_head(&mut self.head, tag, at, previous, commit, bytes.len());
+            link.send(&self.head, bytes, &mut sent_bytes);
+        }
+        sent_bytes
     }
 
     /// Requests one piece for the next lagging subscriber.
@@ -176,20 +203,12 @@ impl Egress {
             subscription.is_reading = false;
             match outcome {
                 Ok(_) => {
-                    self.head.clear();
-                    encode_frames_head(
-                        &mut self.head,
-                        subscription.tag,
-                        wanted.from,
-                        wanted.previous,
-                        readable,
-                        bytes.len(),
-                    );
+                    let before = subscription;
                     subscription.at = wanted.from.advanced(bytes.len() as u64);
                     subscription.is_live = subscription.at >= buffered;
                     subscription.is_boundary = true;
                     client.subscription = Some(subscription);
-                    link.send(&self.head, &bytes, &mut sent_bytes);
+                    sent_bytes = self.send(link, &before, wanted.previous, readable, &bytes);
                     self.frames_bytes += bytes.len() as u64;
                 }
                 // The piece is requested again.

@@ -4,26 +4,30 @@
 //! Before the handshake a connection has one of a few places, from which newer connections evict it. So silent connections cannot block new ones.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 
 use sequencer_core::Now;
-use sequencer_protocol::{Acceptor, RefusalCode, Refused, Role as LinkRole, peek_message};
-use sequencer_sockets::Listener;
+use sequencer_protocol::{Acceptor, Introduced, Keys, RefusalCode, Refused, Role as LinkRole, peek_message};
+use sequencer_sockets::{Listener, Transport};
 use sequencer_storage::Disk;
 use sequencer_wire::{ClusterVersion, MEMBERS_MAX, NodeId};
 
 use crate::error::ReplicaError;
 use crate::node::connections::{ClientLink, Stage};
 use crate::node::hot_loop::{Hot, nonce};
+use crate::node::permissions::Permissions;
 
 /// Timeout of the handshake on accepted connections, in ns.
 const GREETING_NS_MAX: u64 = 2_000_000_000;
 /// Largest number of accepted connections without a finished handshake. A handshake takes a millisecond; one more connection evicts the oldest.
 const GREETING_MAX: usize = 64;
+/// Largest number of connections that one turn accepts, so that a flood cannot stop the loop.
+const ACCEPTS_MAX: usize = 256;
 /// Largest number of connections to members. Each member has one, and a newer one replaces it.
 const PEERS_MAX: usize = 2 * MEMBERS_MAX;
 
 enum Greeted {
-    Accepted(sequencer_protocol::Introduced),
+    Accepted(Introduced, Option<Arc<Permissions>>),
     Dialed { id: NodeId, data: [u8; 16], supported: ClusterVersion },
 }
 
@@ -32,7 +36,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
     /// the poll does not report them twice.
     pub(super) fn accept(&mut self, now: Now) {
         self.has_to_accept = self.egress.shared.as_ref().is_some_and(|shared| shared.accept());
-        loop {
+        for _ in 0..ACCEPTS_MAX {
             match self.links.accept() {
                 Ok(stream) => {
                     self.links.counts.accepted += 1;
@@ -60,6 +64,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                 }
             }
         }
+        self.has_to_accept = true;
     }
 
     pub(super) fn refuse(&mut self, index: usize, refused: &Refused) {
@@ -83,10 +88,26 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         };
         link.input.consume(message.len());
         let mut bytes = Vec::new();
+        let transport = link.transport();
+        // A certificate replaces the proof of a secret.
+        let certified = Keys { credentials: Vec::new(), insecure: true };
+        let keys = if matches!(transport, Transport::Certified { .. }) { &certified } else { &self.keys };
+        let admit = |mut known: Introduced| {
+            let permissions =
+                self.access.as_ref().map_or(Ok(None), |access| access.admit(&transport, &known.hello))?;
+            if let (Some(permissions), Transport::Certified { identity, .. }) = (permissions, &transport) {
+                (known.class, known.hello.identity) = (permissions.class, identity.clone());
+            }
+            Ok(Greeted::Accepted(known, permissions.cloned().map(Arc::new)))
+        };
         let outcome = match &mut link.stage {
-            Stage::Accepted { acceptor, .. } => acceptor
-                .receive(&message, &self.keys, nonce(), &mut bytes)
-                .and_then(|known| known.map(Greeted::Accepted).map_or(Ok(None), |known| Ok(Some(known)))),
+            Stage::Accepted { acceptor, .. } => {
+                let allowed =
+                    self.access.as_ref().map_or(Ok(()), |access| access.check_transport(&transport));
+                allowed.and_then(|()| {
+                    acceptor.receive(&message, keys, nonce(), &mut bytes)?.map(admit).transpose()
+                })
+            }
             Stage::Dialing { initiator, target, .. } => {
                 let target = *target;
                 initiator.receive(&message, &mut bytes).map(|welcomed| {
@@ -122,10 +143,10 @@ impl<N: Listener, D: Disk> Hot<N, D> {
     fn check_room(&self, greeted: Option<Greeted>) -> Result<Option<Greeted>, Refused> {
         let limit = self.config.limits.connections;
         let (is_full, limit, of) = match &greeted {
-            Some(Greeted::Accepted(known)) if known.hello.role == LinkRole::Peer => {
+            Some(Greeted::Accepted(known, _)) if known.hello.role == LinkRole::Peer => {
                 (self.links.peer_count() >= PEERS_MAX, PEERS_MAX, "members, more than a cluster can have")
             }
-            Some(Greeted::Accepted(_)) => (
+            Some(Greeted::Accepted(..)) => (
                 self.links.client_count() >= limit,
                 limit,
                 "clients, which is the maximum; see limits.connections",
@@ -143,7 +164,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
     fn welcome(&mut self, index: usize, greeted: Greeted, now: Now) {
         let (id, data, supported) = match greeted {
             Greeted::Dialed { id, data, supported } => (id, data, supported),
-            Greeted::Accepted(known) if known.hello.role == LinkRole::Peer => {
+            Greeted::Accepted(known, _) if known.hello.role == LinkRole::Peer => {
                 let id = known.hello.node;
                 if id.0 == 0 || id == self.peers.own {
                     let message = format!("node {id} cannot connect to node {} as a member", self.peers.own);
@@ -152,10 +173,12 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                 self.peers.learn(id, &known.hello.address);
                 (id, known.hello.data, known.hello.supported)
             }
-            Greeted::Accepted(known) => {
+            Greeted::Accepted(known, permissions) => {
                 let client = ClientLink {
                     class: known.class,
                     role: known.hello.role,
+                    identity: known.hello.identity,
+                    permissions,
                     taken: 0,
                     refused_outputs: None,
                     subscription: None,

@@ -30,6 +30,8 @@ use sequencer_storage::Disk;
 use sequencer_wire::{NodeId, Position, Term, peek_peer_length};
 
 use crate::error::ReplicaError;
+use crate::node::access::Access;
+use crate::node::audit::Audit;
 use crate::node::config::{Idle, NodeConfig};
 use crate::node::connections::{FIRST_TOKEN, Links, ReadOutcome, Stage};
 use crate::node::control::{self, Control};
@@ -67,6 +69,9 @@ pub(crate) struct Hot<N: Listener, D: Disk> {
     pub(crate) has_to_accept: bool,
     pub(crate) keys: Keys,
     pub(crate) answers: Answers,
+    /// `None` without TLS.
+    pub(crate) access: Option<Access>,
+    pub(crate) audit: Audit,
     pub(crate) shares: Shares,
     pub(crate) queries: Queries,
     pub(crate) egress: Egress,
@@ -142,6 +147,8 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             has_to_accept: false,
             keys,
             answers: Answers::default(),
+            access: None,
+            audit: Audit::default(),
             shares: Shares::new(),
             queries: Queries::default(),
             egress,
@@ -239,6 +246,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         if !is_held && self.links.read(index) == ReadOutcome::Closed {
             // Messages that arrived before the end of the stream still count.
             self.take_messages(index, now)?;
+            self.note_missing_tls(index);
             let peer = self.links.peer_at(index);
             self.links.close(index);
             return match peer {
@@ -265,6 +273,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     shares: &mut self.shares,
                     queries: &mut self.queries,
                     egress: &mut self.egress,
+                    audit: &self.audit,
                     now,
                 };
                 match ingress::take_in(index, link, desk) {
@@ -355,6 +364,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                         now,
                     )?;
                 }
+                Ok(Control::Secure(access)) => self.secure(*access),
                 Ok(Control::Stop { hand_over }) => self.begin_stop(hand_over, now)?,
                 Err(TryRecvError::Empty) => return Ok(()),
                 Err(TryRecvError::Disconnected) => return self.begin_stop(false, now),

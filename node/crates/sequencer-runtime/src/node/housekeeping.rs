@@ -5,7 +5,7 @@
 use sequencer_core::Now;
 use sequencer_names::Found;
 use sequencer_protocol::Initiator;
-use sequencer_sockets::{Listener, Stream};
+use sequencer_sockets::{Listener, Stream, Transport};
 use sequencer_storage::Disk;
 use sequencer_wire::NodeId;
 use sequencer_wire::mutations::{self, Bug};
@@ -72,8 +72,9 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                 Found::Pending { .. } => continue,
                 Found::Failed(_) => {}
                 Found::Address(place) => {
+                    let is_plain = self.access.as_mut().is_some_and(|access| access.dials_plain(id));
                     // Without a route or a descriptor there is no connection to wait for.
-                    if let Ok(stream) = self.links.connect(place) {
+                    if let Ok(stream) = self.links.connect(place, is_plain) {
                         self.begin_greeting(stream, id, now);
                     }
                 }
@@ -82,10 +83,21 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         }
     }
 
+    /// Before a connection is closed: notes whether a member has answered TLS with something else.
+    pub(super) fn note_missing_tls(&mut self, index: usize) {
+        if let (Some(access), Some(link)) = (&mut self.access, self.links.get(index))
+            && let Stage::Dialing { target, .. } = link.stage
+            && link.transport() == Transport::Unsupported
+        {
+            access.without_tls.insert(target);
+        }
+    }
+
     fn begin_greeting(&mut self, stream: N::Stream, id: NodeId, now: Now) {
         let mut bytes = Vec::new();
         let hello = self.peers.hello(nonce());
-        let initiator = Initiator::new(&hello, Some(id), self.peers.secret.clone(), &mut bytes);
+        let secret = self.peers.secret.clone().filter(|_| stream.transport() == Transport::Plain);
+        let initiator = Initiator::new(&hello, Some(id), secret, &mut bytes);
         let stage = Stage::Dialing { initiator: Box::new(initiator), target: id, begun_ns: now.monotonic_ns };
         // A connection that broke at once needs no handshake.
         if let Some(index) = self.links.add(stream, stage)

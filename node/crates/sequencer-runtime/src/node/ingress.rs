@@ -7,15 +7,16 @@
 //! Invariant: the memory of a connection is bounded: one message of the largest size and one read in its input, `OUTPUT_BYTES_MAX` and the replies to one
 //! message in its output.
 
-use sequencer_core::{Message, Now, Open, Outcome, Output, OutputEnd, Progress, Refusal, Request};
+use sequencer_core::{Answer, Message, Now, Open, Outcome, Output, OutputEnd, Progress, Refusal, Request};
 use sequencer_protocol::{
     Ask, Batch, BatchKind, Command, EndReason, LinkError, Role, Tell, decode_ask, decode_ask_again,
     encode_frames_head, encode_tell, peek_message,
 };
 use sequencer_sockets::Stream;
 use sequencer_storage::Disk;
-use sequencer_wire::{Body, FrameKind, Position};
+use sequencer_wire::{Body, FrameKind, Position, Term};
 
+use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
 use crate::node::egress::{Egress, Subscription};
 use crate::node::pending_replies::{Answers, Asker};
@@ -44,6 +45,7 @@ pub(crate) struct LeaderRequests<'a, D: Disk> {
     pub(crate) shares: &'a mut Shares,
     pub(crate) queries: &'a mut Queries,
     pub(crate) egress: &'a mut Egress,
+    pub(crate) audit: &'a Audit,
     pub(crate) now: Now,
 }
 
@@ -88,9 +90,11 @@ pub(crate) fn take_in<D: Disk>(
             }
         };
         let asker = Asker::Link { index, generation, tag: head.tag };
+        let permitted =
+            client.permissions.as_ref().map_or(Ok(()), |may| may.check(&ask, desk.replica.core().ledger()));
         match ask {
             _ if is_moot(&ask, head.tag, &client) => {}
-            Ask::Batch(batch) => match take_batch(&batch, asker, &mut client, &mut desk) {
+            Ask::Batch(batch) => match take_batch(&batch, permitted, asker, &mut client, &mut desk) {
                 Ok(Intake::Done) => {}
                 Ok(Intake::Held) => {
                     outcome = Ok(Intake::Held);
@@ -104,10 +108,12 @@ pub(crate) fn take_in<D: Disk>(
             Ask::Subscribe { from } => subscribe(from, head.tag, link, &mut client, desk.replica),
             Ask::Unsubscribe => (client.subscription, client.reads_locally) = (None, false),
             Ask::ReadLocally => (client.subscription, client.reads_locally) = (None, true),
-            Ask::Locate => {
-                encode_tell(link.tail(), head.tag, &desk.egress.locate(desk.replica.core().admits()))
-            }
-            Ask::Query(query) => {
+            Ask::Locate => encode_tell(
+                link.tail(),
+                head.tag,
+                &desk.egress.locate(desk.replica.core().admits(), client.filter().is_some()),
+            ),
+            Ask::Query(query) if permitted.is_ok() => {
                 let place = Place { index, generation };
                 if let Err(refusal) =
                     desk.queries.ask(&query, place, head.tag, desk.replica, desk.answers, desk.now)
@@ -116,7 +122,7 @@ pub(crate) fn take_in<D: Disk>(
                 }
             }
             Ask::Halted { at, reason } => desk.queries.note_halt(Place { index, generation }, at, reason),
-            Ask::Serve(serve) => desk.queries.serve(Place { index, generation }, serve),
+            Ask::Serve(serve) if permitted.is_ok() => desk.queries.serve(Place { index, generation }, serve),
             Ask::QueryAnswer(answer) => {
                 if let Err(error) = desk.queries.answer(Place { index, generation }, &answer) {
                     outcome = Err(error);
@@ -125,15 +131,13 @@ pub(crate) fn take_in<D: Disk>(
             }
             other => {
                 let is_end = matches!(&other, Ask::Command(it) if it.kind == FrameKind::OutputEnd as u8);
-                let answer = match as_request(&other, &client) {
+                let answer = match permitted.and_then(|()| as_request(&other, &client)) {
                     Ok(request) => desk.replica.request(&request, desk.now),
-                    Err(refusal) => sequencer_core::Answer {
-                        result: Err(refusal),
-                        after: Position(0),
-                        round: 0,
-                        term: sequencer_wire::Term(0),
-                    },
+                    Err(refusal) => refused_at_once(refusal),
                 };
+                if let Ask::Command(command) = &other {
+                    desk.audit.note(&client.identity, command, &answer.result);
+                }
                 if is_hold(&answer.result) {
                     outcome = Ok(Intake::Held);
                     break;
@@ -166,6 +170,11 @@ fn is_moot(ask: &Ask<'_>, tag: u32, client: &ClientLink) -> bool {
     is_of_outputs && client.refused_outputs == Some(tag)
 }
 
+/// A refusal that does not depend on the log.
+fn refused_at_once(refusal: Refusal) -> Answer {
+    Answer { result: Err(refusal), after: Position(0), round: 0, term: Term(0) }
+}
+
 /// Whether the request can be admitted later without being sent again.
 fn is_hold(result: &Result<Outcome, Refusal>) -> bool {
     matches!(result, Err(Refusal::Backpressure { .. } | Refusal::NotReady { .. }))
@@ -173,6 +182,7 @@ fn is_hold(result: &Result<Outcome, Refusal>) -> bool {
 
 fn take_batch<D: Disk>(
     batch: &Batch<'_>,
+    permitted: Result<(), Refusal>,
     asker: Asker,
     client: &mut ClientLink,
     desk: &mut LeaderRequests<'_, D>,
@@ -222,7 +232,11 @@ fn take_batch<D: Disk>(
                 replica: batch.extra,
             }),
         };
-        let answer = replica.request(&request, *now);
+        let permitted = match (&client.permissions, &request) {
+            (None, _) | (_, Request::Query { .. }) => permitted,
+            (Some(may), _) => permitted.and_then(|()| may.check_schema(record.schema_id)),
+        };
+        let answer = permitted.map_or_else(refused_at_once, |()| replica.request(&request, *now));
         let place = match &answer.result {
             Ok(Outcome::Admitted { at, .. }) => {
                 tally.admitted += 1;
@@ -283,7 +297,13 @@ fn subscribe<D: Disk>(
     let start = replica.core().log_start();
     client.reads_locally = false;
     let from = if from == FROM_END { readable } else { from };
-    if from < start || from > readable {
+    if client.filter().is_some_and(|may| may.read == Some(Vec::new())) {
+        encode_tell(
+            link.tail(),
+            tag,
+            &Tell::Ended { reason: EndReason::NotPermitted, position: Position::START },
+        );
+    } else if from < start || from > readable {
         let reason = if from < start { EndReason::Trimmed } else { EndReason::NoSuchPosition };
         let position = if from < start { start } else { readable };
         encode_tell(link.tail(), tag, &Tell::Ended { reason, position });

@@ -1,15 +1,19 @@
 //! Sockets of a node: its connections and listeners. Connections of vanished hosts are closed, so that they do not occupy places forever.
 
+use std::collections::HashMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use mio::net::{TcpListener, TcpStream};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use rustix::net::sockopt;
-use sequencer_sockets::{Listener, LocalListener, Network, Socket, Sockets, is_local_enabled};
+use sequencer_sockets::{
+    Certificates, Connection, Listener, LocalListener, Network, Socket, Sockets, is_local_enabled,
+};
 use sequencer_storage::local_readers::{SOCKET_FILE, SharedLog};
 use sequencer_wire::bytes::u64_at;
 
@@ -21,46 +25,82 @@ use crate::node::hot_loop::{LISTENER, nonce};
 const GONE_AFTER: Duration = Duration::from_secs(60);
 /// Idle time before the first TCP keep-alive probe, and interval between probes.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(5));
+/// Largest number of new connections per second from one host, with TLS: handshakes run in the hot loop, and need no credentials to begin.
+const ARRIVALS_PER_S: u32 = 500;
 
 /// See the module's description.
 pub(crate) struct NodeSockets {
     sockets: Sockets,
     listener: TcpListener,
     local: Option<LocalListener>,
+    arrivals: Arrivals,
 }
 
 impl NodeSockets {
     /// The owner of the poll has registered both listeners.
     pub(crate) fn new(sockets: Sockets, listener: TcpListener, local: Option<LocalListener>) -> Self {
-        Self { sockets, listener, local }
+        Self { sockets, listener, local, arrivals: Arrivals::default() }
     }
 }
 
 impl Network for NodeSockets {
-    type Stream = Socket;
+    type Stream = Connection;
 
-    fn connect(&mut self, to: SocketAddr) -> io::Result<Socket> {
+    fn connect(&mut self, to: SocketAddr) -> io::Result<Connection> {
         self.sockets.connect(to)
     }
 
-    fn watch(&mut self, stream: &mut Socket, token: usize) -> io::Result<()> {
-        if let Socket::Tcp(stream) = stream {
+    fn connect_plain(&mut self, to: SocketAddr) -> io::Result<Connection> {
+        self.sockets.connect_plain(to)
+    }
+
+    fn secure(&mut self, certificates: Arc<Certificates>) {
+        self.sockets.secure(certificates);
+    }
+
+    fn watch(&mut self, stream: &mut Connection, token: usize) -> io::Result<()> {
+        if let Socket::Tcp(stream) = stream.socket() {
             notice_when_gone(stream)?;
         }
         self.sockets.watch(stream, token)
     }
 
-    fn unwatch(&mut self, stream: &mut Socket) {
+    fn unwatch(&mut self, stream: &mut Connection) {
         self.sockets.unwatch(stream);
     }
 }
 
 impl Listener for NodeSockets {
-    fn accept(&mut self) -> io::Result<Socket> {
-        match (self.listener.accept(), &self.local) {
-            (Err(error), Some(local)) if error.kind() == io::ErrorKind::WouldBlock => local.accept(),
-            (accepted, _) => accepted.map(|(stream, _)| Socket::Tcp(stream)),
+    fn accept(&mut self) -> io::Result<Connection> {
+        let certificates = self.sockets.certificates.as_ref();
+        let socket = match (self.listener.accept(), &self.local) {
+            (Err(error), Some(local)) if error.kind() == io::ErrorKind::WouldBlock => local.accept()?,
+            (Ok((_, from)), _)
+                if certificates.is_some() && !self.arrivals.admits(from.ip(), Instant::now()) =>
+            {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            (accepted, _) => Socket::Tcp(accepted?.0),
+        };
+        Ok(Connection::accepted(socket, certificates))
+    }
+}
+
+/// New connections of each host in the current second.
+#[derive(Default)]
+struct Arrivals {
+    since: Option<Instant>,
+    counts: HashMap<IpAddr, u32>,
+}
+
+impl Arrivals {
+    fn admits(&mut self, host: IpAddr, now: Instant) -> bool {
+        if self.since.is_none_or(|since| now - since >= Duration::from_secs(1)) {
+            *self = Self { since: Some(now), counts: HashMap::new() };
         }
+        let count = self.counts.entry(host).or_default();
+        *count += 1;
+        *count <= ARRIVALS_PER_S
     }
 }
 
@@ -85,4 +125,18 @@ fn notice_when_gone(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_tcp_keepidle(stream, KEEP_ALIVE.0)?;
     sockopt::set_tcp_keepintvl(stream, KEEP_ALIVE.1)?;
     sockopt::set_tcp_user_timeout(stream, GONE_AFTER.as_millis() as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_limits_only_its_own_host_and_only_for_a_second() {
+        let (mut arrivals, now) = (Arrivals::default(), Instant::now());
+        let (loud, quiet) = (IpAddr::from([127, 0, 0, 2]), IpAddr::from([127, 0, 0, 3]));
+        assert_eq!((0..2000).filter(|_| arrivals.admits(loud, now)).count(), ARRIVALS_PER_S as usize);
+        assert!(arrivals.admits(quiet, now));
+        assert!(arrivals.admits(loud, now + Duration::from_secs(1)));
+    }
 }

@@ -10,7 +10,7 @@ import typer
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption, missing
 from sequencer.cli.kubectl.remote import admin_options, choose_pod, client_options
-from sequencer.cli.kubectl.resources import Cluster, Pod, Service, read_cluster, read_pods
+from sequencer.cli.kubectl.resources import PREFIX, Cluster, Pod, Service, read_cluster, read_pods
 from sequencer.cli.output import Output, OutputOption, print_text
 
 _METRICS_PORT = 9464
@@ -59,9 +59,9 @@ def _metrics(cluster: Cluster, services: Sequence[Service], pods: Sequence[Pod])
     """Return the metrics addresses of all replicas of state machines."""
     machines = {one.name for one in services if one.spec.kind == "Machine"}
     return [
-        f"[{pod.status.pod_ip}]:{_METRICS_PORT}"
-        if ":" in pod.status.pod_ip
-        else f"{pod.status.pod_ip}:{_METRICS_PORT}"
+        (
+            "https://{}:{}/metrics" if pod.metadata.labels.get(f"{PREFIX}/tls") == "required" else "{}:{}"
+        ).format(f"[{pod.status.pod_ip}]" if ":" in pod.status.pod_ip else pod.status.pod_ip, _METRICS_PORT)
         for pod in pods
         if pod.belongs_to(cluster) and pod.service in machines and pod.status.pod_ip
     ]

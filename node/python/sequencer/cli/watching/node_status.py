@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
+from sequencer._tls import Tls, own_directory
 from sequencer.cli.admin_client import AdminClient
 from sequencer.cli.exits import FailedError
 from sequencer.cli.target import Asked, ask_all
@@ -124,9 +125,10 @@ def read_hosts(url: str, text: str) -> list[HostLook]:
 
 
 def _ask_host(url: str) -> list[HostLook] | str:
+    context = Tls(own_directory(), is_server=False).context if own_directory() else None
     try:
         # The URL's scheme was checked at the start of the command.
-        with urllib.request.urlopen(url, timeout=METRICS_TIMEOUT_S) as answer:  # noqa: S310
+        with urllib.request.urlopen(url, timeout=METRICS_TIMEOUT_S, context=context) as answer:  # noqa: S310
             text = answer.read(_METRICS_BYTES_MAX).decode()
         found = read_hosts(url, text)
     except (OSError, urllib.error.URLError, ValueError) as error:

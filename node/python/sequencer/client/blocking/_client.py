@@ -42,6 +42,8 @@ class Client:
         cluster: UUID of the cluster. The client refuses to talk to nodes of other clusters.
         identity: Name of the credentials.
         secret: Secret of these credentials; None for clusters without authentication.
+        tls: Directory with ca.crt, tls.crt and tls.key, which replace identity and secret; empty for no TLS. Default:
+            the variable SEQUENCER_TLS_DIR.
         stores: URLs of object stores with a copy of the log; see `sequencer.client.Client`.
 
     Raises:
@@ -56,8 +58,11 @@ class Client:
         identity: str = "",
         secret: bytes | None = None,
         stores: Sequence[str] = (),
+        tls: str | Path | None = None,
     ) -> None:
-        self._inner = AsyncClient(addresses, cluster=cluster, identity=identity, secret=secret, stores=stores)
+        self._inner = AsyncClient(
+            addresses, cluster=cluster, identity=identity, secret=secret, stores=stores, tls=tls
+        )
         self._portal = Portal(_THREAD, on_stop=self._inner.close)
         # Also stops clients that are never closed. At the end of the process, it runs before daemon threads are killed.
         self._stop = weakref.finalize(self, self._portal.stop)

@@ -1,0 +1,122 @@
+//! What an identity may do. The leader checks each request before the core sees it, so a refusal changes nothing.
+
+use sequencer_core::{Ledger, Refusal};
+use sequencer_protocol::{Ask, BatchKind, Command};
+use sequencer_wire::{Body, FrameFields, FrameKind, SchemaOwner};
+use serde::Deserialize;
+
+/// Ids of schemas or services; `None` for all.
+type Ids = Option<Vec<u32>>;
+
+/// Permissions of one identity; docs/reference/security.md describes them.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct Permissions {
+    publish: Ids,
+    pub(crate) read: Ids,
+    ask: Ids,
+    /// Prefix of the names of its sessions.
+    sessions: String,
+    groups: Ids,
+    /// Service whose replicas have this identity. They have no sessions, and `publish` concerns their outputs.
+    run: Option<u32>,
+    register: Ids,
+    administer: bool,
+    pub(crate) class: u16,
+}
+
+fn need(is_held: bool, permission: &'static str, what: &'static str, id: u32) -> Result<(), Refusal> {
+    if is_held { Ok(()) } else { Err(Refusal::NotPermitted { permission, what, id }) }
+}
+
+fn has(ids: &Ids, id: u32) -> bool {
+    ids.as_ref().is_none_or(|ids| ids.contains(&id))
+}
+
+impl Permissions {
+    /// Checks a request, except for the schemas of its records, and for subscriptions.
+    pub(crate) fn check(&self, ask: &Ask<'_>, ledger: &Ledger) -> Result<(), Refusal> {
+        match ask {
+            _ if self.administer => Ok(()),
+            Ask::Batch(batch) if batch.kind == BatchKind::Outputs => self.check_run(batch.source),
+            Ask::Batch(batch) => {
+                need(batch.extra == 0 || has(&self.ask, batch.extra), "ask", "service", batch.extra)?;
+                self.check_session(batch.source, ledger)
+            }
+            Ask::Open(open) => {
+                need(self.has_sessions(), "publish", "a session of class", self.class.into())?;
+                need(open.group == 0 || has(&self.groups, open.group), "groups", "group", open.group)?;
+                need(
+                    open.name.starts_with(&self.sessions),
+                    "sessions",
+                    "this name in class",
+                    self.class.into(),
+                )
+            }
+            Ask::Close { session, .. } | Ask::KeepAlive { session, .. } => {
+                self.check_session(*session, ledger)
+            }
+            Ask::Command(command) => self.check_command(command),
+            Ask::Query(query) => need(has(&self.ask, query.service), "ask", "service", query.service),
+            Ask::Serve(serve) => self.check_run(serve.service),
+            // The last two have an effect only after an offer.
+            Ask::Subscribe { .. }
+            | Ask::Unsubscribe
+            | Ask::Locate
+            | Ask::ReadLocally
+            | Ask::QueryAnswer(_)
+            | Ask::Halted { .. } => Ok(()),
+        }
+    }
+
+    /// Checks the schema of a message or output.
+    #[inline]
+    pub(crate) fn check_schema(&self, schema: u16) -> Result<(), Refusal> {
+        need(self.administer || has(&self.publish, schema.into()), "publish", "schema", schema.into())
+    }
+
+    /// Whether an identity that reads only some services gets this frame. Progress shows a caller that no further answer follows.
+    pub(crate) fn shows(&self, frame: &FrameFields) -> bool {
+        matches!(frame.kind, FrameKind::Output | FrameKind::Progress) && has(&self.read, frame.source_id)
+    }
+
+    fn has_sessions(&self) -> bool {
+        self.run.is_none()
+            && [&self.publish, &self.ask].iter().any(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()))
+    }
+
+    /// Every reader knows the ids and epochs of all sessions, so they prove nothing. The core refuses an unknown session.
+    fn check_session(&self, session: u32, ledger: &Ledger) -> Result<(), Refusal> {
+        let is_own = |(name, class): (&str, u16)| {
+            self.has_sessions() && class == self.class && name.starts_with(&self.sessions)
+        };
+        need(ledger.session_name_and_class(session).is_none_or(is_own), "sessions", "session", session)
+    }
+
+    fn check_run(&self, service: u32) -> Result<(), Refusal> {
+        need(self.run == Some(service), "run", "service", service)
+    }
+
+    fn check_command(&self, command: &Command<'_>) -> Result<(), Refusal> {
+        use FrameKind::{
+            DivergenceReport, OutputEnd, Progress, SchemaRegistration, ServiceRegistration, SnapshotMarker,
+        };
+        match FrameKind::try_from(command.kind) {
+            Ok(OutputEnd | Progress | DivergenceReport | ServiceRegistration | SnapshotMarker) => {
+                self.check_run(command.source_id)
+            }
+            Ok(SchemaRegistration) => {
+                let Body::Schema(schema) = Body::decode(SchemaRegistration, command.body)? else {
+                    unreachable!("each kind has one body")
+                };
+                let id = schema.id;
+                match schema.owner {
+                    SchemaOwner::Service(service) => self.check_run(service).and(self.check_schema(id)),
+                    SchemaOwner::Class(_) => {
+                        need(has(&self.register, id.into()), "register", "schema", id.into())
+                    }
+                }
+            }
+            _ => need(false, "administer", "frames of kind", command.kind.into()),
+        }
+    }
+}

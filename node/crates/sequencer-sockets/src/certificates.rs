@@ -1,0 +1,110 @@
+//! Certificates of one identity, from a directory with `ca.crt`, `tls.crt` and `tls.key`.
+//!
+//! The first DNS name of a certificate is `IDENTITY.DOMAIN`. Both sides of a connection need the same domain, so clusters can share a CA. Nodes have the
+//! identity `members`.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
+
+/// Identity of all nodes of a cluster.
+pub const MEMBERS: &str = "members";
+
+/// A file in a directory of certificates is missing or invalid.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{file} cannot be used for TLS: {source}. The directory needs ca.crt, tls.crt and its unencrypted key tls.key, all as PEM"
+)]
+pub struct CertificateError {
+    file: PathBuf,
+    source: Box<dyn Error + Send + Sync>,
+}
+
+/// See the module's description.
+#[derive(Debug)]
+pub struct Certificates {
+    /// Identity in the certificate.
+    pub identity: String,
+    /// Domain in the certificate.
+    pub domain: String,
+    members: ServerName<'static>,
+    client: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
+}
+
+impl Certificates {
+    /// Reads a directory.
+    ///
+    /// # Errors
+    /// [`CertificateError`].
+    pub fn load(directory: &Path) -> Result<Arc<Self>, CertificateError> {
+        let mut file = PathBuf::new();
+        Self::read(|name| {
+            file = directory.join(name);
+            // Editors on Windows add a byte-order mark.
+            std::fs::read(&file).map(|pem| pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem).to_vec())
+        })
+        .map(Arc::new)
+        .map_err(|source| CertificateError { file, source })
+    }
+
+    fn read(
+        mut file: impl FnMut(&str) -> std::io::Result<Vec<u8>>,
+    ) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        // AES-128 is the fastest on processors with AES instructions.
+        let cipher_suites = vec![
+            ring::cipher_suite::TLS13_AES_128_GCM_SHA256,
+            ring::cipher_suite::TLS13_AES_256_GCM_SHA384,
+            ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+        ];
+        #[expect(
+            deprecated,
+            reason = "ring has no post-quantum key exchange, but is small and quick to build"
+        )]
+        let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
+        let mut roots = RootCertStore::empty();
+        for authority in CertificateDer::pem_slice_iter(&file("ca.crt")?) {
+            roots.add(authority?)?;
+        }
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), Arc::clone(&provider))
+                .build()?;
+        let chain = CertificateDer::pem_slice_iter(&file("tls.crt")?).collect::<Result<Vec<_>, _>>()?;
+        let (identity, domain) =
+            chain.first().and_then(name_of).ok_or("it has no DNS name of the form IDENTITY.DOMAIN")?;
+        let members = ServerName::try_from(format!("{MEMBERS}.{domain}"))?;
+        let key = PrivateKeyDer::from_pem_slice(&file("tls.key")?)?;
+        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain.clone(), key.clone_key())?;
+        let mut server = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(chain, key)?;
+        // A resumed session would outlive its certificate.
+        server.send_tls13_tickets = 0;
+        Ok(Self { identity, domain, members, client: Arc::new(client), server: Arc::new(server) })
+    }
+
+    pub(crate) fn dial(&self) -> Result<rustls::Connection, rustls::Error> {
+        ClientConnection::new(Arc::clone(&self.client), self.members.clone()).map(Into::into)
+    }
+
+    pub(crate) fn accept(&self) -> Result<rustls::Connection, rustls::Error> {
+        ServerConnection::new(Arc::clone(&self.server)).map(Into::into)
+    }
+}
+
+/// Returns identity and domain.
+pub(crate) fn name_of(certificate: &CertificateDer<'_>) -> Option<(String, String)> {
+    let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+    let (identity, domain) = certificate.valid_dns_names().next()?.split_once('.')?;
+    Some((identity.to_owned(), domain.to_owned()))
+}

@@ -1,0 +1,72 @@
+"""A cluster of the release changes to TLS under load, while one member is down."""
+
+from pathlib import Path
+
+import msgspec
+import pytest
+from dev_cluster import wait_for
+from process.load import Load
+from process.secure_cluster import Certificates
+from released.build import CURRENT, Build
+from released.mixed_cluster import MixedCluster, run_command
+from sequencer.cli.admin_client import AdminClient
+
+TOKEN = 32 * "t"
+
+
+class WithToken(MixedCluster):
+    """Members with an admin token, as in Kubernetes."""
+
+    def admin(self, node: int) -> AdminClient:
+        """Return a client without TLS."""
+        return AdminClient(self.configs[node].admin, token=TOKEN)
+
+
+def test_members_switch_first_and_programs_when_the_administrator_says_so(
+    tmp_path: Path, released: Build, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    certificates = Certificates(tmp_path / "tls")
+    monkeypatch.setenv(
+        "SEQUENCER_NODE_TLS_DIR",
+        certificates.write("members", "plain_members = [1, 2, 3]\nplain_programs = true"),
+    )
+    (tmp_path / "token").write_text(TOKEN)
+    cluster = WithToken(tmp_path, dict.fromkeys((1, 2, 3), released))
+    for config in list(cluster.configs.values()):
+        cluster.configure(msgspec.structs.replace(config, admin_token_file=str(tmp_path / "token")))
+
+    def allow(rules: str) -> None:
+        certificates.write("members", rules)
+        for node in (1, 2):
+            cluster.wait_for_log(node, certificates.digest)
+
+    def has_plain_members(count: int) -> bool | None:
+        found = [
+            status.tls.plain_members for node in (1, 2) if (status := cluster.status(node)) and status.tls
+        ]
+        return found == [count, count] or None
+
+    publish = ("publish", "old", "--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
+    with cluster:
+        cluster.wait_until_all_agree()
+        with Load(cluster, rate_per_s=100) as load:
+            cluster.replace(2, CURRENT)
+            cluster.wait_until_caught_up(2)
+            cluster.replace(1, CURRENT)
+            cluster.wait_until_caught_up(1)
+            cluster.kill(3)
+            allow("plain_members = [3]\nplain_programs = true")
+            cluster.start(3)
+            cluster.wait_until_caught_up(3)
+            wait_for(lambda: has_plain_members(1), "only the old member without TLS")
+            allow("plain_programs = true")
+            wait_for(lambda: has_plain_members(0), "the exclusion of the old member")
+            cluster.replace(3, CURRENT)
+            cluster.wait_until_caught_up(3)
+            load.finish("switch to TLS")
+        cluster.start(1, 2, 3)
+        cluster.wait_until_all_agree()
+        assert run_command(released, publish).returncode == 0
+        allow("")
+        cluster.wait_for_log(3, certificates.digest)
+        assert "requires TLS" in run_command(released, publish).stderr
