@@ -38,11 +38,11 @@ class Members:
         self.addresses = dict(addresses)
         self._pods = dict(pods)
         self._admin = dict(admin)
+        self._selector = selector
 
     def admin(self, member: int) -> AdminClient:
         """Return a client for the admin endpoint of a member."""
         return self._admin[member]
-        self._selector = selector
 
     def status(self, member: int) -> NodeStatus | None:
         """Return the status of a member; None if it does not answer."""

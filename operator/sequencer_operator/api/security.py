@@ -114,8 +114,8 @@ class TlsStatus(Model):
     """Observed state of encryption."""
 
     state: TlsState
-    """`Starting`: no member has answered yet. `Plain`: members accept each other without TLS. `Upgraded`: they did so
-    earlier. `Encrypted`: they never did."""
+    """`Starting`: the members have not answered yet. `Plain`: members accept each other without TLS. `Upgraded`:
+    they did so earlier. `Encrypted`: they never did."""
     expires_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
     """Earliest expiry of a certificate."""
     identities: dict[str, str] = {}

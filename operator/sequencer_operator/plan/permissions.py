@@ -24,8 +24,12 @@ def next_state(facts: ClusterFacts, identity: Identity) -> TlsState:
     """Return the state of encryption according to the answers of the members."""
     if facts.tls is None:
         return "Plain"
-    if identity.tls == "Starting" and facts.nodes:
-        return "Encrypted" if any(node.tls_digest for node in facts.nodes.values()) else "Plain"
+    if identity.tls == "Starting":
+        if any(node.tls_digest for node in facts.nodes.values()):
+            return "Encrypted"
+        # Another process may answer at the port of a member, whose pod then cannot start.
+        old = [member for member, pod in facts.pods.items() if pod.is_ready and member in facts.nodes]
+        return "Plain" if 2 * len(old) > len(identity.members) else "Starting"
     nodes = [facts.nodes.get(member.id) for member in identity.members]
     have_switched = all(
         node

@@ -224,3 +224,15 @@ def test_plain_members_are_accepted_until_all_have_switched_and_never_again() ->
         "main", "trading", facts.spec.tls, upgraded, tls_secret(world.objects["Secret", "main-tls-operator"])
     )
     assert [scheme for scheme, _ in channel.ways_to("members")] == ["https"]
+
+
+def test_one_answer_without_tls_does_not_open_a_new_cluster() -> None:
+    world = Secrets()
+    facts, new = world.facts(), replace(world.identity, tls="Starting")
+    assert next_state(facts, new) == "Plain"
+    assert next_state(replace(facts, pods={}), new) == "Starting"
+    assert next_state(replace(facts, nodes={1: facts.nodes[1]}), new) == "Starting"
+    assert (
+        next_state(replace(facts, nodes=facts.nodes | {1: replace(facts.nodes[1], tls_digest="d")}), new)
+        == "Encrypted"
+    )

@@ -852,8 +852,8 @@ spec:
                 description: State of encryption; absent if it is disabled.
                 properties:
                   state:
-                    description: '`Starting`: no member has answered yet. `Plain`: members accept each other without TLS.
-                      `Upgraded`: they did so earlier. `Encrypted`: they never did.'
+                    description: '`Starting`: the members have not answered yet. `Plain`: members accept each other without
+                      TLS. `Upgraded`: they did so earlier. `Encrypted`: they never did.'
                     enum:
                     - Starting
                     - Plain
