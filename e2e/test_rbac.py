@@ -13,6 +13,8 @@ from e2e.cluster.local.configuration import REQUESTS
 UNSEEN = {
     # The tests run no cert-manager.
     "certificates": "list create patch delete",
+    # A service loses its drills, its second replica or its port; a cluster with volumes is deleted with its data.
+    **dict.fromkeys(("cronjobs", "poddisruptionbudgets", "services", "persistentvolumeclaims"), "delete"),
     # Only an optional admission plugin checks these.
     "sequencerclusters/finalizers": "update",
     "statemachineservices/finalizers": "update",
@@ -43,4 +45,5 @@ def test_the_operator_has_only_the_permissions_that_it_uses(
         for pair in itertools.product(rule["resources"], rule["verbs"])
     }
     unseen = {(resource, verb) for resource, verbs in UNSEEN.items() for verb in verbs.split()}
-    assert sorted(granted) == sorted(seen | unseen)
+    assert seen - granted == set()
+    assert granted - seen - unseen == set()

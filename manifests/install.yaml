@@ -1618,6 +1618,11 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - sequencer.dev
+  resources:
+  - sequencerclusters
+  verbs:
   - patch
 - apiGroups:
   - sequencer.dev

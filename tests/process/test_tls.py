@@ -158,6 +158,8 @@ def test_administration_is_logged_with_its_identity(
     with pytest.raises((RefusedError, FailedError), match="'monitor' lacks the permission `administer`"):
         monitor.send("POST", "/v1/leader/transfer", {})
     options = ("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
+    monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("feed"))
+    assert sequencer("publish", "no administration", *options).returncode == 0
     monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("divider"))
     assert "`administer`" in sequencer("service", "skip", "divider", "4096", *options).stderr
     monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("operator"))

@@ -14,7 +14,11 @@ rules:
   # The operator's own resources. It never creates or deletes them.
   - apiGroups: [sequencer.dev]
     resources: [sequencerclusters, statemachineservices]
-    verbs: [get, list, watch, patch]
+    verbs: [get, list, watch]
+  # Finalizers.
+  - apiGroups: [sequencer.dev]
+    resources: [sequencerclusters]
+    verbs: [patch]
   - apiGroups: [sequencer.dev]
     resources: [sequencerclusters/status, statemachineservices/status]
     verbs: [patch]

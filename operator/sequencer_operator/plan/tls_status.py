@@ -23,7 +23,8 @@ def tls_status(facts: ClusterFacts, identity: Identity) -> TlsStatus | None:
         known = {
             name: digest(one)
             for name, one in read_permissions(tls.secrets[MEMBERS].rules).items()
-            if name in tls.secrets
+            # A removed identity loses its Secret before the members forget it.
+            if name in tls.secrets or name not in tls.permissions
         }
     ends = [write_time(end) for one in tls.secrets.values() if (end := one.pair.expires_at)]
     return TlsStatus(state=identity.tls, expires_at=min(ends, default=None), identities=known)

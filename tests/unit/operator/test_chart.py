@@ -171,7 +171,10 @@ def installed() -> list[dict[str, Any]]:
 
 def test_the_operator_may_do_what_it_does_and_no_more() -> None:
     rules = next(one for one in installed() if one["kind"] == "ClusterRole")["rules"]
-    granted = {resource: set(one["verbs"]) for one in rules for resource in one["resources"]}
+    granted: dict[str, set[str]] = {}
+    for one in rules:
+        for resource in one["resources"]:
+            granted.setdefault(resource, set()).update(one["verbs"])
     assert all("*" not in verbs for verbs in granted.values())
     assert granted["secrets"] == {"get", "create", "patch", "delete"}
     assert granted["nodes"] == {"list"}

@@ -1,7 +1,7 @@
 //! Readers on a node's host follow the log in its files, so that the node copies no frames for them.
 //!
 //! 1. The node keeps the start and the readable end of its log in shared memory, and signals each new end on one eventfd for all readers ([`SharedLog`]).
-//! 2. A reader gets both descriptors from a Unix socket of the node ([`TailRequest`]). The memory is sealed against writes of readers.
+//! 2. A reader gets both descriptors from a Unix socket of the node ([`TailRequest`]). It can write to neither.
 //! 3. The reader copies frames out of the segments, and then verifies the copy ([`Tail`]). It holds no lease, so it never delays a trim.
 //!
 //! Invariant: a reader gets only committed frames, in order and without a gap.
@@ -36,5 +36,6 @@ fn abstract_address(token: u64) -> io::Result<SocketAddr> {
 }
 
 fn is_same_user(stream: &UnixStream) -> bool {
-    rustix::net::sockopt::socket_peercred(stream).is_ok_and(|peer| peer.uid == rustix::process::geteuid())
+    use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+    getsockopt(stream, PeerCredentials).is_ok_and(|peer| peer.uid() == rustix::process::geteuid().as_raw())
 }

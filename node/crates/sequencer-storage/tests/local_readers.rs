@@ -135,3 +135,24 @@ fn a_reader_refuses_the_socket_or_the_directory_of_another_node() {
         assert_eq!(request.receive().is_ok(), is_right);
     }
 }
+
+#[test]
+fn each_new_end_wakes_a_reader_which_cannot_disturb_the_signal() {
+    use rustix::event::{Timespec, epoll};
+    let directory = TempDir::new().unwrap();
+    let mut shared = SharedLog::create(directory.path(), token(), None).unwrap();
+    let (tail, poll) = (attach(&shared), epoll::create(epoll::CreateFlags::CLOEXEC).unwrap());
+    assert!(rustix::io::write(&tail, &(u64::MAX - 1).to_ne_bytes()).is_err());
+    epoll::add(&poll, &tail, epoll::EventData::new_u64(0), epoll::EventFlags::IN | epoll::EventFlags::ET)
+        .unwrap();
+    let wakes = || {
+        epoll::wait(&poll, &mut [std::mem::MaybeUninit::uninit()], Some(&Timespec::default()))
+            .unwrap()
+            .0
+            .len()
+    };
+    for end in [8, 16, 24] {
+        shared.publish(Position::START, Position(end), true);
+        assert_eq!((wakes(), wakes()), (1, 0));
+    }
+}

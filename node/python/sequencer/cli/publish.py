@@ -11,7 +11,9 @@ from uuid import uuid4
 import msgspec
 import typer
 
+from sequencer._native import certified_name
 from sequencer._text_files import marked_encoding
+from sequencer._tls import own_directory
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import ExitCode, FailedError
 from sequencer.cli.frames import decoded
@@ -67,7 +69,8 @@ def publish(
     if message_type is not None and schema:
         raise typer.BadParameter("--type and --schema cannot be combined: the class declares its schema.")
     struct = None if message_type is None else load_message_class(message_type)
-    name = session or f"publish-{uuid4().hex[:12]}"
+    prefix = f"{certified_name(own_directory())[0]}/" if own_directory() else ""
+    name = session or f"{prefix}publish-{uuid4().hex[:12]}"
     teller = Teller(output)
     batches: Iterable[list[bytes]] = [[text.encode("utf-8", "surrogateescape") for text in texts]]
     if texts == ["-"]:

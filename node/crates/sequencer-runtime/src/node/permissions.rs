@@ -48,7 +48,7 @@ impl Permissions {
                 need(
                     open.name.starts_with(&self.sessions),
                     "sessions",
-                    "this name in class",
+                    "a name without its prefix (by default `IDENTITY/`) in class",
                     self.class.into(),
                 )
             }

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
-use rustix::event::{EventfdFlags, eventfd};
+use rustix::event::{EventfdFlags, epoll, eventfd};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use sequencer_wire::Position;
 
@@ -22,6 +22,8 @@ pub struct SharedLog {
     page: Page,
     memory: OwnedFd,
     signal: OwnedFd,
+    /// An epoll of `signal`, for readers. With the eventfd itself, they could fill it and make the writes of the node block.
+    watch: OwnedFd,
     signalled: Position,
     listeners: Vec<UnixListener>,
     directory: String,
@@ -45,8 +47,10 @@ impl SharedLog {
         }
         listeners.iter().try_for_each(|listener| listener.set_nonblocking(true))?;
         let signal = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        let watch = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        epoll::add(&watch, &signal, epoll::EventData::new_u64(0), epoll::EventFlags::IN)?;
         let directory = directory.canonicalize()?.display().to_string();
-        Ok(Self { page, memory, signal, signalled: Position::START, listeners, directory })
+        Ok(Self { page, memory, signal, watch, signalled: Position::START, listeners, directory })
     }
 
     /// Token and absolute path that a reader needs for its [`super::TailRequest`].
@@ -87,7 +91,7 @@ impl SharedLog {
     }
 
     fn send_descriptors(&self, stream: &UnixStream) {
-        let descriptors = [self.memory.as_fd(), self.signal.as_fd()];
+        let descriptors = [self.memory.as_fd(), self.watch.as_fd()];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&descriptors));

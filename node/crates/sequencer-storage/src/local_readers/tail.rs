@@ -70,7 +70,7 @@ impl AsFd for TailRequest {
     }
 }
 
-/// Reader of a running node's log. An edge-triggered poll of its descriptor reports each new end. Never read from the descriptor: all readers share it.
+/// Reader of a running node's log. An edge-triggered poll of its descriptor reports each new end.
 pub struct Tail {
     page: Page,
     signal: OwnedFd,
