@@ -20,7 +20,7 @@ from e2e.faulty_nodes import load_faulty, load_released
 from e2e.images import image_named
 from e2e.installation import Installation
 from e2e.namespaces import Namespace
-from e2e.operated_cluster import OperatedCluster, new_cluster
+from e2e.operated_cluster import OperatedCluster, Resource, new_cluster
 from e2e.soak import trade_and_audit
 from e2e.waits import Events
 
@@ -171,6 +171,9 @@ def test_the_release_can_come_back_until_the_upgrade_is_finalized(
 ) -> None:
     released = load_released(provider)
     cluster = new_cluster(namespace, image=released)
+    service = Resource(namespace, "statemachineservice", "risk")
+    service.apply({"clusterRef": "main", "image": SERVICE.reference, "entrypoints": ["exchange.risk:Risk"]})
+    service.wait_for("Ready")
     with Load(cluster, rate_per_s=340, client=cluster.client) as load:
         for image, supported in ((NODE.reference, 2), (released, 1), (NODE.reference, 2)):
             cluster.resource.patch({"image": image})
@@ -184,10 +187,12 @@ def test_the_release_can_come_back_until_the_upgrade_is_finalized(
         assert cluster.uids() == before
         cluster.resource.patch({"image": NODE.next_reference})
         ends_with(cluster, NODE.next_reference)
-        load.finish("upgrade from the release, back, and again")
+        load.finish("upgrade from the release, back, and again", with_others=True)
     assert cluster.resource.condition("Encrypted")["reason"] == "PlainPrograms"
     cluster.resource.patch({"tls": {"plainPrograms": False}})
     cluster.resource.wait_for_condition("Encrypted", "True")
     with pytest.raises((RefusedError, FailedError), match="requires TLS"):
         cluster.admin(1).status()
     OperatedCluster(namespace, "main").wait_until_all_agree()
+    namespace.wait_for_pods("sequencer.dev/tls=required", 2)
+    service.wait_for("Ready")
