@@ -99,7 +99,15 @@ class GatewayProcess:
 
     def wait_for_text(self, text: str, count: int = 1) -> None:
         """Wait until the log output contains a text `count` times."""
-        wait_for(lambda: True if self.text().count(text) >= count else None, f"{text!r} in {self._log}")
+
+        def look() -> bool | None:
+            has_ended = self.process.poll() is not None
+            if self.text().count(text) >= count:
+                return True
+            assert not has_ended, f"{self.name} has ended without {text!r}:\n{self.text()[-2000:]}"
+            return None
+
+        wait_for(look, f"{text!r} in {self._log}")
 
     def _start(self) -> subprocess.Popen[bytes]:
         with self._log.open("ab") as log:

@@ -5,6 +5,8 @@ Input: options and handwritten files; no node runs.
 
 import json
 import socket
+import subprocess
+import sys
 from pathlib import Path
 from uuid import UUID
 
@@ -82,6 +84,17 @@ def test_free_ports_are_free_and_different() -> None:
     for port in ports:
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", port))
+
+
+def test_a_free_port_goes_to_nobody_else_before_its_server_listens() -> None:
+    mine = set(free_ports(60))
+    program = "from sequencer.cli.local_setup import free_ports; print(*free_ports(900))"
+    theirs = set(map(int, subprocess.check_output([sys.executable, "-c", program]).split()))
+    for _ in range(2000):
+        with socket.socket() as other:
+            other.bind(("127.0.0.1", 0))
+            theirs.add(other.getsockname()[1])
+    assert not mine & theirs
 
 
 def test_ends_are_described() -> None:

@@ -1,8 +1,11 @@
 """Creates a local cluster: new identities, free ports, and a configuration and an initialised log for each node."""
 
 import contextlib
+import os
+import random
 import socket
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 from uuid import UUID, uuid4
@@ -27,6 +30,10 @@ HOST = "127.0.0.1"
 RESERVE_BYTES = 256 * MIB
 """Smaller than the default, because disks of developers are fuller than those of servers."""
 
+_PORTS = range(10_000, 20_000)
+"""Below the ports that the kernel gives to other sockets, which could take one while its node is not running."""
+_CLAIMS_KEPT = 64
+_claims: deque[int] = deque()
 _HEAD = "# Written by `sequencer dev`; docs/reference/node-config.md describes the fields.\n"
 
 
@@ -155,20 +162,28 @@ def _check_wishes(directory: Path, cluster: LocalCluster, wishes: Wishes) -> Non
 
 
 def free_ports(count: int) -> list[int]:
-    """Return different ports that are currently free.
+    """Return different ports that are free, and that no other call returns for now, in any process.
 
     Raises:
         FailedError: There are not enough free ports.
     """
-    with contextlib.ExitStack() as stack:
-        try:
-            return [stack.enter_context(_bound()) for _ in range(count)]
-        except OSError as error:
-            raise FailedError(f"There are not {count} free ports on {HOST}: {error.strerror}.") from error
+    ports: list[int] = []
+    # A seed that the program has set would make all its processes try the same ports.
+    candidates = iter(random.Random().sample(_PORTS, len(_PORTS)))  # noqa: S311  # not a secret
+    while len(ports) < count:
+        if (port := next(candidates, None)) is None:
+            raise FailedError(f"There are not {count} free ports on {HOST}. Name some with `--base-port`.")
+        with contextlib.suppress(OSError):
+            _claim(port)
+            ports.append(port)
+    return ports
 
 
-@contextlib.contextmanager
-def _bound() -> Iterator[int]:
-    with socket.socket() as taken:
-        taken.bind((HOST, 0))
-        yield taken.getsockname()[1]
+def _claim(port: int) -> None:
+    """Check that a TCP port is free, and keep the UDP port of that number as a lock against other calls."""
+    with socket.socket(type=socket.SOCK_DGRAM) as lock, socket.socket() as probe:
+        lock.bind((HOST, port))
+        probe.bind((HOST, port))
+        _claims.append(lock.detach())
+    if len(_claims) > _CLAIMS_KEPT:
+        os.close(_claims.popleft())
