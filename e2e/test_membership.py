@@ -16,7 +16,6 @@ from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.operated_cluster import OperatedCluster, new_cluster
 
-PORT = 20000
 STEP_S = 0.005
 
 
@@ -26,7 +25,8 @@ def test_members_join_and_leave_while_a_client_publishes(
     assert operator.holder()
     first = new_cluster(namespace, replicas=1)
     # Any Kubernetes node may have a member, always at the same port.
-    addresses = [f"{node.address}:{PORT}" for node in kube_nodes]
+    port = first.addresses[1].rpartition(":")[2]
+    addresses = [f"{node.address}:{port}" for node in kube_nodes]
     with Publishing(first.client_at(addresses)) as publishing:
         namespace.run("annotate", "seq", "main", "sequencer.dev/replace=1")
         moved = wait_for_members(first, {2})

@@ -5,11 +5,16 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
 
+import msgspec
 from dev_cluster import WAIT_S, wait_for
 from process.harness import Cluster
 from process.service_processes import TESTS
+from released.bank import PAID, REFUSED, REMIND_EVERY, REMINDER
 from released.build import Build
 from released.mixed_cluster import JsonLines
+from sequencer import _native
+from sequencer.errors import CorruptionError
+from sequencer.types import Position, Term
 
 
 class PayerRecord:
@@ -82,16 +87,35 @@ class PayerProcess(PayerRecord):
         assert not (failed := self.events("failed")), failed[:3]
 
     def stop_paying(self) -> None:
-        """Stop publishing, and wait until every payment is acknowledged."""
+        """Stop publishing, and wait until every payment is acknowledged, answered and, if due, reminded of."""
         assert self._process.stdin is not None
         self._process.stdin.write(b"stop\n")
         self._process.stdin.flush()
 
         def look() -> bool | None:
             self.check()
-            return True if self.events("finished") else None
+            finished = self.events("finished")
+            return True if finished and self._has_outputs_for(finished[0]["published"]) else None
 
         wait_for(look, f"an answer for each payment of {self.name}")
+
+    def _has_outputs_for(self, payments: int) -> bool:
+        """Return whether the payer has read the last reminder, and the reply to its last payment."""
+        try:
+            frames = _native.decode_frames(self.log(), at=Position(0), previous_term=Term(0))
+        except CorruptionError:
+            return False  # The payer is in the middle of a write.
+        newest = dict.fromkeys((PAID, REFUSED, REMINDER), 0)
+        due = 0
+        for frame in frames:
+            if (
+                frame.schema_id in newest
+                and (told := msgspec.msgpack.decode(frame.payload))["account"] == self.name
+            ):
+                newest[frame.schema_id] = told["number"]
+                if frame.schema_id == PAID and told["number"] % REMIND_EVERY == 0:
+                    due = told["number"]
+        return max(newest.values()) == payments and newest[REMINDER] == due
 
     def wait_until_read(self, end: int) -> None:
         """Wait until the payer has read the log up to a position."""
