@@ -8,9 +8,13 @@ from pathlib import Path
 from uuid import uuid4
 
 import aiohttp
+import pytest
+from dev_cluster import WAIT_S
 from process.harness import Cluster
+from sequencer.client import Client
+from sequencer.types import FrameKind, Position
 from sequencer_operator.apply.orders import Leases, Orders
-from sequencer_operator.node_admin import NodeAdmin
+from sequencer_operator.node_admin import NodeAdmin, OrderRefusedError
 from sequencer_operator.plan.actions import ChangeMember, MemberChange, Reason
 
 
@@ -52,4 +56,28 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
             assert (await NodeAdmin(session).read_all(admin, token=""))[first].cluster_version == 2
 
     with Cluster(tmp_path) as cluster:
+        asyncio.run(story(cluster))
+
+
+def test_commands_go_on_after_the_lease_has_expired_in_a_quiet_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story(cluster: Cluster) -> None:
+        admin, leader = {node: config.admin for node, config in cluster.configs.items()}, cluster.leader()
+        client = Client(list(cluster.addresses.values()), cluster=cluster.name)
+        async with aiohttp.ClientSession() as session, client, asyncio.timeout(WAIT_S):
+            orders = Orders(
+                NodeAdmin(session), Leases(), cluster=cluster.name, epoch=1, endpoints=admin, token=""
+            )
+            with monkeypatch.context() as short:
+                short.setattr("sequencer_operator.node_admin.LEASE_TIMEOUT_MS", 1500)
+                await orders.fence(leader)
+            await anext(client.subscribe(Position(0), kinds=[FrameKind.SESSION_CLOSE]))
+            with pytest.raises(OrderRefusedError, match="idle"):
+                await orders.finalize(leader=leader, version=2)
+            await orders.finalize(leader=leader, version=2)
+            assert (await NodeAdmin(session).read_all(admin, token=""))[leader].cluster_version == 2
+
+    with Cluster(tmp_path) as cluster:
+        cluster.wait_until_all_agree()
         asyncio.run(story(cluster))

@@ -16,7 +16,7 @@ logger = logging.getLogger(__name__)
 
 # Another operator has taken the lease, or it has expired. This process takes it again only while it holds the
 # Kubernetes Lease.
-_LEASE_IS_GONE = {"stale_epoch", "session_closed", "unknown_session", "not_open"}
+_LEASE_IS_GONE = {"stale_epoch", "session_expired", "unknown_session"}
 
 
 class Leases:
