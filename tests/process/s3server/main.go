@@ -39,6 +39,8 @@ func main() {
 		MaxConnections:    1000,
 		MaxRequests:       1000,
 		MultipartMaxParts: 10000,
+		// The cache would be pruned in a busy loop, because its interval has no default.
+		IAMCacheDisable: true,
 	}
 	if err := embedgw.RunVersityGW(ctx, backend, config); err != nil {
 		log.Fatal(err)
