@@ -1,7 +1,9 @@
-"""Compares the permissions of the operator with its requests during other tests, from the API server's audit log."""
+"""Checks the requests of the operator during other tests, from the API server's audit log."""
 
 import itertools
 import json
+from collections import Counter
+from typing import Any
 
 import pytest
 import yaml
@@ -22,21 +24,29 @@ UNSEEN = {
 """Permissions for situations that no end-to-end test creates."""
 
 
-def test_the_operator_has_only_the_permissions_that_it_uses(
-    kubectl: Kubectl, request: pytest.FixtureRequest
-) -> None:
+@pytest.fixture
+def requests(kubectl: Kubectl, request: pytest.FixtureRequest) -> list[dict[str, Any]]:
     logs = list(kubectl.kubeconfig.parent.glob(REQUESTS.replace(".", "*.")))
     if not logs or request.config.option.keyword:
         pytest.skip("needs other tests before it, and the audit log of the provider `local`")
+    events = (json.loads(line) for log in logs for line in log.read_text().split("\n")[:-1])
+    return [event for event in events if "objectRef" in event]
+
+
+def test_the_operator_writes_no_object_again_and_again(requests: list[dict[str, Any]]) -> None:
+    applied = Counter(one["requestURI"] for one in requests if "force=true" in one["requestURI"].lower())
+    assert 0 < max(applied.values()) <= 30, applied.most_common(3)
+
+
+def test_the_operator_has_only_the_permissions_that_it_uses(requests: list[dict[str, Any]]) -> None:
     seen = set()
-    for line in (line for log in logs for line in log.read_text().split("\n")[:-1]):
-        event = json.loads(line)
-        if (target := event.get("objectRef")) is not None:
-            resource = "/".join(target[key] for key in ("resource", "subresource") if key in target)
-            seen.add((resource, event["verb"]))
-            # Server-side apply needs this permission for a new object.
-            if event.get("responseStatus", {}).get("code") == 201:
-                seen.add((resource, "create"))
+    for event in requests:
+        target = event["objectRef"]
+        resource = "/".join(target[key] for key in ("resource", "subresource") if key in target)
+        seen.add((resource, event["verb"]))
+        # Server-side apply needs this permission for a new object.
+        if event.get("responseStatus", {}).get("code") == 201:
+            seen.add((resource, "create"))
     manifests = yaml.safe_load_all((REPOSITORY / "manifests" / "install.yaml").read_text("utf-8"))
     granted = {
         pair

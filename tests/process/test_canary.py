@@ -14,14 +14,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from dev_cluster import WAIT_S, wait_for
+from dev_cluster import WAIT_S, sequencer, wait_for
 from process.harness import Cluster
-from process.service_processes import Asker, ReplicaProcess, change_service
+from process.service_processes import TESTS, Asker, ReplicaProcess, change_service
 from process.test_promotion import audit, under_load
+from sequencer.backup import LogArchive
 from sequencer.cli.exits import ExitCode
+from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.service.canary_report import REPORT, read_report
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, Position, Term
 from service_machines import Echo, Next
 
 CONTINUED = ("--version", "2", "--previous", "1=service_machines:Echo")
@@ -62,8 +64,9 @@ def promote(cluster: Cluster, *arguments: str) -> None:
 
 
 def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_replicas_are_killed(
-    cluster: Cluster,
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.chdir(TESTS)
     asker = Asker(cluster, "both")
     with contextlib.ExitStack() as stack:
         old = [stack.enter_context(ReplicaProcess(cluster, "both", replica)) for replica in (1, 2)]
@@ -114,6 +117,14 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
     )
     assert report.is_equal, report
     assert report.outputs
+    store = str(cluster.directory / "store")
+    LogArchive(ObjectStore(store), cluster=cluster.name).save(
+        cluster.read_from_disk(1, report.end), Position(0), Term(0)
+    )
+    drill = sequencer(
+        "backup", "drill", "service_machines:Next", "--name", "both", "--store", store, *CONTINUED
+    )
+    assert "All equal" in drill.stdout, drill.stderr
 
 
 def test_a_version_that_answers_differently_is_shown_and_not_promoted(cluster: Cluster) -> None:

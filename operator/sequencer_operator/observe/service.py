@@ -14,7 +14,7 @@ from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
 from sequencer_operator.observe.objects import owner_of, pod_facts, set_facts
 from sequencer_operator.observe.tls import tls_secret
-from sequencer_operator.plan.canary import active_version, canary_gates
+from sequencer_operator.plan.canary import canary_gates
 from sequencer_operator.plan.facts import CanaryFacts, Lane, OtherVersion, PodFacts, ServiceFacts
 from sequencer_operator.plan.identity import parse_identity
 from sequencer_operator.plan.names import (
@@ -37,6 +37,7 @@ from sequencer_operator.plan.permissions import (
 )
 from sequencer_operator.plan.service_command import METRICS_PORT
 from sequencer_operator.plan.versions import (
+    active_version,
     expected_arguments,
     gate_arguments,
     next_lane,

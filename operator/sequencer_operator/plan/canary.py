@@ -14,9 +14,10 @@ from typing import Final, Literal
 from sequencer_operator.api.service import ActiveVersion, Approval, CanaryStatus, ServiceKind
 from sequencer_operator.plan.actions import Action, DeleteObject, PatchObject, Reason, SwitchVersion
 from sequencer_operator.plan.conditions import Claim
-from sequencer_operator.plan.facts import CanaryFacts, OtherVersion, ServiceFacts
+from sequencer_operator.plan.facts import CanaryFacts, ServiceFacts
 from sequencer_operator.plan.names import APPROVE_ANNOTATION, RETURN_ANNOTATION
 from sequencer_operator.plan.service_set import service_template_hash
+from sequencer_operator.plan.versions import active_version
 
 _UNMET_SHOWN: Final = 8
 
@@ -37,13 +38,6 @@ def canary_gates(facts: ServiceFacts) -> dict[str, str]:
         # The operator asks the readers itself.
         "readers_know": "true",
     }
-
-
-def active_version(facts: ServiceFacts) -> OtherVersion | None:
-    """Return the version that answers if it is not the one in the resource."""
-    if facts.log is None or facts.log.runner == facts.spec.version:
-        return None
-    return next((one for one in facts.others if one.version == facts.log.runner), None)
 
 
 def judge_canary(facts: ServiceFacts) -> CanaryStatus | None:

@@ -5,6 +5,7 @@ stored log behind it, and fails if an output or a state differs. It neither read
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import datetime
 
 from sequencer_operator.api.cluster import Backup
@@ -14,6 +15,8 @@ from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.names import (
     MANAGED_BY,
     PART_LABEL,
+    TEMPLATE_LABEL,
+    digest,
     drill_name,
     members_name,
     owned,
@@ -21,20 +24,25 @@ from sequencer_operator.plan.names import (
 )
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
+from sequencer_operator.plan.versions import CODE_PATH, active_version, code_containers, previous_arguments
 
 SCRATCH_PATH = "/var/lib/sequencer"
 
 
 def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
-    """Build the CronJob that tests the backup of a service."""
+    """Build the CronJob that tests the backup of a service. A version that is on trial has nothing in the log yet."""
+    if (active := active_version(facts)) is not None:
+        code = {"version": active.version, "image": active.image, "entrypoints": list(active.entrypoints)}
+        facts = replace(facts, spec=facts.spec.model_copy(update=code), lane=active.lane)
     owner, spec = facts.owner, facts.spec
     # Without the label of the service, so that these pods do not count as its replicas.
     labels = {**MANAGED_BY, PART_LABEL: "drill"}
     pod: JsonObject = {
         "restartPolicy": "Never",
         **unprivileged_pod(spec),
+        "initContainers": code_containers(facts),
         "containers": [_container(facts, backup)],
-        "volumes": [{"name": "scratch", "emptyDir": {}}],
+        "volumes": [{"name": name, "emptyDir": {}} for name in ("scratch", "previous")],
     }
     if spec.placement.node_selector:
         pod["nodeSelector"] = dict(spec.placement.node_selector)
@@ -45,6 +53,7 @@ def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
             "name": drill_name(owner.name),
             "namespace": owner.namespace,
             "labels": service_labels(owner.name, spec.cluster_ref),
+            "annotations": {TEMPLATE_LABEL: digest([schedule, pod])},
             "ownerReferences": owned(owner),
         },
         "spec": {
@@ -70,6 +79,7 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
             *("--version", str(spec.version)),
             *("--bad-input", spec.bad_input.value.lower()),
             *("--scratch", SCRATCH_PATH),
+            *previous_arguments(facts),
         ],
         "env": [
             {"name": "SEQUENCER_CLUSTER", "valueFrom": cluster},
@@ -81,6 +91,7 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
         "resources": amounts(spec.resources.cpu, spec.resources.memory),
         "securityContext": locked_down(),
         "volumeMounts": [
+            {"name": "previous", "mountPath": CODE_PATH, "readOnly": True},
             {"name": "scratch", "mountPath": SCRATCH_PATH},
             {"name": "scratch", "mountPath": "/tmp"},  # noqa: S108  # a volume of the pod's own
         ],

@@ -23,13 +23,7 @@ from sequencer_operator.plan.actions import (
     Reason,
 )
 from sequencer_operator.plan.advice import Advice, advise_all
-from sequencer_operator.plan.canary import (
-    active_version,
-    canary_claims,
-    judge_active,
-    judge_canary,
-    plan_versions,
-)
+from sequencer_operator.plan.canary import canary_claims, judge_active, judge_canary, plan_versions
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
 from sequencer_operator.plan.drills import drill_claims
 from sequencer_operator.plan.facts import OtherVersion, PodFacts, ServiceFacts
@@ -39,6 +33,7 @@ from sequencer_operator.plan.retries import plan_retries
 from sequencer_operator.plan.service_objects import gateway_config, service_objects
 from sequencer_operator.plan.service_rollout import is_well, plan_replacements
 from sequencer_operator.plan.service_set import service_set, service_template_hash
+from sequencer_operator.plan.versions import active_version
 
 Phase = Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"]
 
@@ -55,7 +50,10 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     actions: list[Action] = []
     for manifest in service_objects(facts):
         found = facts.objects.get((manifest["kind"], manifest["metadata"]["name"]))
-        if not covers(found, manifest):
+        # The API server normalizes a pod template, so only its hash can be compared.
+        if not covers(
+            found, {"metadata": manifest["metadata"]} if manifest["kind"] == "CronJob" else manifest
+        ):
             actions.append(
                 ApplyObject(manifest=manifest, reason=Reason.MISSING if found is None else Reason.CHANGED)
             )

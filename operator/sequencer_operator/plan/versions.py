@@ -40,6 +40,13 @@ for top in dict.fromkeys(name.partition(":")[0].partition(".")[0] for name in na
 """Copies the modules of the entrypoints, with everything beside them unless they are installed packages."""
 
 
+def active_version(facts: ServiceFacts) -> OtherVersion | None:
+    """Return the version that answers if it is not the one in the resource."""
+    if facts.log is None or facts.log.runner == facts.spec.version:
+        return None
+    return next((one for one in facts.others if one.version == facts.log.runner), None)
+
+
 def next_lane(service: str, spec: StateMachineServiceSpec, active: OtherVersion) -> Lane:
     """Choose names and numbers for the replicas of a new version."""
     before = PreviousVersion(version=active.version, image=active.image, entrypoints=active.entrypoints)
@@ -102,11 +109,17 @@ def version_of(found: JsonObject) -> tuple[int, str, tuple[str, ...]] | None:
     return int(command[command.index("--version") + 1]), str(containers[0]["image"]), entrypoints
 
 
-def version_arguments(facts: ServiceFacts) -> list[str]:
-    """Return the arguments with the code of previous versions and the expected differences."""
+def previous_arguments(facts: ServiceFacts) -> list[str]:
+    """Return the arguments with the code of previous versions."""
     line = []
     for one in facts.lane.previous:
         line += ["--previous", f"{one.version}={CODE_PATH}/{one.version} {' '.join(one.entrypoints)}"]
+    return line
+
+
+def version_arguments(facts: ServiceFacts) -> list[str]:
+    """Return the arguments for a canary: previous code, expected differences, and gates."""
+    line = previous_arguments(facts)
     for text in facts.lane.expected:
         line += ["--expect", text]
     for text in facts.lane.gates:

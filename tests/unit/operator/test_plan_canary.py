@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import (
     Approval,
@@ -283,3 +284,17 @@ def test_nothing_is_promoted_while_the_members_of_the_cluster_restart() -> None:
     canary = judge_service(waiting).canary
     assert canary is not None
     assert canary.unmet == ["the members of main are being restarted"]
+
+
+@pytest.mark.parametrize(("active", "images"), [(1, ["bank:1"]), (2, ["bank:1", "bank:2"])])
+def test_a_drill_runs_the_active_version_with_the_code_before_it(active: int, images: list[str]) -> None:
+    backup = Backup(stores=["s3://bucket"], verify_schedule="0 3 * * *")
+    facts = replace(trying(), backup=backup, log=replace(LOG, version=active))
+    applied = {
+        one.manifest["kind"]: one.manifest for one in plan_service(facts) if isinstance(one, ApplyObject)
+    }
+    pod = applied["CronJob"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    assert [one["image"] for one in (*pod["initContainers"], *pod["containers"])] == images
+    command = " ".join(pod["containers"][0]["command"])
+    assert f"--version {active}" in command
+    assert ("--previous 1=/previous/1 bank:Till" in command) == (active == 2)

@@ -313,6 +313,10 @@ def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:
     assert verified(lastScheduleTime=first, lastSuccessfulTime=first) == "True Same"
     assert verified(lastScheduleTime=second, lastSuccessfulTime=first, active=[{}]) == "True Same"
     assert verified(lastScheduleTime=second, lastSuccessfulTime=first) == "False DrillFailed"
+    # The API server drops empty lists, and writes quantities in its own way.
+    del job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["tolerations"]
+    container["resources"]["limits"]["cpu"] = "0.5"
+    assert plan_service(facts) == []
     # A changed schedule restarts no replica.
     later = replace(facts, backup=backup.model_copy(update={"verify_schedule": "0 4 * * *"}))
     assert told(plan_service(later)) == ["CronJob risk-drill"]

@@ -12,6 +12,7 @@ from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay import BadInputOption, MachinesArgument, replay
 from sequencer.cli.replay_inspection import Inspection
+from sequencer.cli.service import PreviousOption
 from sequencer.cli.store_option import StoresOption, stores_of
 from sequencer.errors import ConfigError
 
@@ -39,6 +40,7 @@ def drill(
         ),
     ] = None,
     bad_input: BadInputOption = "skip",
+    previous: PreviousOption = None,
     stores: StoresOption = None,
     directory: DirOption = DEFAULT_DIRECTORY,
     output: OutputOption = Output.TEXT,
@@ -74,5 +76,6 @@ def drill(
             state=None if begin is None else state,
             from_position=begin,
             bad_input=bad_input,
+            previous=previous,
             output=output,
         )
