@@ -7,14 +7,16 @@ from typing import Any
 
 import msgspec
 from gateway_fixtures import Word
+from sequencer._tls import Tls
 from sequencer.errors import NotActiveError, RejectedError, RetryableError
 from sequencer.gateway import DemoteReason, Gateway, LogMessage
 
 
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Port for clients."""
+    """Port for clients, and the directory with a certificate for it."""
 
     port: int
+    tls: str = ""
 
 
 class Crier(Gateway):
@@ -27,12 +29,15 @@ class Crier(Gateway):
         super().__init__(config)
         assert isinstance(config, Config)
         self._port = config.port
+        self._tls = Tls(config.tls, is_server=True).context if config.tls else None
         self._number = 0
         self._clients: set[asyncio.StreamWriter] = set()
 
     async def on_start(self) -> None:
         """Listen for clients."""
-        self._server = await asyncio.start_server(self._serve, sock=self.link.listen("127.0.0.1", self._port))
+        self._server = await asyncio.start_server(
+            self._serve, sock=self.link.listen("127.0.0.1", self._port), ssl=self._tls
+        )
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._clients.add(writer)

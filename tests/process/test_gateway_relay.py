@@ -15,11 +15,13 @@ from typing import Self
 
 import msgspec
 import pytest
-from dev_cluster import wait_for
+from dev_cluster import WAIT_S, wait_for
 from gateway_fixtures import WORD
 from process.gateway_processes import GatewayProcess
 from process.harness import Cluster
+from process.secure_cluster import Certificates
 from process.service_processes import ReplicaProcess
+from sequencer._tls import Tls
 from sequencer.cli.local_setup import free_ports
 
 NAMES = ("east", "north", "west")
@@ -103,10 +105,10 @@ class Group:
         self.ports = dict(zip(NAMES, free_ports(3), strict=True))
         self._probes = dict(zip(NAMES, free_ports(3), strict=True))
 
-    def start(self, name: str) -> GatewayProcess:
+    def start(self, name: str, tls: str = "") -> GatewayProcess:
         """Start a gateway, and wait until it could take the role."""
         config = self._cluster.directory / f"{self._name}-{name}.toml"
-        config.write_text(f"port = {self.ports[name]}\n", encoding="utf-8")
+        config.write_text(f"port = {self.ports[name]}\ntls = {tls!r}\n", encoding="utf-8")
         options = ("--config", str(config), "--relay-host", "127.0.0.1")
         probe = ("--metrics", f"127.0.0.1:{self._probes[name]}")
         made = GatewayProcess(self._cluster, "relay_fixture:Crier", self._name, name, *options, *probe)
@@ -201,6 +203,18 @@ def test_a_gateway_that_stops_serves_its_clients_until_others_can_be_routed_else
             count = len(listeners["east"].heard)
             wait_for(lambda: len(listeners["east"].heard) > count + 5 or None, "lines after the stop request")
             assert listeners["east"].heard[-1][1] >= epoch
+
+
+def test_tls_of_a_client_reaches_through_a_warm_gateway_to_the_active_one(cluster: Cluster) -> None:
+    group, certificates = Group(cluster, "secret"), Certificates(cluster.directory / "tls")
+    tls = Tls(certificates.write("client"), is_server=False)
+    with group.start("east", certificates.write("east")), group.start("west", certificates.write("west")):
+        wait_for(lambda: group.ask("west", "/readyz")[0] == 200 or None, "a relay")
+        with tls.context.wrap_socket(
+            socket.create_connection(("127.0.0.1", group.ports["west"]), WAIT_S)
+        ) as one:
+            assert tls.identity_of(one) == "east"
+            assert one.recv(1).isdigit()
 
 
 def test_much_data_passes_in_both_directions_although_the_client_reads_slowly(cluster: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""Who can do what on a cluster that requires TLS. Nodes, replicas and clients are real."""
+"""Permissions on a cluster that requires TLS. Nodes, replicas and clients are real."""
 
 import asyncio
 import contextlib
@@ -8,6 +8,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -116,6 +117,15 @@ def test_both_ports_end_a_weaker_handshake(cluster: SecureCluster, kind: str) ->
             secured.sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
             answer = secured.recv(1)
         assert answer == b""
+
+
+def test_no_answer_to_a_stranger_contains_the_id_of_the_data(cluster: SecureCluster) -> None:
+    """The operator believes a status without TLS only with this id."""
+    config = cluster.configs[1]
+    for path in ("/healthz", "/readyz", "/v1/status", "/metrics"):
+        with contextlib.closing(HTTPConnection(config.admin, timeout=WAIT_S)) as connection:
+            connection.request("GET", path)
+            assert str(config.data) not in connection.getresponse().read().decode()
 
 
 def test_an_identity_has_only_its_permissions_and_refusals_name_the_missing_one(

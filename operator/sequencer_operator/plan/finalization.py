@@ -10,6 +10,7 @@ from sequencer_operator.plan.actions import Action, FinalizeVersion, Reason
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.health import Health
+from sequencer_operator.plan.permissions import VERSION_WITH_TLS
 from sequencer_operator.plan.preparation import finalized_version
 from sequencer_operator.plan.rollout import is_outdated
 from sequencer_operator.plan.times import parse_time
@@ -29,7 +30,9 @@ def judge_versions(facts: ClusterFacts, identity: Identity, health: Health) -> V
     ):
         return Versions(finalized=finalized, supported=supported)
     ready_at = max(facts.pods[member].ready_at or facts.now for member in health.healthy)
-    due = ready_at + timedelta(seconds=facts.spec.upgrade.finalize_after_seconds)
+    # A release without TLS could not join these members anyway.
+    has_way_back = identity.tls != "Encrypted" or supported > VERSION_WITH_TLS
+    due = ready_at + timedelta(seconds=facts.spec.upgrade.finalize_after_seconds if has_way_back else 0)
     return Versions(finalized=finalized, supported=supported, finalize_at=write_time(due))
 
 

@@ -17,7 +17,7 @@ from sequencer_operator.plan.facts import ClusterFacts, Identity, PodTls
 MEMBERS, OPERATOR, BACKUP = "members", "operator", "backup"
 RULES_KEY = "access.toml"
 _CLIENTS = ProgramIdentity(name="clients", publish_all=True, read=["*"], ask=["*"], sessions="")
-_VERSION_WITH_TLS = 2
+VERSION_WITH_TLS = 2
 
 
 def next_state(facts: ClusterFacts, identity: Identity) -> TlsState:
@@ -27,8 +27,9 @@ def next_state(facts: ClusterFacts, identity: Identity) -> TlsState:
     if identity.tls == "Starting":
         if any(node.tls_digest for node in facts.nodes.values()):
             return "Encrypted"
-        # Another process may answer at the port of a member, whose pod then cannot start.
-        old = [member for member, pod in facts.pods.items() if pod.is_ready and member in facts.nodes]
+        # Anybody on the network can answer without TLS, but only a member knows the id of its data.
+        ready = {member for member, pod in facts.pods.items() if pod.is_ready} & facts.nodes.keys()
+        old = [one for one in identity.members if one.id in ready and facts.nodes[one.id].data == one.data]
         return "Plain" if 2 * len(old) > len(identity.members) else "Starting"
     nodes = [facts.nodes.get(member.id) for member in identity.members]
     have_switched = all(
@@ -36,7 +37,7 @@ def next_state(facts: ClusterFacts, identity: Identity) -> TlsState:
         and node.tls_digest
         and node.is_caught_up
         and not node.plain_members
-        and node.cluster_version >= _VERSION_WITH_TLS
+        and node.cluster_version >= VERSION_WITH_TLS
         for node in nodes
     )
     return (

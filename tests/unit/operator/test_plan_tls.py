@@ -20,6 +20,8 @@ from sequencer_operator.plan import tls as plan
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts
+from sequencer_operator.plan.finalization import plan_finalization
+from sequencer_operator.plan.health import judge_health
 from sequencer_operator.plan.permissions import next_state, write_rules
 from sequencer_operator.plan.tls_status import tls_claims
 
@@ -230,9 +232,18 @@ def test_one_answer_without_tls_does_not_open_a_new_cluster() -> None:
     world = Secrets()
     facts, new = world.facts(), replace(world.identity, tls="Starting")
     assert next_state(facts, new) == "Plain"
+    forged = {member: replace(node, data="guessed") for member, node in facts.nodes.items()}
+    assert next_state(replace(facts, nodes=forged), new) == "Starting"
     assert next_state(replace(facts, pods={}), new) == "Starting"
     assert next_state(replace(facts, nodes={1: facts.nodes[1]}), new) == "Starting"
     assert (
         next_state(replace(facts, nodes=facts.nodes | {1: replace(facts.nodes[1], tls_digest="d")}), new)
         == "Encrypted"
     )
+
+
+def test_a_cluster_that_began_with_tls_is_finalized_at_once() -> None:
+    world = Secrets()
+    facts, health = world.facts(), judge_health(world.facts(), world.identity)
+    assert len(plan_finalization(facts, world.identity, health)) == 1
+    assert plan_finalization(facts, replace(world.identity, tls="Plain"), health) == []
