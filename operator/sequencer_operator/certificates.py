@@ -64,10 +64,8 @@ def issue(authority: KeyPair, names: Sequence[str], now: datetime, days: float) 
     Raises:
         ValueError: The CA is not from `new_authority`.
     """
-    issuer, signer = (
-        _parse(authority.chain)[0],
-        serialization.load_pem_private_key(authority.key.encode(), None),
-    )
+    issuer = _parse(authority.chain)[0]
+    signer = serialization.load_pem_private_key(authority.key.encode(), None)
     if not isinstance(signer, ec.EllipticCurvePrivateKey) or signer.public_key() != issuer.public_key():
         raise ValueError(
             "the key of the CA was changed: delete its Secret, so that the operator creates a new CA"

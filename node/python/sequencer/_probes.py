@@ -26,8 +26,9 @@ if TYPE_CHECKING:
 
 CONNECTIONS_MAX = 64
 """A further connection evicts the oldest one."""
-_READERS = (MEMBERS, "operator", "backup", "monitor")
-"""Identities that may read metrics. The last one may not read pages, which contain messages."""
+_PAGE_READERS = (MEMBERS, "operator", "backup")
+"""Identities that may read pages, which contain messages."""
+_METRICS_READERS = (*_PAGE_READERS, "monitor")
 _OPEN_PAGES = ("/role",)
 
 
@@ -89,7 +90,7 @@ class _Server(ThreadingWSGIServer):
 def _may_read(identity: str | None, *, is_page: bool) -> bool:
     if identity is None:
         return not own_directory() or os.environ.get("SEQUENCER_PLAIN_METRICS") == "1"
-    return identity in (_READERS[:-1] if is_page else _READERS)
+    return identity in (_PAGE_READERS if is_page else _METRICS_READERS)
 
 
 class _Ipv6Server(_Server):

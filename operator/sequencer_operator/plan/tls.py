@@ -57,10 +57,8 @@ def lacks_certificates(facts: ClusterFacts) -> bool:
 def dns_names(facts: ClusterFacts, identity: str) -> list[str]:
     """Return the names in a certificate. Pods with metrics share the second one, because Prometheus checks only one."""
     has_metrics = identity in (MEMBERS, BACKUP) or identity.startswith(service_identity(""))
-    return [
-        certified_name(facts.owner.name, facts.owner.namespace, name)
-        for name in (identity, "metrics")[: 1 + has_metrics]
-    ]
+    names = [identity, "metrics"] if has_metrics else [identity]
+    return [certified_name(facts.owner.name, facts.owner.namespace, name) for name in names]
 
 
 def behind(facts: ClusterFacts, tls: TlsFacts) -> list[int]:
@@ -131,11 +129,8 @@ def _trusted(facts: ClusterFacts, tls: TlsFacts, sources: dict[str, KeyPair]) ->
 def _renewed(
     facts: ClusterFacts, name: str, held: TlsSecret | None, source: KeyPair, *, may_switch: bool
 ) -> TlsSecret:
-    names, issuer, is_own = (
-        dns_names(facts, name),
-        digest(source.trusted),
-        facts.spec.tls.mode is TlsMode.OPERATOR,
-    )
+    names, issuer = dns_names(facts, name), digest(source.trusted)
+    is_own = facts.spec.tls.mode is TlsMode.OPERATOR
     if held is not None and not why_unusable(held.pair, names[0], facts.now):
         left = held.pair.life_left(facts.now)
         is_due = (

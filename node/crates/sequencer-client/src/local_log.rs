@@ -91,7 +91,7 @@ impl LocalLog {
     fn close(&mut self) {
         self.request = None;
         if let Some(tail) = self.tail.take() {
-            // The node keeps the eventfd open, so closing this descriptor would leave it in the poll.
+            // The node keeps its own descriptor open, so closing this one would leave it in the poll.
             let _unregistered = self.registry.deregister(&mut SourceFd(&tail.as_fd().as_raw_fd()));
         }
     }

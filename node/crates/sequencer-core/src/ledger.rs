@@ -1,6 +1,6 @@
 //! State for admission, derived from the log alone: sessions, services, role groups, schemas, membership and retention.
 //!
-//! This module applies frames to the state, and undoes them. The rules that decide whether a frame may be appended are in `admission`; state that only a
+//! This module applies frames to the state; `undo` reverts them. The rules that decide whether a frame may be appended are in `admission`; state that only a
 //! leader keeps is in `leadership`.
 //!
 //! The ledger always reflects the log up to its end. The journal holds the values that uncommitted frames replaced. See `docs/internals/exactly-once.md`.
@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 
-use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
     Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
     Position, Retention as Hold, SnapshotStep,
@@ -22,6 +21,7 @@ mod retention;
 mod schemas;
 mod services;
 mod sessions;
+mod undo;
 
 pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
@@ -290,29 +290,6 @@ impl Ledger {
         }
     }
 
-    fn keep_session(&mut self, at: Position, id: u32) {
-        let session = self.sessions.get(id).map(Box::new);
-        self.journal.push(at, Before::Session { id, next_id: self.sessions.next_id, session });
-    }
-
-    fn keep_service(&mut self, at: Position, id: u32) {
-        let service = self.services.get(&id).cloned().map(Box::new);
-        self.journal.push(at, Before::Service { id, service });
-    }
-
-    /// Saves the group in the journal, and creates it if it does not exist. Group 0 means no group.
-    fn keep_group(&mut self, at: Position, id: u32) {
-        if id != 0 {
-            let group = self.groups.get(&id).cloned().map(Box::new);
-            self.journal.push(at, Before::Group { id, group });
-            self.groups.entry(id).or_default();
-        }
-    }
-
-    fn keep_retention(&mut self, at: Position) {
-        self.journal.push(at, Before::Retention(Box::new(self.retention.clone())));
-    }
-
     /// Removes a session from its group. `may_act` says whether the process behind the session may still be active. A process is inactive after it closed the
     /// session itself, or after a silence of the whole timeout.
     fn leave_group(&mut self, slot: usize, now_ns: u64, may_act: bool) {
@@ -327,52 +304,6 @@ impl Ledger {
         let members_end = std::mem::replace(&mut self.members_end, end);
         self.members_version += 1;
         self.journal.push(at, Before::Members { members, members_end });
-    }
-
-    /// Drops the journal entries of committed frames.
-    pub(crate) fn commit(&mut self, committed: Position) {
-        self.journal.forget_below(committed);
-    }
-
-    /// Undoes the frames at or past `to`.
-    pub(crate) fn undo(&mut self, to: Position) {
-        if mutations::is_active(Bug::KeepOverlay) {
-            return;
-        }
-        while let Some(before) = self.journal.pop_from(to) {
-            self.put_back(before);
-        }
-    }
-
-    fn put_back(&mut self, before: Before) {
-        match before {
-            Before::Message { session, replaced } => {
-                let slot = self.sessions.find(session).expect("the session of an admitted message exists");
-                self.sessions.unrecord(slot, replaced);
-            }
-            Before::Session { id, next_id, session } => {
-                self.sessions.restore(id, session.map(|session| *session));
-                self.sessions.next_id = next_id;
-            }
-            Before::Output { service, last_cause } => {
-                let state =
-                    self.services.get_mut(&service).expect("the service of an admitted output exists");
-                state.last_k -= 1;
-                state.last_cause = last_cause;
-            }
-            Before::Service { id, service } => put_entry(&mut self.services, id, service),
-            Before::Group { id, group } => put_entry(&mut self.groups, id, group),
-            Before::Schema { id, entry } => {
-                self.schemas.set(id, entry);
-            }
-            Before::Members { members, members_end } => {
-                self.members = members;
-                self.members_end = members_end;
-                self.members_version += 1;
-            }
-            Before::Retention(retention) => self.retention = *retention,
-            Before::Version(version) => self.version = version,
-        }
     }
 
     /// Allocates journal entries for the frames that may be uncommitted at one time.
@@ -517,15 +448,4 @@ fn push_bounded<T: PartialEq>(list: &mut Vec<T>, item: T, max: usize) {
         list.remove(0);
     }
     list.push(item);
-}
-
-fn put_entry<T>(map: &mut BTreeMap<u32, T>, id: u32, before: Option<Box<T>>) {
-    match before {
-        Some(value) => {
-            map.insert(id, *value);
-        }
-        None => {
-            map.remove(&id);
-        }
-    }
 }

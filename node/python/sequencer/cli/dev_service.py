@@ -88,7 +88,7 @@ class DevService:
             # Python takes bytecode for current if size and second of the source are unchanged.
             with contextlib.suppress(OSError):
                 Path(cache_from_source(file)).unlink()
-        printed, error = _run_task("check", self._directory, leader.node, self._machines, stopping)
+        printed, error = _check_code(self._directory, leader.node, self._machines, stopping)
         if error and not self._reload:
             raise FailedError(error)
         if error:
@@ -177,19 +177,19 @@ class DevService:
             print_text(text)
 
 
-def _run_task(
-    task: str, directory: Path, number: int, machines: list[str], stopping: threading.Event
+def _check_code(
+    directory: Path, node: int, machines: list[str], stopping: threading.Event
 ) -> tuple[str, str]:
-    """Return the output and the error of a task; nothing after a stop request, because the user's code may hang."""
-    command, pipe = [*_TASKS, task, str(directory), str(number), *machines], subprocess.PIPE
+    """Return the output and the error of a replay; nothing after a stop request, because the user's code may hang."""
+    command, pipe = [*_TASKS, "check", str(directory), str(node), *machines], subprocess.PIPE
     with subprocess.Popen(  # noqa: S603  # this package
         command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True, process_group=0
     ) as process:
         while not stopping.is_set():
             with contextlib.suppress(subprocess.TimeoutExpired):
                 printed, error = process.communicate(timeout=LOOK_EVERY_S)
-                return printed, (
-                    error.strip() or "The code has ended the process."
-                ) if process.returncode else ""
+                if process.returncode == 0:
+                    return printed, ""
+                return printed, error.strip() or "The code has ended the process."
         process.kill()
     return "", ""

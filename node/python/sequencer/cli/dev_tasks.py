@@ -37,11 +37,8 @@ def check(directory: Path, node: int, machines: list[str]) -> None:
         classes = load_python_machines(machines)
         files = _project_files()
         record = CodeRecord(name=name_after(classes), files=files, digest=digest_of(files))
-        service, log, kernels = (
-            service_id(record.name),
-            RecordedLog(data_path(directory, node)),
-            list[Kernel](),
-        )
+        service, log = service_id(record.name), RecordedLog(data_path(directory, node))
+        kernels: list[Kernel] = []
         replayer = Replayer(classes, service=service, version=UNKNOWN_VERSION, shadow=True, name=record.name)
         shadow = replayer.run(log, on_end=kernels.append).shadow if service in log.services() else None
     if kernels and kernels[0].stopped is not None:

@@ -18,10 +18,7 @@ from sequencer.cli.log_export import export
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.streams import end_with_reader
-from sequencer.cli.typed_messages import (
-    TypesOption,
-    load_types,
-)
+from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.types import Position
 
 app = Commands(

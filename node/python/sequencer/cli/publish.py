@@ -18,10 +18,7 @@ from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import ExitCode, FailedError
 from sequencer.cli.frames import decoded
 from sequencer.cli.output import Output, OutputOption, print_json
-from sequencer.cli.typed_messages import (
-    load_message_class,
-    parse_message,
-)
+from sequencer.cli.typed_messages import load_message_class, parse_message
 from sequencer.client.blocking import Positions, Session
 from sequencer.errors import SequencerError, SessionClosedError
 

@@ -8,11 +8,7 @@ import typer
 
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
-from sequencer.cli.typed_messages import (
-    import_types,
-    load_message_class,
-    parse_message,
-)
+from sequencer.cli.typed_messages import import_types, load_message_class, parse_message
 from sequencer.types import Position
 
 

@@ -9,10 +9,7 @@ from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.frames import HEADLINE, KINDS, learn_names, print_frames
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.streams import end_with_reader
-from sequencer.cli.typed_messages import (
-    TypesOption,
-    load_types,
-)
+from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.types import FrameKind
 
 

@@ -19,9 +19,7 @@ from sequencer import _native
 from sequencer.backup import ArchivedLog
 from sequencer.client.nearest_node import resolve_near
 from sequencer.client.refusals import Troubles
-from sequencer.errors import (
-    CorruptionError,
-)
+from sequencer.errors import CorruptionError
 from sequencer.service._bad_input_log import Naming
 from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError, changed_code_error, halt_error, own_error

@@ -1,0 +1,10 @@
+"""The status that the operator writes replaces the previous one, although it is sent as a merge patch."""
+
+from fake_kubernetes import merged
+from sequencer_operator.apply.reporting import _replacing
+
+
+def test_fields_are_removed_at_every_depth() -> None:
+    before = {"leader": 1, "tls": {"identities": {"desk": "a", "audit": "b"}}}
+    after = {"tls": {"identities": {"desk": "c"}}}
+    assert merged({"status": before}, {"status": _replacing(before, after)}) == {"status": after}
