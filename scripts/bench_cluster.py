@@ -133,7 +133,10 @@ def transfer(dev: Dev) -> None:
 
 
 def readers(rounds: int) -> Iterator[Figures]:
-    """Measure the CPU time of the leader per message with readers, relative to a run without them just before."""
+    """Measure the leader's CPU time and the round trip with readers, relative to a run without them just before.
+
+    The CPU time alone would mislead: readers take cores from the client, whose larger batches are cheaper.
+    """
     limits = Limits(reserve_bytes=MIB, retain_bytes=512 * MIB, snapshot_every_bytes=64 * MIB)
     with running_cluster(
         None, None, Wishes(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits)
@@ -142,7 +145,7 @@ def readers(rounds: int) -> Iterator[Figures]:
         admins = [AdminClient(node.admin) for node in place.cluster.nodes]
         pid = place.pids[find_leader(admins, wait_s=STOP_WAIT_S).client.status().node]
 
-        def spent_s(rate: int, seconds: float = 1.5) -> float:
+        def measure(rate: int, seconds: float = 1.5) -> dict[str, float]:
             wishes = {
                 "size": 288,
                 "rate": rate,
@@ -153,17 +156,22 @@ def readers(rounds: int) -> Iterator[Figures]:
             }
             before_s = cpu_s(pid)
             report = json.loads(_native.run_load(name, addresses, json.dumps(wishes).encode()))
-            return (cpu_s(pid) - before_s) / int(report["received"])
+            return {
+                "leader's CPU per message": (cpu_s(pid) - before_s) / report["received"],
+                "round trip (p50)": report["rtt_us"]["p50"],
+            }
 
-        spent_s(0, seconds=8.0)
+        measure(0, seconds=8.0)
         for what, count, at, tcp_only, rate in READERS:
-            ratios = []
+            ratios: dict[str, list[float]] = {}
             for _ in range(rounds):
-                alone_s = spent_s(rate)
+                alone = measure(rate)
                 with reading(name, addresses, count, at, tcp_only=tcp_only):
-                    ratios.append(spent_s(rate) / alone_s)
+                    for figure, value in measure(rate).items():
+                        ratios.setdefault(figure, []).append(value / alone[figure])
             load = f"{rate:,}/s" if rate else "window 1000"
-            yield {"what": f"leader's CPU per message with {what}, {load}", "values": ratios, "unit": "times"}
+            for figure, values in ratios.items():
+                yield {"what": f"{figure} with {what}, {load}", "values": values, "unit": "times"}
 
 
 @contextmanager

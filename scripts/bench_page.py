@@ -36,7 +36,7 @@ HEADLINES: tuple[tuple[str, str, str, dict[str, float]], ...] = (
     ),
 )
 """Load, system, figure, and its targets as ratios to peers: lower limits for throughput, upper limits for times."""
-COLORS = {"sequencer": "#1f6feb", "limit": "#57606a", "aeron": "#bc4c00"}
+COLORS = {"sequencer": "#1f6feb", "limit": "#57606a", "limit, whole frames": "#afb8c1", "aeron": "#bc4c00"}
 INTRODUCTION = """\
 # Benchmarks
 
