@@ -55,7 +55,7 @@ CHAOS ?=
 K ?=
 
 .PHONY: help setup build check fix gen unit test test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-down images audit clean
+	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-programs e2e-down images audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -173,6 +173,9 @@ clean:  ## Delete everything that was built and installed in this directory.
 
 e2e: setup  ## Run the end-to-end tests on a new Kubernetes cluster; needs Docker with kind, or Linux and root. K=word selects tests.
 	@$(BIN)/python -m e2e $(if $(K),-k "$(K)")
+
+e2e-programs: setup  ## Compile Kubernetes ahead of `make e2e`, on a host with root and without Docker.
+	@command -v docker || test "$$(id -u)" != 0 || $(BIN)/python -m e2e.cluster programs
 
 e2e-down: setup  ## Delete the Kubernetes cluster of a run with E2E_KEEP=1, or of an interrupted run.
 	@$(BIN)/python -m e2e.cluster down

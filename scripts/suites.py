@@ -3,16 +3,31 @@
 A suite is a target of the Makefile. All suites run, even if one fails, so that a single run shows all failures. If this
 host cannot run a suite, the suite writes the reason to the file that SUITE_NOT_RUN names, and is reported separately.
 The exit status is 0 if no suite has failed. The last line of the output contains the counts.
+
+Tests of processes and pods often wait. So a run with `e2e` compiles Kubernetes and runs the simulator in the
+background, at the lowest priority.
 """
 
+import contextlib
 import os
+import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+
+BACKGROUND = ("sim", "sim-mutations")
+"""Suites without time limits."""
+LAST = ("second-opinion",)
+"""Suites that replace the simulator's program."""
+# Linux shares the cores among sessions first, so the session needs a low priority too.
+_NICELY = '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec nice -n 19 "$@"'
+_STOP_WITHIN_S = 0.2
 
 
 @dataclass(frozen=True)
@@ -20,6 +35,7 @@ class Outcome:
     """Result of one suite.
 
     Attributes:
+        minutes: Time for which the run has waited for the suite.
         not_run: Reason why this host cannot run the suite; empty if it ran.
     """
 
@@ -47,6 +63,46 @@ def run(make: str, suite: str) -> Outcome:
     return Outcome(suite, status.returncode == 0, (time.monotonic() - start) / 60, not_run)
 
 
+def run_quietly(make: str, target: str, stopping: threading.Event) -> tuple[bool, str]:
+    """Run a target at the lowest priority; return whether it has passed, and its output."""
+    command = ["sh", "-c", _NICELY, "sh", make, "--no-print-directory", target]
+    with subprocess.Popen(
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
+    ) as process:
+        while not stopping.is_set():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                output, _ = process.communicate(timeout=_STOP_WITHIN_S)
+                return process.returncode == 0, output.decode(errors="replace")
+        os.killpg(process.pid, signal.SIGTERM)
+    return False, ""
+
+
+def run_overlapped(make: str, suites: list[str]) -> list[Outcome]:
+    """Run suites, some of them in the background."""
+    stopping = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            # If this fails, `e2e` repeats it and reports the reason.
+            pool.submit(run_quietly, make, "e2e-programs", stopping)
+            quiet = {
+                one: pool.submit(run_quietly, make, one, stopping) for one in suites if one in BACKGROUND
+            }
+            outcomes = [run(make, one) for one in suites if one not in BACKGROUND + LAST]
+            for suite, result in quiet.items():
+                print(f"\n=== {suite}, from the background ===", flush=True)
+                start = time.monotonic()
+                passed, output = result.result()
+                print(output, end="", flush=True)
+                outcomes.append(Outcome(suite, passed, (time.monotonic() - start) / 60))
+        finally:
+            stopping.set()
+    return outcomes + [run(make, one) for one in suites if one in LAST]
+
+
 def report(outcomes: list[Outcome]) -> str:
     """Render the table of suites with a total, the failed suites, the suites that could not run, and the counts."""
     width = max(len("suite"), *(len(outcome.suite) for outcome in outcomes))
@@ -66,8 +122,8 @@ def report(outcomes: list[Outcome]) -> str:
 
 
 def main(make: str, suites: list[str]) -> int:
-    """Run `suites` in order; return 0 if all passed, and 1 otherwise."""
-    outcomes = [run(make, suite) for suite in suites]
+    """Run `suites`; return 0 if all passed, and 1 otherwise."""
+    outcomes = run_overlapped(make, suites) if "e2e" in suites else [run(make, one) for one in suites]
     print(report(outcomes), flush=True)
     return 0 if all(outcome.passed for outcome in outcomes) else 1
 
@@ -75,4 +131,7 @@ def main(make: str, suites: list[str]) -> int:
 if __name__ == "__main__":
     if len(sys.argv) < 3:
         sys.exit("usage: suites.py MAKE SUITE...")
+    # No signal of the terminal reaches the background, so this process has to stop it.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
     sys.exit(main(sys.argv[1], sys.argv[2:]))

@@ -160,24 +160,25 @@ def find_tools(say: Callable[[str], None]) -> None:
         find(name, say)
 
 
+def go_build() -> list[str]:
+    """Return the start of a build command. Builds with the same flags share compiled packages."""
+    threads = " -c=1" if (os.cpu_count() or 1) <= FEW_CORES else ""
+    return ["go", "build", "-trimpath", "-mod=readonly", f"-gcflags=all={COMPILER}{threads}"]
+
+
+def go_environment() -> dict[str, str]:
+    """Return the variables of a build. Without cgo, programs need no C library; GOGC trades memory for speed."""
+    return {"GOGC": "400"} | os.environ | {"CGO_ENABLED": "0", "GOWORK": "off"}
+
+
 def _compile(names: list[str], into: Path, say: Callable[[str], None]) -> None:
     """Compile all programs with one command, so that the compiler and the linkers can use all cores."""
     into.mkdir(parents=True, exist_ok=True)
-    # Without cgo, the programs run on any host and need no C library. GOGC trades memory for speed of the compiler.
-    environment = {"GOGC": "400"} | os.environ | {"CGO_ENABLED": "0", "GOWORK": "off"}
     variables = " ".join(f"-X {variable}={pinned_version(module)}" for variable, module in VERSIONS.items())
     packages = [PACKAGES[name] for name in names]
-    threads = " -c=1" if (os.cpu_count() or 1) <= FEW_CORES else ""
     with tempfile.TemporaryDirectory(dir=into) as output, tempfile.TemporaryFile("w+") as errors:
-        flags = [
-            "-v",
-            "-trimpath",
-            "-mod=readonly",
-            f"-gcflags=all={COMPILER}{threads}",
-            f"-ldflags=-s -w {variables}",
-        ]
-        command = ["go", "build", *flags, "-o", f"{output}/", *packages]
-        with subprocess.Popen(command, cwd=MODULE, env=environment, stderr=errors) as process:
+        command = [*go_build(), "-v", f"-ldflags=-s -w {variables}", "-o", f"{output}/", *packages]
+        with subprocess.Popen(command, cwd=MODULE, env=go_environment(), stderr=errors) as process:
             try:
                 _tell(process, errors, say)
             except BaseException:

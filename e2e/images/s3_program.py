@@ -1,12 +1,12 @@
 """Builds the S3 server of the tests: Versity's gateway, from pinned Go modules, once for all clones."""
 
-import os
 import shutil
 import subprocess
 from pathlib import Path
 
 from e2e.cluster.cache import REPOSITORY, cache_root, key_of, locked, mark_used
 from e2e.cluster.errors import ClusterError
+from e2e.cluster.programs import go_build, go_environment
 
 SOURCE = REPOSITORY / "tests" / "process" / "s3server"
 
@@ -26,10 +26,9 @@ def build_s3_program() -> Path:
                     "Go 1.25 or later is missing, which builds the S3 server of the tests: install it from go.dev"
                 )
             made = program.with_suffix(".new")
-            command = ["go", "build", "-trimpath", "-mod=readonly", "-ldflags=-s -w", "-o", str(made), "."]
-            environment = os.environ | {"CGO_ENABLED": "0", "GOWORK": "off"}
+            command = [*go_build(), "-ldflags=-s -w", "-o", str(made), "."]
             done = subprocess.run(
-                command, cwd=SOURCE, env=environment, capture_output=True, text=True, check=False
+                command, cwd=SOURCE, env=go_environment(), capture_output=True, text=True, check=False
             )
             if done.returncode != 0:
                 raise ClusterError(f"The S3 server cannot be built:\n{done.stderr}")

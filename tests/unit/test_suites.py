@@ -1,9 +1,12 @@
 """The report of `make test`: the table, the names of failed suites, and the machine-readable last line.
 
-Input: handwritten outcomes; no suite runs.
+Input: handwritten outcomes, and a small Makefile.
 """
 
-from suites import Outcome, report
+from pathlib import Path
+
+import pytest
+from suites import Outcome, main, report
 
 
 def test_all_passed() -> None:
@@ -31,3 +34,16 @@ def test_one_that_cannot_run_here_is_counted_apart_with_its_reason() -> None:
     assert lines[3] == "e2e       0.00  not run"
     assert lines[-2] == "Not supported on this host: e2e. Docker is missing."
     assert lines[-1] == "1 passed, 0 failed, 1 skipped"
+
+
+def test_a_failure_in_the_background_fails_the_run_and_is_shown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("Makefile").write_text(
+        "e2e e2e-programs: ; @true\nsim: ; @touch ended; echo priority $$(nice); false\n"
+        "second-opinion: ; @test -e ended\n"
+    )
+    assert main("make", ["second-opinion", "sim", "e2e"]) == 1
+    printed = capfd.readouterr().out
+    assert "priority 19" in printed and "Failed: sim." in printed and "2 passed, 1 failed" in printed
