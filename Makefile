@@ -174,8 +174,8 @@ clean:  ## Delete everything that was built and installed in this directory.
 e2e: setup  ## Run the end-to-end tests on a new Kubernetes cluster; needs Docker with kind, or Linux and root. K=word selects tests.
 	@$(BIN)/python -m e2e $(if $(K),-k "$(K)")
 
-e2e-programs: setup  ## Compile Kubernetes ahead of `make e2e`, on a host with root and without Docker.
-	@command -v docker || test "$$(id -u)" != 0 || $(BIN)/python -m e2e.cluster programs
+e2e-programs: setup  ## Compile Kubernetes ahead of `make e2e`, on a host with root and without kind.
+	@command -v kind || test "$$(id -u)" != 0 || $(BIN)/python -m e2e.cluster programs
 
 e2e-down: setup  ## Delete the Kubernetes cluster of a run with E2E_KEEP=1, or of an interrupted run.
 	@$(BIN)/python -m e2e.cluster down
