@@ -133,5 +133,6 @@ if __name__ == "__main__":
         sys.exit("usage: suites.py MAKE SUITE...")
     # No signal of the terminal reaches the background, so this process has to stop it.
     for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
     sys.exit(main(sys.argv[1], sys.argv[2:]))
