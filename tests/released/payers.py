@@ -104,7 +104,7 @@ class PayerProcess(PayerRecord):
         try:
             frames = _native.decode_frames(self.log(), at=Position(0), previous_term=Term(0))
         except CorruptionError:
-            return False  # The payer is in the middle of a write.
+            return False  # The last frame in the file is incomplete.
         newest = dict.fromkeys((PAID, REFUSED, REMINDER), 0)
         due = 0
         for frame in frames:

@@ -449,7 +449,7 @@ class Versions(Model):
     finalized: int = 1
     """Version in use. The operator refuses images that do not support it."""
     supported: int = 1
-    """Newest version that all members support. Until it is finalized, they can return to the older release."""
+    """Newest version that all members support. A downgrade is possible until this version is finalized."""
     finalize_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
     """Time at which the operator finalizes that version, if all members stay ready."""
 

@@ -14,8 +14,8 @@ from sequencer_operator.plan.actions import ChangeMember, SwitchVersion
 
 logger = logging.getLogger(__name__)
 
-# Another operator has taken the lease, or it has expired. This process takes it again only while it holds the
-# Kubernetes Lease.
+# Another operator has taken the lease, or it has expired. Only the holder of the Kubernetes Lease acquires a new
+# admin lease.
 _LEASE_IS_GONE = {"stale_epoch", "session_expired", "unknown_session"}
 
 
@@ -124,7 +124,7 @@ class Orders:
         )
 
     async def switch_version(self, action: SwitchVersion) -> None:
-        """Have a version of a service answer from now on.
+        """Promote a version of a service.
 
         Raises:
             OrderRefusedError: As for `transfer`.

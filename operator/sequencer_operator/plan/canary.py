@@ -133,7 +133,7 @@ def _unused_versions(facts: ServiceFacts) -> list[Action]:
     """Delete versions that are neither active nor in the resource, with their volumes.
 
     The current epoch of the log is open, so the version before it has sent its last output. But it stays until all new
-    replicas have continued its state: if they could not, it is the only one that has it.
+    replicas have continued its state: if their migration fails, only the old replicas have that state.
     """
     assert facts.log is not None  # noqa: S101  # the caller has looked
     if facts.log.runner == facts.spec.version and facts.lane.previous and not _has_continued(facts):

@@ -173,7 +173,7 @@ def _write(facts: ClusterFacts, tls: TlsFacts, name: str, secret: TlsSecret) -> 
 
 
 def _removed(facts: ClusterFacts, tls: TlsFacts) -> list[Action]:
-    """Delete the Secrets of former identities. This precedes the change of the rules, which are their only record."""
+    """Delete the Secrets of former identities. Only the old rules list these identities, so this comes first."""
     return [
         DeleteObject(kind="Secret", name=name, uid=uid, reason=Reason.UNUSED)
         for name, uid in tls.unused.items()

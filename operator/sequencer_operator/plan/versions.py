@@ -1,4 +1,4 @@
-"""Replicas of several versions of a service: each version has a StatefulSet, and the code of those before it.
+"""Replicas of several versions of a service: one StatefulSet per version, with the code of earlier versions.
 
 A new version continues the state of the active one, so its replicas need the code of that version too. An init
 container of the previous image copies it into the pod. The annotation of a StatefulSet records what it was created

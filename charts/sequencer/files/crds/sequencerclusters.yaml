@@ -827,8 +827,7 @@ spec:
                     description: Version in use. The operator refuses images that do not support it.
                     type: integer
                   supported:
-                    description: Newest version that all members support. Until it is finalized, they can return to the older
-                      release.
+                    description: Newest version that all members support. A downgrade is possible until this version is finalized.
                     type: integer
                   finalizeAt:
                     format: date-time
