@@ -1595,7 +1595,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1605,7 +1605,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -1742,7 +1742,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -1768,7 +1768,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -1787,7 +1787,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
 spec:
   replicas: 1
@@ -1805,7 +1805,7 @@ spec:
       labels:
         app.kubernetes.io/name: sequencer-operator
         app.kubernetes.io/instance: sequencer
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/part-of: sequencer
     spec:
       serviceAccountName: sequencer-operator
@@ -1879,7 +1879,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
 roleRef:
   apiGroup: rbac.authorization.k8s.io
