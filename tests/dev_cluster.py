@@ -94,7 +94,7 @@ class DevCluster:
         """Run a command on this cluster."""
         return sequencer(*arguments, "--dir", self.directory)
 
-    def ask(self, *arguments: str) -> Any:  # noqa: ANN401  # any JSON value
+    def ask(self, *arguments: str) -> Any:  # any JSON value
         """Run a command on this cluster, require that it succeeds, and return its parsed output."""
         result = self.run(*arguments, "-o", "json")
         assert result.returncode == 0, result.stderr

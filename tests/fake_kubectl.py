@@ -103,7 +103,7 @@ def ask(
     name: str = "",
     query: str = "",
     body: object = None,
-) -> Any:  # noqa: ANN401  # any JSON value
+) -> Any:  # any JSON value
     """Send one request, and return the answer; errors end the process as they end `kubectl`."""
     path = f"{API[plural]}{f'/namespaces/{namespace}' if namespace else ''}/{plural.partition('.')[0]}"
     server = os.environ["FAKE_SERVER"]

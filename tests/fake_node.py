@@ -14,7 +14,7 @@ DATA = [
 ]
 
 
-def status_tree(**changes: Any) -> dict[str, Any]:  # noqa: ANN401  # any field of the status
+def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
     """Return the status of the leader of three nodes as the native node encodes it, with some fields changed."""
     tree: dict[str, Any] = {
         "cluster": CLUSTER,
@@ -73,7 +73,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # noqa: ANN401  # any field 
     return tree | changes
 
 
-def service_tree(*shares: dict[str, Any], **changes: Any) -> dict[str, Any]:  # noqa: ANN401  # any field
+def service_tree(*shares: dict[str, Any], **changes: Any) -> dict[str, Any]:  # any field
     """Return the status of a service, including the output counters of its replicas."""
     tree: dict[str, Any] = {
         "id": 7,

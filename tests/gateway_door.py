@@ -38,7 +38,7 @@ class Door:
         port: Port of the gateway's server.
     """
 
-    def __init__(self, log: MemoryLog | None = None, **changes: Any) -> None:  # noqa: ANN401  # WsConfig fields
+    def __init__(self, log: MemoryLog | None = None, **changes: Any) -> None:  # WsConfig fields
         tokens = {token_hash(f"token-{account}"): account for account in (1, 2, 3)}
         self.config = WsConfig(port=0, tokens=tokens, **changes)
         self.gateway = WsGateway(self.config)
@@ -84,7 +84,7 @@ def opened() -> MemoryLog:
 
 
 @contextlib.asynccontextmanager
-async def door(log: MemoryLog | None = None, **changes: Any) -> AsyncIterator[Door]:  # noqa: ANN401  # WsConfig fields
+async def door(log: MemoryLog | None = None, **changes: Any) -> AsyncIterator[Door]:  # WsConfig fields
     """Run a gateway, and call `on_tick` as the host would."""
     one = Door(log, **changes)
     await one.gateway.on_start()
@@ -110,7 +110,7 @@ class Raw:
     def __init__(self, connection: ClientConnection) -> None:
         self._socket = connection
 
-    async def say(self, **message: Any) -> None:  # noqa: ANN401  # any JSON value
+    async def say(self, **message: Any) -> None:  # any JSON value
         """Send a message."""
         await self._socket.send(json.dumps(message))
 
@@ -126,7 +126,7 @@ class Raw:
                 if found["type"] in kinds:
                     return found
 
-    async def log_in(self, account: int = 1, **more: Any) -> dict[str, Any]:  # noqa: ANN401  # fields of Login
+    async def log_in(self, account: int = 1, **more: Any) -> dict[str, Any]:  # fields of Login
         """Log in, and wait for the welcome."""
         await self.say(type="login", token=f"token-{account}", **more)
         return await self.hear("welcome")

@@ -69,7 +69,7 @@ class Talker(Gateway):
         self._number = 0
         self._count = 0
 
-    def _say(self, what: str, **facts: Any) -> None:  # noqa: ANN401  # any JSON value
+    def _say(self, what: str, **facts: Any) -> None:  # any JSON value
         line = {"pid": os.getpid(), "at": time.monotonic(), "what": what, **facts}
         self._file.write(json.dumps(line) + "\n")
 

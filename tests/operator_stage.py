@@ -255,7 +255,7 @@ class Stage:
             }
             self.kube.put("nodes", {"metadata": {"name": f"kube-{number}"}, "spec": {}, "status": status})
 
-    def add_cluster(self, name: str = "main", **spec: Any) -> None:  # noqa: ANN401  # fields of a spec
+    def add_cluster(self, name: str = "main", **spec: Any) -> None:  # fields of a spec
         """Create a cluster resource."""
         ports = {"link": 20000, "admin": self.nodes.port}
         manifest = {

@@ -63,7 +63,7 @@ RELEASED = "node:released"
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def owner(**changes: Any) -> Owner:  # noqa: ANN401  # fields of an owner
+def owner(**changes: Any) -> Owner:  # fields of an owner
     """Return the owner that all tests use."""
     found = Owner(kind="SequencerCluster", name="main", namespace="trading", uid=UID, generation=1)
     return replace(found, **changes)
@@ -439,7 +439,7 @@ def settle(world: World, *, rounds: int = 60) -> int:
     raise AssertionError(f"not settled: {world.status.phase}, {world.plan()}, {world.status.conditions}")
 
 
-def spec(**changes: Any) -> SequencerClusterSpec:  # noqa: ANN401  # fields of a spec
+def spec(**changes: Any) -> SequencerClusterSpec:  # fields of a spec
     """Return the smallest valid spec, with changes."""
     return SequencerClusterSpec.model_validate({"image": "node:1", **changes})
 
@@ -469,7 +469,7 @@ def words(action: Action) -> str:
             return f"finalizer {action.is_present}"
 
 
-def settled(**changes: Any) -> World:  # noqa: ANN401  # fields of a spec
+def settled(**changes: Any) -> World:  # fields of a spec
     """Return a cluster in its desired state."""
     world = World(spec(**changes))
     settle(world)

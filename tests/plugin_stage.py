@@ -33,7 +33,7 @@ def condition(name: str, status: str, reason: str = "Usual", message: str = "") 
     }
 
 
-def member(number: int, **changes: Any) -> dict[str, Any]:  # noqa: ANN401  # fields of the status
+def member(number: int, **changes: Any) -> dict[str, Any]:  # fields of the status
     """Return a healthy member; the first one leads."""
     return {
         "id": number,
@@ -115,7 +115,7 @@ class PluginStage:
 
     # Objects.
 
-    def add_cluster(self, name: str = "main", namespace: str = "trading", **status: Any) -> None:  # noqa: ANN401
+    def add_cluster(self, name: str = "main", namespace: str = "trading", **status: Any) -> None:
         """Add a ready cluster, with some fields of its status changed."""
         found = {
             "observedGeneration": 1,
@@ -136,7 +136,7 @@ class PluginStage:
         }
         self.kube.put("sequencerclusters", manifest)
 
-    def add_service(self, name: str, spec: dict[str, Any], **status: Any) -> None:  # noqa: ANN401
+    def add_service(self, name: str, spec: dict[str, Any], **status: Any) -> None:
         """Add a ready service of the cluster `main`."""
         found = {"phase": "Ready", "ready": "2/2", "conditions": [condition("Ready", "True")], **status}
         manifest = {
@@ -167,7 +167,7 @@ class PluginStage:
         for number in ("1", "2", "3"):
             self.add_pod(f"main-{number}-0", {"cluster": "main", "part": "member", "member": number})
 
-    def set(self, plural: str, name: str, **changes: Any) -> None:  # noqa: ANN401  # parts of a manifest
+    def set(self, plural: str, name: str, **changes: Any) -> None:  # parts of a manifest
         """Change parts of a resource, such as its status; None removes a field."""
         self.kube.put(plural, merged(self.kube.get(plural, name), changes))
 

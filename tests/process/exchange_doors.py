@@ -190,7 +190,7 @@ class Exchange:
         self.urls = [f"ws://{host}:{port}/ws" for host, port in zip(self.hosts, self.ports, strict=True)]
         self.gateways = [self.start(0), self.start(1)]
 
-    def start(self, number: int, **changes: Any) -> GatewayProcess:  # noqa: ANN401  # fields of WsConfig
+    def start(self, number: int, **changes: Any) -> GatewayProcess:  # fields of WsConfig
         """Start a gateway, with changes to its configuration."""
         name = ("east", "west")[number]
         config = {
@@ -305,7 +305,7 @@ class Trader:
         )
 
 
-async def until(look: Any, what: str, *clients: WsClient, limit_s: float = 60.0) -> None:  # noqa: ANN401  # any value
+async def until(look: Any, what: str, *clients: WsClient, limit_s: float = 60.0) -> None:  # any value
     """Wait for a condition, and check the clients meanwhile."""
     deadline_s = asyncio.get_running_loop().time() + limit_s
     while not look():

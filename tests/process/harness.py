@@ -340,6 +340,6 @@ def flip_bit(path: Path, offset: int, bit: int = 3) -> None:
         file.write(bytes([byte ^ (1 << bit)]))
 
 
-def show(what: str, **facts: Any) -> None:  # noqa: ANN401  # any JSON value
+def show(what: str, **facts: Any) -> None:  # any JSON value
     """Print measured values; pytest shows them with -s or -rP."""
     sys.stdout.write(f"{what}: {json.dumps(facts)}\n")

@@ -99,7 +99,7 @@ class Prometheus:
 
         return wait_for(look, f"an answer to {expression}")
 
-    def _get(self, path: str, parameters: Mapping[str, str]) -> Any:  # noqa: ANN401  # any JSON value
+    def _get(self, path: str, parameters: Mapping[str, str]) -> Any:  # any JSON value
         url = f"http://{self._address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         try:
             with urllib.request.urlopen(url, timeout=WAIT_S) as answer:

@@ -169,7 +169,7 @@ SETS = st.sampled_from(KEYS).map(
 )
 
 
-def is_same(one: Any, other: Any) -> bool:  # noqa: ANN401  # any two values
+def is_same(one: Any, other: Any) -> bool:  # any two values
     """Return whether no handler could distinguish two values, except by `is` and the order of sets."""
     if type(one) is not type(other):
         return False

@@ -41,7 +41,7 @@ def do(world: World, action: Action) -> None:
     world.do(action)
 
 
-def run_rounds(world: World, rounds: int, cut: Any) -> None:  # noqa: ANN401  # a function of the plan
+def run_rounds(world: World, rounds: int, cut: Any) -> None:  # a function of the plan
     for _ in range(rounds):
         for action in cut(world.plan()):
             do(world, action)
@@ -136,7 +136,7 @@ def deleted() -> World:
     [lambda: World(spec()), rolled, deleted, scaled_up, scaled_down, with_lost_member],
     ids=["apply", "roll", "delete", "up", "down", "replace"],
 )
-def test_a_cut_after_every_action(begin: Any) -> None:  # noqa: ANN401  # returns a World
+def test_a_cut_after_every_action(begin: Any) -> None:  # returns a World
     """Interrupt the operator once, after each of its actions from start to end."""
     whole = begin()
     total = 0

@@ -210,7 +210,7 @@ class Teller(Gateway):
         self._in_log = 0
         self._sent = 0
 
-    def _say(self, what: str, **facts: Any) -> None:  # noqa: ANN401  # any JSON value
+    def _say(self, what: str, **facts: Any) -> None:  # any JSON value
         self._said.write(json.dumps({"pid": os.getpid(), "what": what, **facts}) + "\n")
 
     def on_log_message(self, message: LogMessage) -> None:

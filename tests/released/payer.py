@@ -38,7 +38,7 @@ class Payer:
         self._number = 0
         self._newest = Position(0)
 
-    def _tell(self, what: str, **facts: Any) -> None:  # noqa: ANN401  # any JSON value
+    def _tell(self, what: str, **facts: Any) -> None:  # any JSON value
         self._told.write(json.dumps({"what": what, **facts}) + "\n")
 
     async def pay(self, client: Client, stopping: asyncio.Event) -> None:

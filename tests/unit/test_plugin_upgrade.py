@@ -32,7 +32,7 @@ def stage(tmp_path: Path) -> Iterator[PluginStage]:
         yield stage
 
 
-def report(stage: PluginStage, phase: str, **status: Any) -> None:  # noqa: ANN401  # fields of the status
+def report(stage: PluginStage, phase: str, **status: Any) -> None:  # fields of the status
     """Write the status like the operator, for the newest generation."""
     generation = stage.kube.get("sequencerclusters", "main")["metadata"]["generation"]
     changes = {"observedGeneration": generation, "phase": phase, "operation": None, **status}

@@ -131,7 +131,7 @@ def upcast_from_nowhere() -> None:
     untyped: Any = upcast(Order, from_version=2)
 
     @untyped
-    def wrong(old):  # type: ignore[no-untyped-def]  # noqa: ANN001, ANN202  # the error
+    def wrong(old):  # type: ignore[no-untyped-def]  # the error
         return Order(old.id)
 
 
@@ -208,7 +208,7 @@ class Async(StateMachine):
 
 class NoPayloadType(StateMachine):
     @on_timer("x")
-    def timer(self, payload, ctx: Context) -> None: ...  # type: ignore[no-untyped-def]  # noqa: ANN001  # the error
+    def timer(self, payload, ctx: Context) -> None: ...  # type: ignore[no-untyped-def]  # the error
 
 
 class Undeclared(StateMachine):

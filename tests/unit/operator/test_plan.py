@@ -41,7 +41,7 @@ def test_a_new_cluster_is_made_in_one_go() -> None:
     ]
 
 
-def identity(world: World) -> Any:  # noqa: ANN401  # an Identity
+def identity(world: World) -> Any:  # an Identity
     found = found_identity(world.facts())
     assert not isinstance(found, str)
     return found
@@ -52,7 +52,7 @@ def test_a_cluster_of_one_has_no_budget_that_would_block_every_drain() -> None:
     assert not [action for action in world.plan() if "Budget" in words(action)]
 
 
-def change(**changes: Any) -> Callable[[World], None]:  # noqa: ANN401  # fields of a spec
+def change(**changes: Any) -> Callable[[World], None]:  # fields of a spec
     return lambda world: setattr(world, "spec", spec(**changes))
 
 

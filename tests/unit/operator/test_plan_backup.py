@@ -17,7 +17,7 @@ OLD = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"
 BACKUP = {"stores": STORES, "credentialsSecret": "keys", "everyBytes": 1 << 30}
 
 
-def copying(world: World) -> Any:  # noqa: ANN401  # part of a manifest
+def copying(world: World) -> Any:  # part of a manifest
     """Return the container of the pod that copies the log."""
     found = world.objects.get(("StatefulSet", "main-backup"))
     return None if found is None else found["spec"]["template"]["spec"]["containers"][0]

@@ -42,7 +42,7 @@ GOOD = CanaryFacts(state="comparing", compared=12345, different=0, expected=7, u
 LOG = LoggedService(id=9, name="till", version=1, run_by=None, epoch=1, newest_epoch=1)
 
 
-def facts_of(spec: dict[str, Any], **more: Any) -> ServiceFacts:  # noqa: ANN401  # fields of a dataclass
+def facts_of(spec: dict[str, Any], **more: Any) -> ServiceFacts:  # fields of a dataclass
     return ServiceFacts(
         owner=Owner(kind="StateMachineService", name="till", namespace="bank", uid="u", generation=1),
         spec=StateMachineServiceSpec(**spec),
@@ -85,14 +85,14 @@ def old_version() -> OtherVersion:
     )
 
 
-def beginning(**spec: Any) -> ServiceFacts:  # noqa: ANN401  # fields of a dataclass
+def beginning(**spec: Any) -> ServiceFacts:  # fields of a dataclass
     """Return the facts just after a change of the version."""
     old = old_version()
     facts = facts_of({**NEW, **spec}, others=(old,), log=LOG, leader=2)
     return replace(facts, lane=next_lane("till", facts.spec, old))
 
 
-def trying(report: CanaryFacts | None = GOOD, **spec: Any) -> ServiceFacts:  # noqa: ANN401  # fields of a dataclass
+def trying(report: CanaryFacts | None = GOOD, **spec: Any) -> ServiceFacts:  # fields of a dataclass
     """Return the facts while the new version runs beside the active one."""
     facts = beginning(**spec)
     built = service_set(facts)

@@ -97,7 +97,7 @@ def settled(spec: dict[str, Any]) -> ServiceFacts:
     return facts
 
 
-def change(facts: ServiceFacts, **fields: Any) -> ServiceFacts:  # noqa: ANN401  # fields of the spec
+def change(facts: ServiceFacts, **fields: Any) -> ServiceFacts:  # fields of the spec
     """Return the same facts with changes to the spec."""
     return replace(facts, spec=facts.spec.model_copy(update=fields))
 
@@ -297,7 +297,7 @@ def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:
     (container,) = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
     assert container["command"][:4] == ["sequencer", "backup", "drill", "exchange.risk:Risk"]
 
-    def verified(**status: Any) -> str | None:  # noqa: ANN401  # any JSON value
+    def verified(**status: Any) -> str | None:  # any JSON value
         found = replace(
             facts, objects={**facts.objects, ("CronJob", "risk-drill"): {**job, "status": status}}
         )

@@ -18,7 +18,7 @@ def service(stage: Stage) -> dict[str, Any]:
     return stage.kube.get("statemachineservices", "till")
 
 
-def change(stage: Stage, **spec: Any) -> None:  # noqa: ANN401  # fields of a spec
+def change(stage: Stage, **spec: Any) -> None:  # fields of a spec
     found = service(stage)
     stage.kube.put("statemachineservices", {**found, "spec": {**found["spec"], **spec}})
 
