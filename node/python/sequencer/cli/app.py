@@ -9,7 +9,7 @@ from importlib import import_module
 
 from sequencer._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
-from sequencer.cli.option_groups import Commands
+from sequencer.cli.option_groups import Commands, program_options
 from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
@@ -33,7 +33,7 @@ def make_app(command: str | None = None) -> Commands:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     # With a callback, an application with a single command still expects its name.
-    app.callback()(lambda: None)
+    app.callback()(program_options)
     is_known = command in (*_COMMANDS, *_GROUPS)
     for name in _COMMANDS:
         if not is_known or name == command:

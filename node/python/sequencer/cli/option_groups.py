@@ -17,6 +17,24 @@ StdinOption = Annotated[
 ]
 
 
+def _print_version(is_wanted: bool) -> None:
+    if is_wanted:
+        # The import takes a tenth of the start-up time of a command.
+        from importlib.metadata import version
+
+        typer.echo(f"sequencer {version('sequencer')}")
+        raise typer.Exit
+
+
+def program_options(
+    _version: Annotated[
+        bool,
+        typer.Option("--version", help="Print the version and exit.", callback=_print_version, is_eager=True),
+    ] = False,
+) -> None:
+    """Take the options that stand before the command; the callback of a whole program."""
+
+
 class Commands(typer.Typer):
     """A `typer` application whose commands may take groups of options."""
 
