@@ -10,6 +10,7 @@ from importlib import import_module
 from sequencer._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
 from sequencer.cli.option_groups import Commands, program_options
+from sequencer.cli.output import print_note
 from sequencer.cli.streams import protect_streams
 from sequencer.errors import SequencerError
 
@@ -20,6 +21,8 @@ _COMMANDS = (
 )
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = ("service", "leader", "member", "backup", "log")
+_CONTEXT = 60
+"""Number of characters that an error shows in front of an invalid one."""
 
 
 def make_app(command: str | None = None) -> Commands:
@@ -60,19 +63,39 @@ def run(arguments: list[str] | None = None) -> int:
     Returns:
         The exit code.
     """
+    command = next(iter(sys.argv[1:] if arguments is None else arguments), None)
+    return run_app(make_app(command), arguments)
+
+
+def run_app(app: Commands, arguments: list[str] | None = None, *, name: str | None = None) -> int:
+    """Run one command of an application, print its error as a sentence, and return the exit code.
+
+    Any exception that is not handled here is a fault in code, and keeps its traceback.
+
+    Args:
+        name: Name of the program in help texts; None uses that of the process.
+    """
+    code: int = ExitCode.OK
     try:
-        code = _run(arguments)
+        try:
+            app(arguments, prog_name=name)
+        except SystemExit as end:
+            code = end.code if isinstance(end.code, int) else ExitCode.OK
         sys.stdout.flush()
     except SequencerError as error:
-        sys.stderr.write(f"{error}\n")
+        print_note(str(error))
         return exit_code(error)
+    except OSError as error:
+        if error.filename is None:
+            raise
+        print_note(f"{error.filename} cannot be used: {error.strerror}. Check the path and its permissions.")
+        return ExitCode.FAILED
+    except UnicodeEncodeError as error:
+        if not "\udc80" <= error.object[error.start] <= "\udcff":
+            raise
+        # Python represents the bytes of arguments and file names that are not UTF-8 by these characters.
+        before = error.object[max(0, error.start - _CONTEXT) : error.start].rpartition("\n")[2]
+        byte = ord(error.object[error.start]) - 0xDC00
+        print_note(f"Byte {byte:#x} behind {before!r} is not UTF-8. Write names and paths in UTF-8.")
+        return ExitCode.USAGE
     return code
-
-
-def _run(arguments: list[str] | None) -> int:
-    app = make_app(next(iter(sys.argv[1:] if arguments is None else arguments), None))
-    try:
-        app(arguments, standalone_mode=True)
-    except SystemExit as end:
-        return end.code if isinstance(end.code, int) else ExitCode.OK
-    return ExitCode.OK

@@ -2,6 +2,7 @@
 
 import keyword
 import re
+import shlex
 import sys
 from pathlib import Path
 from typing import Annotated
@@ -23,9 +24,8 @@ def new(
 ) -> None:
     """Write a project to start from: a payments ledger with a daily limit, its tests, a client and a notebook."""
     machine = write_project(directory)
-    print_text(
-        f"Wrote {directory}. Next:\n  cd {directory}\n  python -m pytest\n  sequencer dev {machine} --reload"
-    )
+    steps = (f"cd {shlex.quote(str(directory))}", "python -m pytest", f"sequencer dev {machine} --reload")
+    print_text(f"Wrote {directory}. Next:", *(f"  {step}" for step in steps))
 
 
 def write_project(directory: Path) -> str:

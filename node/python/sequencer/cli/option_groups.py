@@ -2,15 +2,23 @@
 
 A command takes a group as one parameter, annotated with a dataclass. Each field of the dataclass becomes an option of
 the command, so the options, their defaults and their help texts are defined once.
+
+All numbers on a command line are checked here against the limits that every command has.
 """
 
 import inspect
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from functools import wraps
-from typing import Annotated, Any, get_type_hints
+from typing import Annotated, Any, get_args, get_type_hints
 
 import typer
+
+from sequencer._printable import printable
+
+_INT_MAX = 2**63 - 1
+_FLOAT_MAX = 1e9
+"""Stands for any larger number of seconds, MiB or messages per second: 31 years still fit into a count of ns."""
 
 StdinOption = Annotated[
     bool, typer.Option("--stop-with-stdin", help="Stop when standard input ends, as on SIGTERM.")
@@ -72,10 +80,37 @@ def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(command)
     def separate(**given: Any) -> None:  # noqa: ANN401  # the values of any options
+        given = {name: _in_bounds(value, name, parameters[name]) for name, value in given.items()}
         made = {name: group(**{one: given[one] for one in names}) for name, (group, names) in groups.items()}
         own = {name: value for name, value in given.items() if name in signature.parameters}
-        command(**own, **made)
+        try:
+            command(**own, **made)
+        except typer.BadParameter as error:
+            error.message = printable(error.message)
+            raise
 
     separate.__signature__ = signature.replace(parameters=list(parameters.values()))  # type: ignore[attr-defined]
     separate.__annotations__ = {name: one.annotation for name, one in parameters.items()}
     return separate
+
+
+def _in_bounds(value: object, name: str, parameter: inspect.Parameter) -> object:
+    """Return the value of an option or argument, if native code and timers can represent it.
+
+    Raises:
+        typer.BadParameter: The value is a negative number, not a number, or an integer of more than 63 bits.
+    """
+    if isinstance(value, list):
+        return [_in_bounds(one, name, parameter) for one in value]
+    if not isinstance(value, int | float):
+        return value
+    if isinstance(value, float) and value >= 0:
+        return min(value, _FLOAT_MAX)
+    if 0 <= value <= _INT_MAX:
+        return value
+    # In an annotation, `typer` keeps the first name of an option as its default.
+    flag = get_args(parameter.annotation)[1].default
+    limit = f"from 0 to {_INT_MAX}" if isinstance(value, int) else "of at least 0"
+    raise typer.BadParameter(
+        f"{value} is not a number {limit}.", param_hint=[flag if isinstance(flag, str) else name]
+    )

@@ -1,13 +1,26 @@
-"""Output of commands: JSON for programs, tables and sentences for people."""
+"""Output of commands: JSON for programs, tables and sentences for people.
 
-from collections.abc import Iterable, Sequence
+Invariant: text stays text. These functions escape control characters and interpret no markup, so a name or a message
+cannot control the terminal or forge a line. Commands write for people only through this module.
+"""
+
+import sys
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import Annotated
 
 import msgspec
 import typer
-from rich.console import Console
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.live import Live
+from rich.segment import Segment
 from rich.table import Table
+from rich.text import Text
+
+from sequencer._printable import printable, printable_lines
+
+_WIDE = 10_000
+"""Width of the output without a terminal, at which no line is wrapped."""
 
 
 class Output(StrEnum):
@@ -25,13 +38,24 @@ OutputOption = Annotated[
 
 
 def print_json(value: object) -> None:
-    """Print one line of JSON."""
-    typer.echo(msgspec.json.encode(value))
+    """Print one line of JSON, in UTF-8 regardless of the terminal's encoding."""
+    typer.echo(printable(msgspec.json.encode(value).decode()).encode())
 
 
-def print_text(text: str) -> None:
-    """Print a line of text without changes."""
-    typer.echo(text)
+def print_text(*lines: str, color: str | None = None) -> None:
+    """Print each argument as a line."""
+    text = "\n".join(lines)
+    typer.echo(text if color is None else typer.style(text, fg=color))
+
+
+def print_note(text: str) -> None:
+    """Print an error or a remark on standard error. Its further lines are indented."""
+    sys.stderr.write(f"{printable_lines(text)}\n")
+
+
+def make_line(text: str, style: str = "") -> Text:
+    """Return one line of a view."""
+    return Text(printable(text), style=style)
 
 
 def make_table(
@@ -40,15 +64,43 @@ def make_table(
     """Return a table. The columns named in `right` contain numbers and are right-aligned."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in columns:
-        table.add_column(column, justify="right" if column in right else "left", overflow="fold")
+        table.add_column(make_line(column), justify="right" if column in right else "left", overflow="fold")
     for row in rows:
-        table.add_row(*(str(cell) for cell in row))
+        table.add_row(*(make_line(str(cell)) for cell in row))
     return table
 
 
-def print_table(table: Table) -> None:
-    """Print a table. Without a terminal, its lines are not wrapped."""
-    console = Console(highlight=False)
+def print_table(view: RenderableType) -> None:
+    """Print a table, or another view."""
+    make_console().print(view)
+
+
+def print_updates(views: Iterable[RenderableType]) -> None:
+    """Show each view in place of the one before. Without a terminal, print one below the other."""
+    console = make_console()
     if not console.is_terminal:
-        console = Console(highlight=False, width=10_000)
-    console.print(table)
+        for view in views:
+            console.print(view, "")
+        return
+    with Live(console=console, auto_refresh=False, vertical_overflow="visible") as live:
+        for view in views:
+            live.update(view, refresh=True)
+
+
+def make_console(*, stderr: bool = False) -> Console:
+    """Return a console for views and progress bars. Without a terminal, its lines are not wrapped."""
+    console = _TextConsole(stderr=stderr, markup=False, emoji=False, highlight=False)
+    if not console.is_terminal:
+        console.width = _WIDE
+    return console
+
+
+class _TextConsole(Console):
+    """Escapes the control characters in any view, also in text that does not come from `make_line`."""
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
+        for part in super().render(renderable, options):
+            if part.control:
+                yield part
+            else:
+                yield Segment("\n".join(map(printable, part.text.split("\n"))), part.style)

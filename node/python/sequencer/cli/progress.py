@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from rich.console import Console
 from rich.progress import (
     BarColumn,
     DownloadColumn,
@@ -12,6 +11,8 @@ from rich.progress import (
     TextColumn,
     TransferSpeedColumn,
 )
+
+from sequencer.cli.output import make_console
 
 
 @contextmanager
@@ -24,9 +25,9 @@ def byte_progress(**titles: str) -> Iterator[Callable[[str, int, int], None]]:
     Yields:
         A function that takes the name of a step, the bytes that are done, and all bytes.
     """
-    console = Console(stderr=True)
+    console = make_console(stderr=True)
     columns = (
-        TextColumn("{task.description}"),
+        TextColumn("{task.description}", markup=False),
         BarColumn(),
         TaskProgressColumn(),
         DownloadColumn(),

@@ -9,18 +9,23 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console, Group
-from rich.live import Live
+from rich.console import Group
 from rich.table import Table
-from rich.text import Text
 
 from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import CLUSTER_FILE, DEFAULT_DIRECTORY, data_path, read_cluster
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_line,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+    print_updates,
+)
 from sequencer.cli.streams import end_with_reader
 from sequencer.counters import COUNTERS_FILE, Counters, is_counting, read_counters
-
-_WIDE = 10_000
 
 
 @dataclass(frozen=True)
@@ -55,7 +60,7 @@ def stat(
         if output is Output.JSON:
             watch_json(places, every_s)
         else:
-            watch_table(places, every_s)
+            print_updates(_looks(places, every_s))
 
 
 def show(places: list[Path], output: Output) -> None:
@@ -76,27 +81,12 @@ def watch_json(places: list[Path], every_s: float) -> None:
         time.sleep(every_s)
 
 
-def watch_table(places: list[Path], every_s: float) -> None:
-    """Show a table that updates in place. Without a terminal, print a new table for each update.
-
-    From the second update on, the table contains rates.
-    """
-    console = Console(highlight=False)
-    if not console.is_terminal:
-        plain = Console(highlight=False, width=_WIDE)
-        for shown in _looks(places, every_s):
-            plain.print(shown, "")
-    with Live(console=console, auto_refresh=False) as live:
-        for shown in _looks(places, every_s):
-            live.update(shown, refresh=True)
-
-
 def _looks(places: list[Path], every_s: float) -> Iterator[Group]:
-    """Return updates without an end."""
+    """Return updates without an end. From the second one on, the table contains rates."""
     before = None
     while True:
         readings = [read(place) for place in places]
-        yield Group(*(Text(line) for line in headlines(readings)), to_table(readings, before))
+        yield Group(*map(make_line, headlines(readings)), to_table(readings, before))
         before = readings
         time.sleep(every_s)
 

@@ -1,10 +1,11 @@
-r"""Protects a command from failures of its standard output and standard error.
+r"""Protects a command from failures of its standard streams.
 
 - **Closed by its reader**, as in `sequencer status | head -1`: the rest of the output is dropped. The command still
   completes its work, and its exit code shows whether that succeeded. `end_with_reader` is for commands that only print,
   and may print forever.
 - **Characters that the encoding lacks** are written as escapes, such as `\u20ac` for the euro sign.
 - **Not writable**, as on a full disk: a command whose output is lost fails; lost diagnostics do not matter.
+- **Closed from the start**, as with `<&-` or `>&-`: the null device takes its place.
 """
 
 import io
@@ -23,7 +24,9 @@ if TYPE_CHECKING:
 
 
 def protect_streams() -> None:
-    """Replace both streams of this process by streams that behave as described above."""
+    """Replace the streams of this process by streams that behave as described above."""
+    if sys.stdin is None:
+        sys.stdin = Path(os.devnull).open(encoding="utf-8")  # noqa: SIM115  # open until the process ends
     sys.stdout = _protect(sys.stdout, may_be_lost=False)
     sys.stderr = _protect(sys.stderr, may_be_lost=True)
 

@@ -6,11 +6,9 @@ from collections.abc import Iterator
 from typing import Annotated
 
 import typer
-from rich.console import Console
-from rich.live import Live
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.output import Output, OutputOption, print_json
+from sequencer.cli.output import Output, OutputOption, print_json, print_updates
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.target import AdminAccess
 from sequencer.cli.watching.exporter import ReportCollector, serve_reports
@@ -18,8 +16,6 @@ from sequencer.cli.watching.log_reader import LogReader
 from sequencer.cli.watching.node_status import Inquiry
 from sequencer.cli.watching.report import Report, Reporter
 from sequencer.cli.watching.report_view import to_view
-
-_WIDE = 10_000
 
 
 def top(
@@ -86,7 +82,11 @@ def top(
             every_s=every_s,
             count=1 if once else count,
         )
-        _show(looks, collector, output)
+        if output is Output.JSON:
+            for report in _collected(looks, collector):
+                print_json(report)
+        else:
+            print_updates(map(to_view, _collected(looks, collector)))
 
 
 def _looks(
@@ -103,18 +103,8 @@ def _looks(
         done += 1
 
 
-def _show(looks: Iterator[Report], collector: ReportCollector, output: Output) -> None:
-    console = Console(highlight=False)
-    if output is Output.TEXT and console.is_terminal:
-        with Live(console=console, auto_refresh=False, vertical_overflow="visible") as live:
-            for report in looks:
-                collector.report = report
-                live.update(to_view(report), refresh=True)
-        return
-    plain = Console(highlight=False, width=_WIDE)
+def _collected(looks: Iterator[Report], collector: ReportCollector) -> Iterator[Report]:
+    """Return the reports, and keep the newest one for Prometheus."""
     for report in looks:
         collector.report = report
-        if output is Output.JSON:
-            print_json(report)
-        else:
-            plain.print(to_view(report), "")
+        yield report

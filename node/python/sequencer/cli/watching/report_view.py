@@ -4,9 +4,8 @@ from collections.abc import Iterator
 
 from rich.console import Group, RenderableType
 from rich.table import Table
-from rich.text import Text
 
-from sequencer.cli.output import make_table
+from sequencer.cli.output import make_line, make_table
 from sequencer.cli.watching.report import Report, ServicePart
 
 _SERVICES = (
@@ -28,21 +27,21 @@ def to_view(report: Report) -> Group:
 def parts(report: Report) -> Iterator[RenderableType]:
     """Return the parts of the view, from top to bottom."""
     for line, style in headlines(report):
-        yield Text(line, style=style)
+        yield make_line(line, style)
     if report.services:
-        yield Text("")
+        yield make_line("")
         yield _services(report)
     if any(service.replicas for service in report.services):
-        yield Text("")
+        yield make_line("")
         yield _replicas(report)
     if any(one.host and one.host.processing for service in report.services for one in service.replicas):
-        yield Text("")
+        yield make_line("")
         yield _types(report)
     if report.waits:
-        yield Text("")
+        yield make_line("")
         yield _waits(report)
     if report.nodes:
-        yield Text("")
+        yield make_line("")
         yield _nodes(report)
 
 

@@ -5,7 +5,9 @@ from typing import assert_never
 from rich.text import Text
 from rich.tree import Tree
 
+from sequencer._printable import printable
 from sequencer.cli.frames import time_text
+from sequencer.cli.output import make_line
 from sequencer.cli.watching.report_view import duration
 from sequencer.cli.watching.tree import Ended, Hop, Trace
 
@@ -49,10 +51,10 @@ def to_label(hop: Hop, *, is_root: bool = False) -> Text:
     )
     if not is_root and hop.after_cause_ns is not None and hop.after_root_ns != hop.after_cause_ns > 0:
         words.append(f"({_signed(hop.after_root_ns)} from the requested frame)")
-    text = Text("  ".join(words), style="bold" if is_root else "")
+    text = make_line("  ".join(words), "bold" if is_root else "")
     if hop.message_type is not None and isinstance(hop.message, dict):
         fields = ", ".join(f"{name}={value!r}" for name, value in hop.message.items())
-        line = f"{hop.message_type}({fields})"
+        line = printable(f"{hop.message_type}({fields})")
         if len(line) > _MESSAGE_CHARACTERS:
             line = f"{line[: _MESSAGE_CHARACTERS - 3]}..."
         text.append(f"\n{line}", style="dim")
