@@ -226,7 +226,7 @@ class Exchange:
         end = members.wait_until_all_agree()
         storage.wait_for_log(self.namespace, "main", end)
         self.namespace.kubectl.run("delete", "namespace", NAMESPACE, limit_s=READY_S)
-        storage.wipe_data(sorted(set(members.kube_nodes.values())))
+        storage.wipe_data(members.name, sorted(set(members.kube_nodes.values())))
         return members.name
 
     def audit_stored(self, storage: ObjectStorage, cluster: str) -> dict[str, Any]:

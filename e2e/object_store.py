@@ -57,10 +57,10 @@ class ObjectStorage:
             look=f"See `kubectl --namespace {namespace.name} logs {cluster}-backup-0`.",
         )
 
-    def wipe_data(self, kube_nodes: list[str]) -> None:
-        """Delete the data of all members on Kubernetes nodes, as if their disks were lost."""
+    def wipe_data(self, cluster: str, kube_nodes: list[str]) -> None:
+        """Delete the data of the cluster with this UUID on Kubernetes nodes, as if their disks were lost."""
         for kube_node in kube_nodes:
-            self.namespace.apply(json.dumps(_wipe_pod(kube_node)))
+            self.namespace.apply(json.dumps(_wipe_pod(cluster, kube_node)))
         for kube_node in kube_nodes:
             self.namespace.run(
                 *("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/wipe-{kube_node}"),
@@ -103,7 +103,7 @@ def _pod() -> dict[str, Any]:
         "metadata": {"name": "s3", "labels": {"app": "s3"}},
         "spec": {
             # Nothing would create the pod again after an eviction from a failed Kubernetes node.
-            "tolerations": [{"operator": "Exists"}],
+            "tolerations": [{"operator": "Exists", "effect": "NoExecute"}],
             "containers": [
                 {
                     "name": "s3",
@@ -128,7 +128,7 @@ def _pod() -> dict[str, Any]:
     }
 
 
-def _wipe_pod(kube_node: str) -> dict[str, Any]:
+def _wipe_pod(cluster: str, kube_node: str) -> dict[str, Any]:
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -140,7 +140,7 @@ def _wipe_pod(kube_node: str) -> dict[str, Any]:
                 {
                     "name": "wipe",
                     "image": image_named("sequencer-node").reference,
-                    "command": ["sh", "-c", "rm -rf /data/*"],
+                    "command": ["rm", "-r", f"/data/{cluster}"],
                     "securityContext": {"runAsUser": 0},
                     "volumeMounts": [{"name": "data", "mountPath": "/data"}],
                 }

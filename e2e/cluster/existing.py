@@ -29,7 +29,9 @@ class ExistingProvider:
         path = os.environ.get("KUBECONFIG")
         if not path:
             return ["Set KUBECONFIG to the kubeconfig of the cluster."]
-        return [] if Path(path).is_file() else [f"KUBECONFIG names {path}, which is not a file."]
+        if not Path(path).is_file():
+            return [f"KUBECONFIG names {path}, which is not a file."]
+        return programs.lacks_of_tools()
 
     def prepare(self, say: Callable[[str], None]) -> None:
         """See `Provider.prepare`."""
@@ -59,7 +61,7 @@ class ExistingProvider:
         path = self.kubeconfig()
         if path is None:
             raise ClusterError(" ".join(self.lacks()))
-        return nodes_of(Kubectl(programs.find("kubectl"), path))
+        return _nodes_of(Kubectl(programs.find("kubectl"), path))
 
     def load(self, archive: Path) -> None:
         """See `Provider.load`. Runs the command in E2E_LOAD, with `{archive}` replaced by the file.
@@ -95,7 +97,7 @@ class ExistingProvider:
         raise _unsupported("reconnect", node)
 
 
-def nodes_of(kubectl: Kubectl) -> list[KubeNode]:
+def _nodes_of(kubectl: Kubectl) -> list[KubeNode]:
     """Return the nodes on which pods can be scheduled, sorted by name."""
     found = []
     for item in kubectl.get("nodes")["items"]:

@@ -1,34 +1,41 @@
 """Provider for clusters of kind, in which each node is a Docker container.
 
-This provider follows the command lines of kind 0.30 and Docker. The project's continuous integration has never run it,
-since its hosts have no Docker. `docs/internals/e2e.md` mentions this too.
-
-Pods on the host network are reached at the address of their container. This works only on Linux, since Docker Desktop
-keeps these addresses inside its virtual machine.
+Pods on the host network are reached at the address of their container. This needs a Docker engine that runs as root on
+this Linux host: Docker Desktop and rootless Docker keep these addresses to themselves.
 """
 
+import json
 import os
 import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from ipaddress import ip_address
 from pathlib import Path
 
 from . import programs
 from .cache import cache_root
 from .errors import ClusterError
-from .existing import nodes_of
 from .kubectl import Kubectl
 from .provider import KubeNode
+from .waiting import until
 
 CONFIGURATION = Path(__file__).with_name("kind.yaml")
-CUT_MARK = "sequencer-e2e-cut"
 WORKERS = 3
 """Number of workers in `kind.yaml`."""
+INOTIFY_LIMIT = Path("/proc/sys/fs/inotify/max_user_instances")
+INOTIFY_INSTANCES_MIN = 512
+"""Limit that the known issues of kind recommend for many nodes. Ubuntu's default is 128."""
+
+_CUT_RULES = [
+    f"{chain} {way} eth0 -m comment --comment sequencer-e2e-cut -j DROP"
+    for chain, way in (("INPUT", "-i"), ("OUTPUT", "-o"), ("FORWARD", "-i"), ("FORWARD", "-o"))
+]
+_ADDRESS = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
 
 
 class KindProvider:
-    """The kind cluster called `cluster`."""
+    """The kind cluster called `cluster`. E2E_KIND_IMAGE selects the image of its nodes."""
 
     name = "kind"
 
@@ -38,100 +45,171 @@ class KindProvider:
 
     def lacks(self) -> list[str]:
         """See `Provider.lacks`."""
-        if not shutil.which("docker"):
-            return ["Docker is missing: install it, or use the provider `local`."]
-        try:
-            asked = subprocess.run(["docker", "info"], capture_output=True, check=False, timeout=20)
-        except subprocess.TimeoutExpired:
-            return ["Docker did not answer within 20 s: restart it."]
-        if asked.returncode != 0:
-            return ["The Docker engine does not answer: start it, or use the provider `local`."]
-        if sys.platform != "linux":
-            return ["Pods on the host network are not reachable through Docker's virtual machine: use Linux."]
-        return [] if shutil.which("kind") else ["kind is missing: install it from kind.sigs.k8s.io."]
+        if engine := _lack_of_engine():
+            return [engine]
+        lacks = [] if shutil.which("kind") else ["kind is missing: install it from kind.sigs.k8s.io."]
+        return lacks + programs.lacks_of_tools()
 
     def prepare(self, say: Callable[[str], None]) -> None:
         """See `Provider.prepare`."""
         programs.find_tools(say)
 
     def up(self, nodes: int, say: Callable[[str], None]) -> Path:
-        """See `Provider.up`."""
+        """See `Provider.up`. Nodes of an existing cluster that are dead or disconnected come back."""
         if nodes != WORKERS:
             raise ClusterError(
                 f"{CONFIGURATION} defines {WORKERS} workers, not {nodes}. Change this file for another number."
             )
-        path = self._path()
-        if self.cluster in _run("kind", "get", "clusters").split():
-            _run("kind", "export", "kubeconfig", "--name", self.cluster, "--kubeconfig", str(path))
-            say(f"cluster {self.cluster} is already running")
-            return path
-        say(f"kind creates the cluster {self.cluster} with {WORKERS} workers")
+        path = self._path("kubeconfig")
         path.parent.mkdir(parents=True, exist_ok=True)
-        words = [
-            "--name",
-            self.cluster,
-            "--kubeconfig",
-            str(path),
-            "--config",
-            str(CONFIGURATION),
-            "--wait",
-            "180s",
-        ]
-        _run("kind", "create", "cluster", *words)
+        clusters = _run("kind", "get", "clusters").split()
+        if self.cluster in clusters:
+            say(f"cluster {self.cluster} exists; starting its nodes where necessary")
+            for container in self._containers_by_address():
+                _restart(container)
+                _connect(container)
+            _run("kind", "export", "kubeconfig", "--name", self.cluster, "--kubeconfig", str(path))
+        else:
+            _check_room_beside(clusters)
+            say(f"kind creates the cluster {self.cluster} with {WORKERS} workers")
+            image = ["--image", named] if (named := os.environ.get("E2E_KIND_IMAGE")) else []
+            files = ["--kubeconfig", str(path), "--config", str(CONFIGURATION)]
+            _run("kind", "create", "cluster", "--name", self.cluster, *files, *image)
+            order = sorted(self._containers(), key=lambda one: ip_address(_inspect(one, _ADDRESS)))
+            self._path("order").write_text("\n".join(order))
+        kubectl = Kubectl(programs.find("kubectl"), path)
+        until(
+            "all nodes are ready",
+            lambda: _count_ready(kubectl) == WORKERS + 1,
+            limit_s=180,
+            look=f"See `kubectl --kubeconfig={path} describe nodes`.",
+        )
         return path
 
     def kubeconfig(self) -> Path | None:
         """See `Provider.kubeconfig`."""
-        return self._path() if self.cluster in _run("kind", "get", "clusters").split() else None
+        return self._path("kubeconfig") if self.cluster in _run("kind", "get", "clusters").split() else None
 
     def down(self) -> None:
         """See `Provider.down`."""
         _run("kind", "delete", "cluster", "--name", self.cluster)
-        self._path().unlink(missing_ok=True)
+        for ending in ("kubeconfig", "order"):
+            self._path(ending).unlink(missing_ok=True)
 
     def nodes(self) -> list[KubeNode]:
         """See `Provider.nodes`."""
-        path = self.kubeconfig()
-        if path is None:
-            raise ClusterError(
-                f"kind has no cluster `{self.cluster}`. Create it with `python -m e2e.cluster up`."
-            )
-        return nodes_of(Kubectl(programs.find("kubectl"), path))
+        return [KubeNode(number, name, _inspect(name, _ADDRESS)) for number, name in self._workers().items()]
 
     def load(self, archive: Path) -> None:
         """See `Provider.load`."""
         _run("kind", "load", "image-archive", str(archive), "--name", self.cluster)
 
     def kill_node(self, node: int) -> None:
-        """See `Provider.kill_node`."""
-        _run("docker", "kill", self._container(node))
+        """See `Provider.kill_node`.
+
+        Docker gives the address of a stopped container to the next one that starts. So the worker is disconnected and
+        frozen, which looks the same from outside, and `start_node` kills its processes before they can run again.
+        """
+        self.cut(node)
+        _run("docker", "pause", self._worker(node))
 
     def start_node(self, node: int) -> None:
         """See `Provider.start_node`."""
-        _run("docker", "start", self._container(node))
+        _restart(self._worker(node))
 
     def cut(self, node: int) -> None:
         """See `Provider.cut`. Uses firewall rules, since a link that was down loses its routes."""
-        for chain, way in (("INPUT", "-i"), ("OUTPUT", "-o"), ("FORWARD", "-i"), ("FORWARD", "-o")):
-            self._iptables(node, "-I", chain, way)
+        _for_cut_rules(self._worker(node), "$tables -C {rule} 2>/dev/null || $tables -I {rule}")
 
     def heal(self, node: int) -> None:
         """See `Provider.heal`."""
-        for chain, way in (("INPUT", "-i"), ("OUTPUT", "-o"), ("FORWARD", "-i"), ("FORWARD", "-o")):
-            self._iptables(node, "-D", chain, way)
+        _connect(self._worker(node))
 
-    def _iptables(self, node: int, verb: str, chain: str, way: str) -> None:
-        rule = [verb, chain, way, "eth0", "-m", "comment", "--comment", CUT_MARK, "-j", "DROP"]
-        _run("docker", "exec", self._container(node), "iptables", "-w", *rule)
+    def _containers(self) -> list[str]:
+        return sorted(_run("kind", "get", "nodes", "--name", self.cluster).split())
 
-    def _container(self, node: int) -> str:
-        names = {n.number: n.name for n in self.nodes()}
+    def _containers_by_address(self) -> list[str]:
+        """Return the containers in the order in which stopped ones get their first addresses again."""
+        order = self._path("order")
+        return order.read_text().split() if order.exists() else self._containers()
+
+    def _workers(self) -> dict[int, str]:
+        """Number the workers by name. Kubernetes cannot tell them apart: it taints dead ones like the control plane."""
+        names = [name for name in self._containers() if name.startswith(f"{self.cluster}-worker")]
+        if not names:
+            raise ClusterError(
+                f"kind has no cluster `{self.cluster}`. Create it with `python -m e2e.cluster up`."
+            )
+        return dict(enumerate(names, 1))
+
+    def _worker(self, node: int) -> str:
+        names = self._workers()
         if node not in names:
             raise ClusterError(f"`{self.cluster}` has the nodes {sorted(names)}, but no node {node}.")
         return names[node]
 
-    def _path(self) -> Path:
-        return cache_root() / "clusters" / f"{self.cluster}.kind.kubeconfig"
+    def _path(self, ending: str) -> Path:
+        return cache_root() / "clusters" / f"{self.cluster}.kind.{ending}"
+
+
+def _lack_of_engine() -> str:
+    """Return why this host has no Docker engine whose containers it can reach; empty if it has one."""
+    if not shutil.which("docker"):
+        return "Docker is missing: install it, or use the provider `local`."
+    try:
+        command = ["docker", "info", "--format", "{{json .}}"]
+        asked = subprocess.run(command, capture_output=True, check=False, timeout=20)
+    except subprocess.TimeoutExpired:
+        return "Docker did not answer within 20 s: restart it."
+    info = json.loads(asked.stdout) if asked.returncode == 0 else {}
+    if not info.get("ServerVersion"):
+        return "The Docker engine does not answer: start it, or use the provider `local`."
+    is_desktop = sys.platform != "linux" or "Docker Desktop" in info["OperatingSystem"]
+    if is_desktop or "name=rootless" in (info["SecurityOptions"] or []):
+        return (
+            f"This host cannot reach the containers of {'Docker Desktop' if is_desktop else 'rootless Docker'} at "
+            "their addresses: use Docker Engine as a service of a Linux host or virtual machine."
+        )
+    return ""
+
+
+def _check_room_beside(clusters: list[str]) -> None:
+    if clusters and (limit := int(INOTIFY_LIMIT.read_text())) < INOTIFY_INSTANCES_MIN:
+        raise ClusterError(
+            f"kind already runs {', '.join(clusters)}, and {limit} inotify instances are too few for more nodes. "
+            f"Run `sudo sysctl fs.inotify.max_user_instances={INOTIFY_INSTANCES_MIN}`, or remove the other cluster: "
+            "`make demo-down` removes that of the demo."
+        )
+
+
+def _count_ready(kubectl: Kubectl) -> int:
+    try:
+        return kubectl.run("get", "nodes", "--no-headers").count(" Ready ")
+    except ClusterError:
+        return 0
+
+
+def _restart(container: str) -> None:
+    """Start a frozen or stopped container like a host after a power failure; do nothing to a running one."""
+    if _inspect(container, "{{.State.Status}}") not in ("running", "exited"):
+        _run("docker", "kill", container)
+        _run("docker", "wait", container)
+    _run("docker", "start", container)
+
+
+def _connect(container: str) -> None:
+    _for_cut_rules(container, "! $tables -C {rule} 2>/dev/null || $tables -D {rule}")
+
+
+def _for_cut_rules(container: str, command: str) -> None:
+    """Run a shell command for each rule. The network of kind has IPv4 and IPv6, and names resolve to IPv6 first."""
+    steps = "; ".join(command.format(rule=rule) for rule in _CUT_RULES)
+    script = f"for tables in 'iptables -w' 'ip6tables -w'; do {steps}; done"
+    _run("docker", "exec", container, "sh", "-ec", script)
+
+
+def _inspect(container: str, template: str) -> str:
+    return _run("docker", "inspect", "--format", template, container).strip()
 
 
 def _run(*words: str) -> str:

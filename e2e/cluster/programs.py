@@ -32,6 +32,9 @@ PACKAGES = {
 }
 """Go package of each program."""
 
+TOOLS = ("kubectl", "helm")
+"""Client programs that every cluster needs."""
+
 VERSIONS = {
     "k8s.io/component-base/version.gitVersion": "k8s.io/kubernetes",
     "helm.sh/helm/v4/internal/version.version": "helm.sh/helm/v4",
@@ -156,8 +159,16 @@ def find_tools(say: Callable[[str], None]) -> None:
     Raises:
         ClusterError: See `find`.
     """
-    for name in ("kubectl", "helm"):
+    for name in TOOLS:
         find(name, say)
+
+
+def lacks_of_tools() -> list[str]:
+    """Return a sentence if this host neither has kubectl and helm, nor can build them."""
+    missing = [name for name in TOOLS if not shutil.which(name)]
+    if lacks := lacks_to_build(missing):
+        return [f"Install {' and '.join(missing)}, or Go to build {'them' if missing[1:] else 'it'}.", *lacks]
+    return []
 
 
 def go_build() -> list[str]:

@@ -23,6 +23,8 @@ from .s3_program import build_s3_program
 from .wheels import files_of, folder_of_downloads, folder_of_wheels, source_key
 
 BASE = "localhost/sequencer-base:dev"
+_FORMAT = "both names"
+"""Part of the key of each archive; a new value makes all cached archives outdated."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,15 @@ class Image:
     def next_reference(self) -> str:
         """Second name of the image, to which a test or the demo upgrades."""
         return f"localhost/{self.name}:next"
+
+
+class Sources(NamedTuple):
+    """Inputs of a build that this host provides; None for what the image does not need, or Docker makes itself."""
+
+    base: Path | None = None
+    parent: Path | None = None
+    wheels: Path | None = None
+    program: Path | None = None
 
 
 IMAGES = (
@@ -103,45 +114,38 @@ def build_all(names: Iterable[str], say: Callable[[str], None]) -> dict[str, Pat
 def _build(image: Image, archives: dict[str, Path], say: Callable[[str], None]) -> Path:
     builder = docker_or_buildah()
     dockerfile = REPOSITORY / image.dockerfile
+    # Without a registry, this host provides what the stages of the Dockerfile would download or compile.
+    is_offline = builder != "docker"
+    sources = Sources(parent=archives.get(image.parent or ""))
     parts: list[bytes | str | Path] = [builder, image.reference, image.next_reference, dockerfile]
-    wheels = base = program = None
-    if image.has_program and builder == "buildah":
-        program = build_s3_program()
-        parts.append(program.name)
-    elif image.package is not None and builder == "buildah":
-        wheels = folder_of_wheels(image.package, say)
-        parts.append(wheels.name)
+    if image.package is not None and is_offline:
+        sources = sources._replace(base=root_archive(say), wheels=folder_of_wheels(image.package, say))
     elif image.package is not None:
         parts.append(source_key(image.package))
-    elif image.requirements is not None and builder == "buildah":
-        wheels = folder_of_downloads(REPOSITORY / image.requirements, say)
-        parts.append(wheels.name)
-    if image.parent is not None:
-        parts.append(archives[image.parent].name)
-    elif builder == "buildah" and program is None:
-        base = root_archive(say)
-        parts.append(base.name)
+    elif image.requirements is not None and is_offline:
+        sources = sources._replace(wheels=folder_of_downloads(REPOSITORY / image.requirements, say))
+    elif image.has_program and is_offline:
+        sources = sources._replace(program=build_s3_program())
+    parts += [source.name for source in sources if source is not None]
     if image.context != ".":
         parts += files_of([image.context])
-    archive = cache_root() / "images" / f"{image.name}-{key_of(*parts)}.tar"
+    archive = cache_root() / "images" / f"{image.name}-{key_of(_FORMAT, *parts)}.tar"
     with locked(cache_root() / "images" / f"{builder}.lock"):
         if not archive.exists():
             say(f"building the image {image.reference} with {builder}")
             partial = archive.with_suffix(".part")
             partial.unlink(missing_ok=True)
-            if builder == "docker":
-                _with_docker(image, partial)
-            else:
-                sources = Sources(base, archives.get(image.parent or ""), wheels, program)
+            if builder == "buildah":
                 _with_buildah(image, sources, partial)
-            _add_name(partial, image.next_reference)
+            else:
+                _with_docker(image, sources, root_archive(say) if is_offline else None, partial)
             partial.rename(archive)
         mark_used(archive, f"{image.name}-*.tar")
     return archive
 
 
 def _add_name(archive: Path, reference: str) -> None:
-    """Give the image in an archive a second name."""
+    """Give the image in an archive of buildah a second name. Archives of Docker have their names in another file."""
     renamed = archive.with_suffix(".renamed")
     with tarfile.open(archive) as old, tarfile.open(renamed, "w") as new:
         for member in old:
@@ -162,7 +166,7 @@ def docker_or_buildah() -> str:
     Raises:
         ClusterError: Neither program can build images here.
     """
-    if (named := os.environ.get("E2E_BUILDER")) in ("docker", "buildah"):
+    if (named := os.environ.get("E2E_BUILDER")) in ("docker", "docker-offline", "buildah"):
         return named
     if (
         shutil.which("docker")
@@ -176,20 +180,33 @@ def docker_or_buildah() -> str:
     )
 
 
-def _with_docker(image: Image, archive: Path) -> None:
-    """Build only from the Dockerfile, like any user: Docker pulls the base, and a build stage creates the wheels."""
-    context = str(REPOSITORY / image.context)
-    _run(["docker", "build", "--file", str(REPOSITORY / image.dockerfile), "--tag", image.reference, context])
-    _run(["docker", "save", "--output", str(archive), image.reference])
+def _with_docker(image: Image, sources: Sources, offline_base: Path | None, archive: Path) -> None:
+    """Build from the Dockerfile, like any user. Docker pulls the base images, unless `offline_base` replaces them."""
+    if sources.parent is not None:
+        # The parent's name may meanwhile belong to the image of another clone.
+        _run(["docker", "load", "--input", str(sources.parent)])
+    with tempfile.TemporaryDirectory(dir=archive.parent, prefix="docker-") as folder:
+        arguments = _arguments(image, sources, Path(folder))
+        if offline_base is not None:
+            _run(["docker", "import", str(offline_base), BASE])
+            # BuildKit looks up the image of a stage even if a build context replaces the stage.
+            arguments += [f"--build-arg={name}_IMAGE={BASE}" for name in ("RUST", "PIP", "GO")]
+        _run(["docker", "build", "--tag", image.next_reference, *arguments])
+    _run(["docker", "save", "--output", str(archive), image.reference, image.next_reference])
 
 
-class Sources(NamedTuple):
-    """What buildah uses instead of images from a registry; None for what an image does not need."""
-
-    base: Path | None
-    parent: Path | None
-    wheels: Path | None
-    program: Path | None
+def _arguments(image: Image, sources: Sources, folder: Path) -> list[str]:
+    """Return the arguments of a build that Docker and buildah share; `folder` is for temporary files."""
+    arguments = ["--file", str(REPOSITORY / image.dockerfile), "--tag", image.reference]
+    if sources.base is not None:
+        arguments += ["--build-arg", f"BASE_IMAGE={BASE}"]
+    if sources.wheels is not None:
+        arguments += ["--build-context", f"wheels={sources.wheels}"]
+    if sources.program is not None:
+        (folder / "programs").mkdir()
+        shutil.copy(sources.program, folder / "programs" / "s3")
+        arguments += ["--build-context", f"programs={folder}/programs"]
+    return [*arguments, str(REPOSITORY / image.context)]
 
 
 def _with_buildah(image: Image, sources: Sources, archive: Path) -> None:
@@ -198,7 +215,7 @@ def _with_buildah(image: Image, sources: Sources, archive: Path) -> None:
     buildah stores its layers in a temporary folder. So only the archive remains on the host, and images in the user's
     own store of buildah are not used.
     """
-    base, parent, wheels, program = sources
+    base, parent = sources.base, sources.parent
     with tempfile.TemporaryDirectory(dir=archive.parent, prefix="buildah-") as folder:
         store = ["--root", f"{folder}/root", "--runroot", f"{folder}/run", "--storage-driver", _driver()]
         buildah = ["buildah", *store]
@@ -209,40 +226,17 @@ def _with_buildah(image: Image, sources: Sources, archive: Path) -> None:
                 _run([*buildah, "commit", "--quiet", container, BASE])
             elif parent is not None:
                 _run([*buildah, "pull", "--quiet", f"docker-archive:{parent}"])
-            arguments = ["--build-arg", f"BASE_IMAGE={BASE}"] if base is not None else []
-            if wheels is not None:
-                arguments += ["--build-context", f"wheels={wheels}"]
-            if program is not None:
-                (Path(folder) / "programs").mkdir()
-                shutil.copy(program, Path(folder) / "programs" / "s3")
-                arguments += ["--build-context", f"programs={folder}/programs"]
             # A chroot is sufficient isolation for the project's own Dockerfiles, and needs neither a separate network
             # nor a daemon.
-            options = [
-                "--isolation",
-                "chroot",
-                "--pull-never",
-                "--layers=false",
-                "--file",
-                str(REPOSITORY / image.dockerfile),
-            ]
-            _run(
-                [
-                    *buildah,
-                    "build",
-                    *options,
-                    *arguments,
-                    "--tag",
-                    image.reference,
-                    str(REPOSITORY / image.context),
-                ]
-            )
+            options = ["--isolation", "chroot", "--pull-never", "--layers=false"]
+            _run([*buildah, "build", *options, *_arguments(image, sources, Path(folder))])
             _run(
                 [*buildah, "push", "--quiet", image.reference, f"docker-archive:{archive}:{image.reference}"]
             )
         finally:
             subprocess.run([*buildah, "rm", "--all"], capture_output=True, check=False)
             subprocess.run([*buildah, "rmi", "--all", "--force"], capture_output=True, check=False)
+    _add_name(archive, image.next_reference)
 
 
 def _driver() -> str:

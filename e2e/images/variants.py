@@ -13,7 +13,7 @@ def write_variant(archive: Path, modules: Path, reference: str, target: Path) ->
     """Write an archive with the image of `archive` under another name, with a folder as its `PYTHONPATH`."""
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as files:
-        files.add(modules, _FOLDER, filter=lambda entry: entry.replace(mode=0o755, deep=False))
+        files.add(modules, _FOLDER, filter=_readable)
     with tarfile.open(archive) as old, tarfile.open(target, "w") as new:
         (manifest,) = json.loads(_read(old, "manifest.json"))
         config = json.loads(_read(old, manifest["Config"]))
@@ -30,6 +30,11 @@ def write_variant(archive: Path, modules: Path, reference: str, target: Path) ->
             "Layers": [*manifest["Layers"], "variant.tar"],
         }
         _write(new, "manifest.json", json.dumps([listed]).encode())
+
+
+def _readable(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.mode = 0o755
+    return entry
 
 
 def _read(archive: tarfile.TarFile, name: str) -> bytes:
