@@ -23,8 +23,8 @@ COLUMNS = {
     CPU: "leader's CPU ns/message",
 }
 HEADLINES: tuple[tuple[str, str, str, dict[str, float]], ...] = (
-    ("window 1000", "sequencer", RATE, {"limit": 0.8, "aeron": 6}),
-    ("window 1000, synced", "sequencer", RATE, {"limit": 1.2, "aeron": 20}),
+    ("window 1000", "sequencer", RATE, {"limit": 0.8}),
+    ("window 1000, synced", "sequencer", RATE, {"limit": 1.2}),
     ("window 1000", "echo-python", RATE, {"aeron": 2}),
     ("window 1000", "echo-native", RATE, {"aeron": 4}),
     ("window 1000", "sequencer", CPU, {"limit": 1.25}),
@@ -35,7 +35,7 @@ HEADLINES: tuple[tuple[str, str, str, dict[str, float]], ...] = (
         for mark in ("p50", "p99")
     ),
 )
-"""Load, system, figure, and its targets as ratios to peers: lower limits for throughput, upper limits for times."""
+"""Load, system, figure, and its target as a ratio to the comparable peer: at least for rates, at most for times."""
 COLORS = {"sequencer": "#1f6feb", "limit": "#57606a", "limit, whole frames": "#afb8c1", "aeron": "#bc4c00"}
 INTRODUCTION = """\
 # Benchmarks
@@ -50,8 +50,10 @@ and `--idle {idle}`. Figures are medians of {rounds} interleaved runs of {second
   as many bytes as this project. `aeron` is Aeron Cluster with an echo in Java.
 - This project keeps 256 MiB of log, and fills its segments before a run at full speed; the peers start with new files.
   A longer log must reach the disk, which then limits the throughput.
+- Loads without "synced" use `memory` durability, and no syncs in the peers. A cluster's default is `fsync`. TLS is off.
 - Members use TCP, and local clients Unix sockets and the files of the log, except in the rows `TCP only`.
-- `echo-python` and `echo-native` answer each message with a second frame in the log.
+- `sequencer` is the log alone, without a service, so it compares with `limit`. `echo-python` and `echo-native` answer
+  each message with a second frame in the log, so they compare with `aeron`, whose figures include its service.
 
 {host}. [performance.md](../internals/performance.md) explains the gaps. Ratios in **bold** miss their target.
 """
@@ -104,16 +106,12 @@ def _headlines(runs: Runs) -> Iterator[list[str]]:
         own = median(_values(runs[load][system], key))
         row = [f"{load}{'' if system == 'sequencer' else f', {system}'}: {COLUMNS[key]}", f"{own:,.0f}"]
         for peer in ("limit", "aeron"):
-            theirs = _values(runs[load].get(peer, []), key)
-            row.append(
-                _ratio(own / median(theirs), targets.get(peer), is_minimum=key == RATE) if theirs else ""
-            )
+            theirs = _values(runs[load].get(peer, []), key) if peer in targets else []
+            row.append(_ratio(own / median(theirs), targets[peer], is_minimum=key == RATE) if theirs else "")
         yield row
 
 
-def _ratio(ratio: float, target: float | None, *, is_minimum: bool) -> str:
-    if target is None:
-        return f"{ratio:.2f}"
+def _ratio(ratio: float, target: float, *, is_minimum: bool) -> str:
     mark = "" if (ratio >= target if is_minimum else ratio <= target) else "**"
     return f"{mark}{ratio:.2f}{mark} (target {target:g})"
 
