@@ -46,7 +46,10 @@ SOAK_FUZZ_SECONDS ?= 600
 SOAK_MUTATIONS_FROM ?= 1 10001 20001 30001 40001
 SOAK_CHAOS ?= 1 2 3 4 5 6
 SOAK_EXCHANGES ?= 1 2 3 4 5 6 7 8 9 10
-SUITES ?= check test-rust test-python test-process test-released chaos chaos-released sim second-opinion sim-mutations e2e
+SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations
+
+PROCESS_TESTS ?= tests/process
+QUICK_PROCESS_TESTS := $(addprefix tests/process/test_,durability.py service.py promotion.py restore.py gateway.py)
 
 # Options of the chaos suite, such as CHAOS='--seed 7'.
 CHAOS ?=
@@ -54,7 +57,7 @@ CHAOS ?=
 # Word in the names of the end-to-end tests to run; all tests by default.
 K ?=
 
-.PHONY: help setup build check fix gen unit test test-rust test-python test-process test-released chaos chaos-released sim \
+.PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
 	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-programs e2e-down images audit clean
 
 help:  ## List the targets.
@@ -96,8 +99,14 @@ unit: setup  ## Run the unit tests of both languages, in seconds once built.
 	$(CARGO) test --quiet $(RUST_PACKAGES) --lib --locked
 	$(BIN)/pytest -q -n auto --dist worksteal tests/unit
 
+quick: setup  ## Run the checks that catch most faults, in about ten minutes: no Kubernetes, releases or chaos, and few processes.
+	@SEEDS=300 STREAM_SEEDS=50 PROCESS_TESTS="$(QUICK_PROCESS_TESTS)" "$(PYTHON)" scripts/suites.py "$(MAKE)" check test-python test-process sim
+
 test: setup  ## Run all suites that a change must pass, and print their durations. SUITES="check sim" selects some.
 	@"$(PYTHON)" scripts/suites.py "$(MAKE)" $(SUITES)
+
+rust-tests: setup  ## Compile the Rust tests ahead of `make test-rust`.
+	$(CARGO) test $(RUST_PACKAGES) --locked --no-run
 
 test-rust: setup  ## Run all Rust tests, including short fuzz runs of the decoders.
 	$(CARGO) test $(RUST_PACKAGES) --locked --no-fail-fast
@@ -106,14 +115,16 @@ test-python: setup  ## Run all Python tests except those of second-opinion, test
 	$(BIN)/pytest -n auto --dist worksteal tests --ignore=tests/simulation --ignore=tests/process --ignore=tests/released
 
 test-process: setup  ## Test real processes: nodes, services and gateways run under load, crash and restart; then audit the log.
-	$(BIN)/pytest -n 2 --dist loadfile tests/process
+	$(BIN)/pytest -n 2 --dist loadfile $(PROCESS_TESTS)
 
-test-released: setup  ## Run the released build together with this one: in one cluster, service and gateway group, and on each other's data.
+released-builds: setup  ## Build the releases from the history of the repository, ahead of `make test-released`.
 	@PYTHONPATH=.:tests $(BIN)/python -m released.build
-	$(BIN)/pytest tests/released
+
+test-released: released-builds  ## Run the releases together with this build: in one cluster, service and gateway group, and on each other's data.
+	$(BIN)/pytest -n 2 --dist loadfile tests/released
 
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
-	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos $(CHAOS)
+	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --seconds 90 $(CHAOS)
 
 chaos-released: setup  ## Run the chaos suite with nodes that change between the released build and this one at each restart.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --released --seconds 40 $(CHAOS)
@@ -174,8 +185,8 @@ clean:  ## Delete everything that was built and installed in this directory.
 e2e: setup  ## Run the end-to-end tests on a new Kubernetes cluster; needs Docker with kind, or Linux and root. K=word selects tests.
 	@$(BIN)/python -m e2e $(if $(K),-k "$(K)")
 
-e2e-programs: setup  ## Compile Kubernetes ahead of `make e2e`, on a host with root and without kind.
-	@command -v kind || test "$$(id -u)" != 0 || $(BIN)/python -m e2e.cluster programs
+e2e-programs: setup  ## Build the programs of the Kubernetes cluster and the images ahead of `make e2e`.
+	@$(BIN)/python -m e2e --build
 
 e2e-down: setup  ## Delete the Kubernetes cluster of a run with E2E_KEEP=1, or of an interrupted run.
 	@$(BIN)/python -m e2e.cluster down

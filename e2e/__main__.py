@@ -1,22 +1,35 @@
 """`make e2e`: runs the end-to-end tests on a Kubernetes cluster, if this host supports one.
 
     python -m e2e [PYTEST OPTION...]
+    python -m e2e --build
 
-The exit status is that of pytest. If no provider can run, the status is 1 and the reason is printed. If the variable
-SUITE_NOT_RUN names a file, the status is 0 instead and the reason is written to that file, so that `make test`
-continues and reports it. With CI=true this case is a failure too, and missing Debian packages are installed.
+Tests with the marker `alone` run one after another, and before them all others, several at a time. `--build` only
+builds the programs and images that a run needs.
+
+The exit status is 0 if tests ran and all passed. If no provider can run, the status is 1 and the reason is printed. If
+the variable SUITE_NOT_RUN names a file, the status is 0 instead and the reason is written to that file, so that `make
+test` continues and reports it. With CI=true this case is a failure too, and missing Debian packages are installed.
 """
 
+import functools
 import os
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from e2e.bring_up import PREPARED, build, cluster_for_tests
 from e2e.cluster import ClusterError, choose_provider
 from e2e.cluster.__main__ import install_packages
 from e2e.cluster.cache import REPOSITORY
+from e2e.images import IMAGES
 from e2e.images.build import docker_or_buildah
+
+AT_ONCE = 3
+"""Number of tests that share the cluster. On two cores, Kubernetes has no room for the members of more clusters."""
+
+say = functools.partial(print, flush=True)
 
 
 def main(words: list[str]) -> int:
@@ -26,7 +39,7 @@ def main(words: list[str]) -> int:
         if is_ci and os.environ.get("E2E_PROVIDER") in (None, "local"):
             install_packages()
         provider = choose_provider()
-        print(f"cluster provider: {provider.name}; image builder: {docker_or_buildah()}", flush=True)
+        say(f"cluster provider: {provider.name}; image builder: {docker_or_buildah()}")
     except ClusterError as error:
         note = os.environ.get("SUITE_NOT_RUN")
         if is_ci or not note:
@@ -34,12 +47,26 @@ def main(words: list[str]) -> int:
             return 1
         Path(note).write_text(str(error))
         return 0
-    # pytest must run in the folder of its settings.
-    os.chdir(REPOSITORY)
-    # helm is available by then, so the tests of the chart must not skip it.
-    os.environ["REQUIRE_HELM"] = "1"
-    return int(pytest.main(["e2e", "tests/unit/operator/test_chart.py", *words]))
+    if words == ["--build"]:
+        build(provider, IMAGES, say)
+        return 0
+    with cluster_for_tests(provider, say):
+        statuses = {
+            _pytest("--alone=no", f"-n{AT_ONCE}", "--dist=worksteal", *words),
+            _pytest("--alone=yes", *words),
+        }
+    return 0 if statuses - {pytest.ExitCode.NO_TESTS_COLLECTED} == {pytest.ExitCode.OK} else 1
+
+
+def _pytest(*words: str) -> int:
+    command = [sys.executable, "-m", "pytest", "e2e", "tests/unit/operator/test_chart.py", *words]
+    # helm is available by now, so the tests of the chart must not skip it.
+    environment = os.environ | {PREPARED: "1", "REQUIRE_HELM": "1"}
+    return subprocess.run(command, cwd=REPOSITORY, env=environment, check=False).returncode
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except ClusterError as failure:
+        sys.exit(str(failure))

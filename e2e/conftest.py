@@ -9,17 +9,17 @@ import os
 import secrets
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 
 import pytest
 from process.harness import show
 
-from e2e.bring_up import bring_up
+from e2e.bring_up import PREPARED, cluster_for_tests
 from e2e.cluster import Kubectl, KubeNode, Provider, choose_provider, programs
 from e2e.cluster.cache import REPOSITORY
 from e2e.evidence import collect
 from e2e.exchange import NAMESPACE as EXCHANGE_NAMESPACE
 from e2e.exchange import READY_S, Exchange
-from e2e.images import IMAGES
 from e2e.installation import Installation
 from e2e.namespaces import Namespace, new_namespace
 from e2e.object_store import ObjectStorage
@@ -37,9 +37,23 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     return report
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Check the requests of the operator last, after the other tests have caused them."""
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option with which `python -m e2e` separates the tests that may share the cluster."""
+    parser.addoption(
+        "--alone", choices=("yes", "no"), help="only the tests with, or without, the marker `alone`"
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Apply `--alone`, and check the requests of the operator last, after the other tests have caused them."""
+    if wanted := config.getoption("alone"):
+        items[:] = [item for item in items if _is_alone(item) == (wanted == "yes")]
     items.sort(key=lambda item: item.path.name == "test_rbac.py")
+
+
+def _is_alone(item: pytest.Item) -> bool:
+    """The exchange has a fixed namespace, and requests nearly all cores of a small host."""
+    return bool(item.get_closest_marker("alone")) or "place_of_exchange" in getattr(item, "fixturenames", ())
 
 
 @pytest.fixture(scope="session")
@@ -60,16 +74,10 @@ def say(pytestconfig: pytest.Config) -> Callable[[str], None]:
 
 @pytest.fixture(scope="session")
 def provider(say: Callable[[str], None]) -> Iterator[Provider]:
-    """Provide the cluster, with all nodes ready and the images loaded."""
+    """Provide the cluster, with all nodes ready, the images loaded and the operator installed."""
     chosen = choose_provider()
-    was_there = chosen.kubeconfig() is not None
-    try:
-        bring_up(chosen, IMAGES, say)
+    with nullcontext() if PREPARED in os.environ else cluster_for_tests(chosen, say):
         yield chosen
-    finally:
-        if not was_there and os.environ.get("E2E_KEEP") != "1":
-            say("removing the cluster")
-            chosen.down()
 
 
 @pytest.fixture(scope="session")
@@ -87,15 +95,9 @@ def kube_nodes(provider: Provider) -> list[KubeNode]:
 
 
 @pytest.fixture(scope="session")
-def operator(kubectl: Kubectl, say: Callable[[str], None]) -> Iterator[Installation]:
-    """Install the operator by helm for the whole run."""
-    found = Installation(programs.find("helm"), kubectl)
-    was_there = found.is_installed()
-    say("installing the operator")
-    found.upgrade()
-    yield found
-    if not was_there and os.environ.get("E2E_KEEP") != "1":
-        found.uninstall()
+def operator(kubectl: Kubectl) -> Installation:
+    """Return the installation of the operator."""
+    return Installation(programs.find("helm"), kubectl)
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import json
 import shutil
 import tempfile
 import time
+import zlib
 from pathlib import Path
 from typing import Any
 
@@ -172,7 +173,9 @@ class OperatedCluster(Members):
 def new_cluster(namespace: Namespace, name: str = "main", **spec: Any) -> OperatedCluster:  # noqa: ANN401
     """Apply a small cluster, and wait until it is ready."""
     resource = Resource(namespace, KIND, name)
-    resource.apply(SMALL | spec)
+    # Clusters that tests create at the same moment would choose the same ports.
+    link = 21000 + 2 * (zlib.crc32(f"{namespace.name}/{name}".encode()) % 4000)
+    resource.apply(SMALL | {"network": {"ports": {"link": link, "admin": link + 1}}} | spec)
     resource.wait_for("Ready")
     return OperatedCluster(namespace, name)
 

@@ -2,12 +2,17 @@
 
 Everything is real. The test checks that a faulty version is caught and never answers, that a good one is promoted and
 given back, and that each command has one outcome, the one that its client has received.
+`make soak` runs this test; `test_exchange.py` takes the same steps in each run, without the audit.
 """
 
 from collections.abc import Callable
 
+import pytest
+
 from e2e.canaries import try_versions
 from e2e.exchange import Exchange, Trading
+
+pytestmark = pytest.mark.soak
 
 RATE_PER_S = 25
 

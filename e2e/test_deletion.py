@@ -55,7 +55,10 @@ def test_a_namespace_that_admits_no_such_pods_is_named_until_it_does(namespace: 
     label = "pod-security.kubernetes.io/enforce"
     namespace.kubectl.run("label", "--overwrite", "namespace", namespace.name, f"{label}=baseline")
     cluster = Resource(namespace, KIND, "main")
-    cluster.apply(SMALL | {"deletionPolicy": "Delete"}, annotations={CONFIRM: "main"})
+    cluster.apply(
+        SMALL | {"deletionPolicy": "Delete", "network": {"ports": {"link": 20900, "admin": 20901}}},
+        annotations={CONFIRM: "main"},
+    )
     until(
         "the condition names the reason",
         lambda: cluster.condition("Ready").get("reason") == "PodSecurity",
@@ -72,6 +75,7 @@ def test_a_namespace_that_admits_no_such_pods_is_named_until_it_does(namespace: 
     assert data in left.run("get", "configmap", f"data-left-{data}", "--output=jsonpath={.data.places}")
 
 
+@pytest.mark.alone
 def test_helm_upgrades_and_uninstalls_without_touching_a_cluster(
     namespace: Namespace, operator: Installation
 ) -> None:

@@ -2,7 +2,8 @@
 
 All components of `make demo` are real. The test checks that each command has one outcome, the one that its client has
 received, and that a replay of the log through the code of the services gives the same outcomes. Then everything is
-deleted, and the exchange restored from object storage has the same books.
+deleted, and the exchange restored from object storage has the same books. On the restored exchange, a faulty version is
+caught and never answers, and a good one is promoted and rolled back.
 """
 
 import functools
@@ -11,6 +12,7 @@ from collections.abc import Callable
 
 from process.harness import show
 
+from e2e.canaries import try_versions
 from e2e.exchange import SERVICES, Exchange, Trading
 from e2e.exchange_loss import lose_and_restore
 from e2e.hardening import check_pods
@@ -29,6 +31,7 @@ def test_no_order_is_lost_or_done_twice_whoever_is_killed(
     assert audit["faults"] == []
     assert proof.commands >= trading.decided > 0
     lose_and_restore(exchange, storage, audit, say, say)
+    exchange.trade_restored(RATE_PER_S, lambda trading: try_versions(exchange, trading, say, say))
 
 
 def disturb(exchange: Exchange, trading: Trading) -> None:

@@ -22,6 +22,7 @@ KEPT = {"Namespace", "CustomResourceDefinition"}
 """Kinds of objects that later tests still need."""
 
 
+@pytest.mark.alone
 def test_without_helm_the_smallest_cluster_comes_up(namespace: Namespace, operator: Installation) -> None:
     kubectl = operator.kubectl
     operator.uninstall()

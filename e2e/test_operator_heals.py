@@ -1,9 +1,9 @@
 """Tests a cluster of the operator under external load, while pods, Kubernetes nodes and operators fail.
 
-The input is a `SequencerCluster` with three members. The tests delete pods, power off one Kubernetes node, power off
-two of three at once, and kill the operator during an upgrade of all members. They check that the cluster recovers
-without intervention, that its conditions are correct in the meantime, and that each acknowledged message is in the log
-once.
+The input is a `SequencerCluster` with three members. The tests delete pods, power off one Kubernetes node, disconnect
+one, power off two of three at once, and kill the operator during an upgrade of all members. They check that the cluster
+recovers without intervention, that its conditions are correct in the meantime, and that each acknowledged message is in
+the log once.
 """
 
 import random
@@ -18,6 +18,8 @@ from e2e.images import image_named
 from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.operated_cluster import OperatedCluster, new_cluster
+
+pytestmark = pytest.mark.alone
 
 KILLS = 3
 SEED = 8
@@ -56,6 +58,15 @@ def test_it_is_whole_again_after_pods_and_nodes_fail(cluster: OperatedCluster, p
             assert "member " in resource.condition("Ready")["message"]
         finally:
             provider.start_node(powerless)
+        resource.wait_for("Ready")
+
+        disconnected = numbers[cluster.kube_nodes[cluster.leader()]]
+        provider.cut(disconnected)
+        try:
+            load.wait_for_more()
+        finally:
+            provider.heal(disconnected)
+        cluster.wait_for_pods()
         resource.wait_for("Ready")
         load.finish("pods and nodes fail, and the operator heals")
 

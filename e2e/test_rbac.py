@@ -12,6 +12,8 @@ from e2e.cluster import Kubectl
 from e2e.cluster.cache import REPOSITORY
 from e2e.cluster.local.configuration import REQUESTS
 
+pytestmark = pytest.mark.alone
+
 UNSEEN = {
     # The tests run no cert-manager.
     "certificates": "list create patch delete",

@@ -32,7 +32,6 @@ def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
         "found",
         backup=storage.backup,
         bootstrap=restore,
-        network={"ports": {"link": 20010, "admin": 20011}},
     )
     assert found.name != lost.name
     # The sessions continue, so no client sends a message a second time, and none is missing.

@@ -4,8 +4,10 @@ A suite is a target of the Makefile. All suites run, even if one fails, so that 
 host cannot run a suite, the suite writes the reason to the file that SUITE_NOT_RUN names, and is reported separately.
 The exit status is 0 if no suite has failed. The last line of the output contains the counts.
 
-Tests of processes and pods often wait. So a run with `e2e` compiles Kubernetes and runs the simulator in the
-background, at the lowest priority.
+Tests of processes and pods often wait. So a run with `e2e` uses the idle cores: it compiles what later suites need, and
+runs the suites without time limits, in the background and at the lowest priority.
+
+The duration of each Python test goes to `.cache/durations.tsv`, the slowest first.
 """
 
 import contextlib
@@ -21,10 +23,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-BACKGROUND = ("sim", "sim-mutations")
+BACKGROUND = ("check", "sim", "second-opinion", "sim-mutations")
 """Suites without time limits."""
-LAST = ("second-opinion",)
-"""Suites that replace the simulator's program."""
+BUILDS = {"test-released": "released-builds", "e2e": "e2e-programs", "test-rust": "rust-tests"}
+"""Targets that compile what a suite needs."""
+DURATIONS = Path(".cache/durations.tsv")
 # Linux shares the cores among sessions first, so the session needs a low priority too.
 _NICELY = '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec nice -n 19 "$@"'
 _STOP_WITHIN_S = 0.2
@@ -50,6 +53,10 @@ class Outcome:
         return "FAILED" if not self.passed else "not run" if self.not_run else "passed"
 
 
+def _environment() -> dict[str, str]:
+    return os.environ | {"SUITE_DURATIONS": str(DURATIONS.absolute())}
+
+
 def run(make: str, suite: str) -> Outcome:
     """Run one target of the Makefile, without capturing its output."""
     print(f"\n=== {suite} ===", flush=True)
@@ -57,7 +64,7 @@ def run(make: str, suite: str) -> Outcome:
     with tempfile.TemporaryDirectory() as folder:
         note = Path(folder) / "reason"
         command = [make, "--no-print-directory", suite]
-        environment = os.environ | {"SUITE_NOT_RUN": str(note)}
+        environment = _environment() | {"SUITE_NOT_RUN": str(note)}
         status = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=False)
         not_run = note.read_text() if note.exists() else ""
     return Outcome(suite, status.returncode == 0, (time.monotonic() - start) / 60, not_run)
@@ -68,6 +75,7 @@ def run_quietly(make: str, target: str, stopping: threading.Event) -> tuple[bool
     command = ["sh", "-c", _NICELY, "sh", make, "--no-print-directory", target]
     with subprocess.Popen(
         command,
+        env=_environment(),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -86,12 +94,13 @@ def run_overlapped(make: str, suites: list[str]) -> list[Outcome]:
     stopping = threading.Event()
     with ThreadPoolExecutor(1) as pool:
         try:
-            # If this fails, `e2e` repeats it and reports the reason.
-            pool.submit(run_quietly, make, "e2e-programs", stopping)
+            # If a build fails, its suite repeats it and reports the reason.
+            for build in (BUILDS[one] for one in suites if one in BUILDS):
+                pool.submit(run_quietly, make, build, stopping)
             quiet = {
                 one: pool.submit(run_quietly, make, one, stopping) for one in suites if one in BACKGROUND
             }
-            outcomes = [run(make, one) for one in suites if one not in BACKGROUND + LAST]
+            outcomes = [run(make, one) for one in suites if one not in BACKGROUND]
             for suite, result in quiet.items():
                 print(f"\n=== {suite}, from the background ===", flush=True)
                 start = time.monotonic()
@@ -100,7 +109,7 @@ def run_overlapped(make: str, suites: list[str]) -> list[Outcome]:
                 outcomes.append(Outcome(suite, passed, (time.monotonic() - start) / 60))
         finally:
             stopping.set()
-    return outcomes + [run(make, one) for one in suites if one in LAST]
+    return outcomes
 
 
 def report(outcomes: list[Outcome]) -> str:
@@ -123,7 +132,12 @@ def report(outcomes: list[Outcome]) -> str:
 
 def main(make: str, suites: list[str]) -> int:
     """Run `suites`; return 0 if all passed, and 1 otherwise."""
+    DURATIONS.parent.mkdir(exist_ok=True)
+    DURATIONS.write_text("")
     outcomes = run_overlapped(make, suites) if "e2e" in suites else [run(make, one) for one in suites]
+    tests = sorted(DURATIONS.read_text().splitlines(True), key=lambda line: -float(line.split()[0]))
+    DURATIONS.write_text("".join(tests))
+    print(f"\nThe slowest tests, in seconds; {DURATIONS} has all:\n{''.join(tests[:10])}", end="")
     print(report(outcomes), flush=True)
     return 0 if all(outcome.passed for outcome in outcomes) else 1
 

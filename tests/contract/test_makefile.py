@@ -17,6 +17,7 @@ STABLE = {
     "fix",
     "gen",
     "unit",
+    "quick",
     "test",
     "sim",
     "sim-mutations",

@@ -3,9 +3,11 @@
 Input: handwritten outcomes, and a small Makefile.
 """
 
+import sys
 from pathlib import Path
 
 import pytest
+import suites
 from suites import Outcome, main, report
 
 
@@ -44,6 +46,18 @@ def test_a_failure_in_the_background_fails_the_run_and_is_shown(
         "e2e e2e-programs: ; @true\nsim: ; @touch ended; echo priority $$(nice); false\n"
         "second-opinion: ; @test -e ended\n"
     )
-    assert main("make", ["second-opinion", "sim", "e2e"]) == 1
+    assert main("make", ["sim", "second-opinion", "e2e"]) == 1
     printed = capfd.readouterr().out
     assert "priority 19" in printed and "Failed: sim." in printed and "2 passed, 1 failed" in printed
+
+
+def test_each_test_of_all_suites_has_one_duration(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(Path(suites.__file__).parent))
+    Path("test_it.py").write_text("def test_one(): pass\ndef test_two(): pass\n")
+    run = f"{sys.executable} -m pytest -p durations -c /dev/null --rootdir . test_it.py"
+    Path("Makefile").write_text(f"first: ; {run} -k one -n 1\nsecond: ; {run} -k two\n")
+    assert main("make", ["first", "second"]) == 0
+    seconds, tests = zip(*map(str.split, suites.DURATIONS.read_text().splitlines()), strict=True)
+    assert sorted(tests) == ["test_it.py::test_one", "test_it.py::test_two"]
+    assert float(seconds[0]) >= float(seconds[1])
