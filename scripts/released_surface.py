@@ -1,11 +1,11 @@
 """Lists the public names of a release, so that a test can detect names that disappear.
 
-`.venv/bin/python scripts/released_surface.py` lists the public names of the installed packages and of the files in this
-repository, and writes them to tests/data/released/surface.json. Run it once for each release, from a checkout of its
-commit. Each entry consists of a path and a fact. There are five sections:
+`python scripts/released_surface.py VERSION` writes tests/data/released/VERSION/surface.json. Run it once for each
+release, with the Python of a checkout of its commit after `make setup`: it lists the public names of the installed
+packages, and of the files in their checkout. Each entry consists of a path and a fact. There are five sections:
 
 - `python`: names in the `__all__` of a package, their attributes, and the parameters of callables;
-- `commands`: commands, their flags, arguments, choices and environment variables, and the exit codes;
+- `commands`: commands of all programs, their flags, arguments, choices and environment variables, and the exit codes;
 - `settings`: fields of custom resources, of the chart's values, of a node's configuration, and of the admin endpoint;
 - `numbers`: numbers of the kinds of frames and messages, in the log and on the wire;
 - `names`: names of refusals and of the operator's metrics.
@@ -30,18 +30,24 @@ import typer
 import yaml
 from sequencer.cli.app import make_app
 from sequencer.cli.exits import ExitCode
+from sequencer.cli.kubectl.plugin import make_app as make_plugin
 from sequencer.node.config import NodeConfig
 from sequencer_operator.__main__ import app as operator_app
 from typer.models import ArgumentInfo
 
-ROOT: Final = Path(__file__).resolve().parents[1]
-SURFACE: Final = ROOT / "tests/data/released/surface.json"
+ROOT: Final = Path(sequencer.__file__).resolve().parents[3]
+"""The checkout that the packages are installed from."""
 
 REQUIRED: Final = " required"
 """Suffix of the fact of required parameters and fields."""
 
 Surface = dict[str, dict[str, str]]
 
+_MODULES: Final = (
+    *("sequencer", "sequencer.errors", "sequencer.types"),
+    *("sequencer.gateway.testing", "sequencer.service.native"),
+)
+"""Public modules besides the subpackages."""
 _ENUMS: Final = ("Kind", "PeerKind", "RefusalCode", "QueryOutcome", "EndReason")
 _ENUM = r"pub enum %s \{(.*?)\n\}"
 _KEYWORD: Final = inspect.Parameter.KEYWORD_ONLY
@@ -49,6 +55,11 @@ _COLLECTING: Final[dict[Any, str]] = {
     inspect.Parameter.VAR_POSITIONAL: "*",
     inspect.Parameter.VAR_KEYWORD: "**",
 }
+
+
+def surface_path(release: str) -> Path:
+    """Return the file with the public names of a release."""
+    return Path(__file__).resolve().parents[1] / "tests/data/released" / release / "surface.json"
 
 
 def surface() -> Surface:
@@ -66,7 +77,7 @@ def surface() -> Surface:
 
 
 def _python() -> Iterator[tuple[str, str]]:
-    modules = [importlib.import_module(name) for name in ("sequencer", "sequencer.errors", "sequencer.types")]
+    modules = [importlib.import_module(name) for name in _MODULES]
     modules += [
         importlib.import_module(module.name)
         for module in pkgutil.walk_packages(sequencer.__path__, "sequencer.")
@@ -128,6 +139,7 @@ def _parameters(value: Any) -> str:  # noqa: ANN401  # whatever can be called
 
 def _commands() -> Iterator[tuple[str, str]]:
     yield from _group("sequencer", make_app())
+    yield from _group("kubectl-sequencer", make_plugin())
     yield from _group("sequencer-operator", operator_app)
     for code in ExitCode:
         yield f"exit code {int(code)}", code.name.lower()
@@ -158,7 +170,9 @@ def _command(path: str, callback: Callable[..., Any]) -> Iterator[tuple[str, str
             position += 1
             flags = [f"<{position}>"]
         else:
-            flags = "/".join(info.param_decls or [f"--{name.replace('_', '-')}"]).split("/")
+            # Inside `Annotated`, `typer.Option` keeps its first flag in `default`.
+            named = [word for word in (info.default, *(info.param_decls or ())) if isinstance(word, str)]
+            flags = "/".join(named or [f"--{name.replace('_', '-')}"]).split("/")
         for flag in flags:
             yield f"{path} {flag}", fact
             for choice in () if info.parser else _choices(annotation):
@@ -284,6 +298,8 @@ def _names() -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    SURFACE.parent.mkdir(parents=True, exist_ok=True)
-    SURFACE.write_text(json.dumps(surface(), indent=1, sort_keys=True) + "\n", encoding="utf-8")
-    sys.stdout.write(f"{SURFACE}\n")
+    (version,) = sys.argv[1:]
+    written = surface_path(version)
+    written.parent.mkdir(parents=True, exist_ok=True)
+    written.write_text(json.dumps(surface(), indent=1, sort_keys=True) + "\n", encoding="utf-8")
+    sys.stdout.write(f"{written}\n")

@@ -1,6 +1,6 @@
-"""The public surface of the release still exists and accepts the same input: additions pass, removals fail.
+"""The public surface of each release still exists and accepts the same input: additions pass, removals fail.
 
-Input: the list that `scripts/released_surface.py` wrote at the release, and its list for the current repository and
+Input: the list that `scripts/released_surface.py` wrote at each release, and its list for the current repository and
 installed packages. `docs/internals/compatibility.md` describes what to do after an intended change.
 """
 
@@ -8,9 +8,9 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from released_surface import REQUIRED, SURFACE, surface
+from released.build import RELEASES
+from released_surface import REQUIRED, surface, surface_path
 
-RELEASED = json.loads(SURFACE.read_text(encoding="utf-8"))
 CURRENT = surface()
 
 
@@ -66,10 +66,17 @@ def accepts(released: str, current: str) -> bool:
     return all(word.endswith("=") or word.startswith("*") or word in known for word in new)
 
 
-@pytest.mark.parametrize("section", sorted(RELEASED))
-def test_nothing_of_the_release_has_disappeared(section: str) -> None:
-    found = sorted(breaks(section, RELEASED[section], CURRENT[section]))
-    assert not found, "\n".join(["users of the release rely on this:", *found])
+@pytest.mark.parametrize("section", sorted(CURRENT))
+@pytest.mark.parametrize("release", RELEASES)
+def test_nothing_of_a_release_has_disappeared(release: str, section: str) -> None:
+    released = json.loads(surface_path(release).read_text(encoding="utf-8"))[section]
+    found = sorted(breaks(section, released, CURRENT[section]))
+    assert released and not found, "\n".join([f"users of {release} rely on this:", *found])
+
+
+def test_flags_are_listed_as_users_type_them() -> None:
+    flags = {"sequencer node --config", "sequencer node -c", "sequencer node --store"}
+    assert flags <= CURRENT["commands"].keys()
 
 
 @pytest.mark.parametrize(

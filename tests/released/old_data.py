@@ -17,10 +17,12 @@ from sequencer.node.config_file import parse_config
 def unpack(name: str, directory: Path) -> dict[str, Any]:
     """Copy one of the fixture's two clusters into a directory, and return the content of its `facts.json`."""
     with tarfile.open(FIXTURE) as archive:
-        for member in archive.getmembers():
+        # The filters of `extract` are missing in Python 3.11.2, and newer versions warn without one.
+        for member in archive:
             folder, _, path = member.name.partition("/")
-            if folder == name:
-                archive.extract(member.replace(name=path), directory, filter="data")
+            if folder == name and (content := archive.extractfile(member)):
+                (directory / path).parent.mkdir(parents=True, exist_ok=True)
+                (directory / path).write_bytes(content.read())
     facts: dict[str, Any] = json.loads((directory / "facts.json").read_text(encoding="utf-8"))
     return facts
 

@@ -29,7 +29,7 @@ from released.tellers import Tellers
 from sequencer.cli.exits import ExitCode
 from sequencer.node.config import MIB
 
-FIXTURE: Final = Path(__file__).parents[1] / "data/released/cluster.tar.xz"
+FIXTURE: Final = Path(__file__).parents[1] / "data/released/0.1.0/cluster.tar.xz"
 LIMITS: Final = msgspec.structs.replace(SMALL, snapshot_every_bytes=32 * 1024)
 HELD_MIB: Final = 0.03
 _KEPT: Final = ("facts.json", "node-?.toml", "node-?", "bank-?", "tellers-?", "payer-?.told")
