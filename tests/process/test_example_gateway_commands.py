@@ -6,6 +6,7 @@ Gateway, sockets, risk and matching are real.
 
 import asyncio
 
+from exchange.messages import Kind, NewOrder, Side
 from exchange.ws.client import WsClient
 from gateway_door import NEW, door, raw
 from process.exchange_doors import until
@@ -24,6 +25,18 @@ def test_a_repeat_is_answered_as_the_command_was_decided_and_published_once() ->
             again = await client.hear("repeat")
             assert (again["clOrdId"], again["execution"]) == (1, first)
             assert len(one.link.published) == 1
+
+    asyncio.run(story())
+
+
+def test_an_account_continues_behind_the_orders_that_a_program_sent_without_keys():
+    async def story():
+        async with door() as one, raw(one) as client:
+            one.link.log.publish(NewOrder(1, 40, 1, Side.BUY, Kind.IMMEDIATE, 1, 100))
+            one.link.read()
+            key = (await client.log_in())["lastClOrdId"] + 1
+            await client.say(**{**NEW, "clOrdId": key})
+            assert (key, (await client.hear("execution"))["event"]) == (41, "accepted")
 
     asyncio.run(story())
 

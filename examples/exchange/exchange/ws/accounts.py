@@ -61,6 +61,8 @@ class Account(msgspec.Struct):
     """Deciding executions of the newest commands, by key."""
     forgotten: int = 0
     """Decisions for keys up to this one may no longer be kept."""
+    last_number: int = 0
+    """Highest number of an accepted order. Programs may send orders without keys, so it can exceed `last_key`."""
 
     def after(self, seq: int, count: int) -> list[Execution]:
         """Return up to `count` kept executions with numbers above `seq`."""
@@ -128,6 +130,7 @@ class Accounts(msgspec.Struct):
             case Rejected():
                 made = Execution(event="rejected", reason=it.reason.name.lower(), **shared)  # type: ignore[arg-type]
             case OrderAccepted():
+                account.last_number = it.order & _NUMBER_MASK
                 made = Execution(
                     event="accepted",
                     state="open",

@@ -253,7 +253,8 @@ class Audience:
                 version=VERSION,
                 account=number,
                 role_epoch=self._link.role_epoch,
-                last_cl_ord_id=self._commands.highest(number),
+                # A new order gets its `clOrdId` as its number.
+                last_cl_ord_id=max(self._commands.highest(number), account.last_number),
                 executions_from=first,
                 executions_to=account.seq,
                 open_orders=view.open_orders(number),

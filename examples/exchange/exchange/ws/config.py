@@ -1,6 +1,7 @@
 """Configuration of the WebSocket gateway from a TOML file. Its limits protect clients from each other."""
 
 import hashlib
+import re
 from typing import Annotated
 
 import msgspec
@@ -19,7 +20,7 @@ class WsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     others: list[Annotated[str, Meta(pattern="^wss?://")]] = []
     """URLs of the other gateways, as `ws://host:port/ws`. Clients receive them, to switch if their gateway fails."""
     tokens: dict[str, _Positive]
-    """Accounts by the SHA-256 of their token, in hexadecimal; see `token_hash`."""
+    """Accounts by the SHA-256 of their token, in hexadecimal of either case; see `token_hash`."""
     connections_max: _Positive = 4096
     login_timeout_s: _Seconds = 5.0
     message_bytes_max: _Positive = 4096
@@ -41,6 +42,19 @@ class WsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """Time after which a client that does not answer a ping is disconnected."""
     heartbeat_s: _Seconds = 0.25
     """Maximum time between messages to a logged-in client, so that it can detect a dead gateway."""
+
+    def __post_init__(self) -> None:
+        tokens: dict[str, int] = {}
+        for given, account in self.tokens.items():
+            # The errors do not repeat the key, which may be the token itself.
+            if not re.fullmatch("[0-9a-fA-F]{64}", given):
+                raise ValueError(
+                    f"in `tokens`, the key of account {account} is not a SHA-256 of 64 hexadecimal digits; compute it "
+                    "with `printf %s TOKEN | sha256sum`"
+                )
+            if (other := tokens.setdefault(given.lower(), account)) != account:
+                raise ValueError(f"in `tokens`, accounts {other} and {account} have the same token")
+        msgspec.structs.force_setattr(self, "tokens", tokens)
 
 
 def token_hash(token: str) -> str:

@@ -135,7 +135,7 @@ class Welcome(_Base, frozen=True, tag="welcome", kw_only=True):
     role_epoch: int
     """Increases each time another gateway takes over."""
     last_cl_ord_id: int
-    """Highest `clOrdId` that was decided or is in flight. The next command needs a higher one."""
+    """Highest `clOrdId` or order number that the account has used, by any sender. Continue with a higher one."""
     executions_from: int
     """Number of the first execution that follows; higher than requested if the requested one is too old."""
     executions_to: int
