@@ -57,3 +57,7 @@ class Drifter(StateMachine):
     def drift(self, drift: Drift, ctx: Context) -> None:
         """Use a value from outside."""
         self.host = PROCESS
+
+
+class Idle(StateMachine):
+    """Handles nothing."""

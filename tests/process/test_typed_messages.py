@@ -3,7 +3,10 @@
 import asyncio
 import json
 import shlex
+import subprocess
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, assert_type
 
 import msgspec
@@ -13,7 +16,7 @@ from process.harness import Cluster
 from process.service_processes import TESTS, ReplicaProcess
 from sequencer.cli.local_cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.client import Client as AsyncClient
-from sequencer.client.blocking import Client
+from sequencer.client.blocking import Client, Positions
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.types import FrameKind
 from typed_machines import Divide, Drift, Quotient, Rest
@@ -72,8 +75,6 @@ def test_a_call_selects_its_answer_or_says_where_its_message_is(cluster: Cluster
         with pytest.raises(NoAnswerError, match="divider did not answer Divide as expected") as raised:
             session.call("divider", Divide(7, 2), Drift, timeout_s=WAIT_S)
         assert raised.value.position
-        with pytest.raises(NoAnswerError, match="nobody did not answer Divide within"):
-            session.call("nobody", Divide(7, 2), Rest, timeout_s=0.2)
         with pytest.raises(RejectedError, match="ervice nobody"):
             client.query("nobody", Divide(7, 2), Rest)
 
@@ -86,6 +87,73 @@ def test_messages_and_bytes_are_published_in_order(cluster: Cluster) -> None:
         frames = list(client.subscribe(positions[0], live=False, kinds=[FrameKind.MESSAGE]))
     assert [frame.schema_id for frame in frames] == [801, 0, 801]
     assert frames[2].payload == msgspec.msgpack.encode(Divide(2, 1))
+
+
+def published_by(client, session):
+    frames = client.subscribe(live=False, kinds=[FrameKind.MESSAGE])
+    return [msgspec.msgpack.decode(one.payload, type=Divide) for one in frames if one.source_id == session.id]
+
+
+def test_a_misspelt_service_and_a_wrong_type_are_refused_before_the_log(cluster):
+    wrong = Divide("7", 2)
+    with Client.from_directory(cluster.directory) as client, client.open_session("wrong") as session:
+        for _ in range(2):
+            with pytest.raises(RejectedError, match="service dividr is not registered") as raised:
+                session.call("dividr", Divide(7, 2), Rest, timeout_s=WAIT_S)
+            assert raised.value.kind == "unknown_service"
+        positions = Positions()
+        for send in (
+            lambda: session.call("divider", wrong, Rest),
+            lambda: session.publish(wrong),
+            lambda: session.publish_nowait(wrong),
+            lambda: session.ask("divider", wrong, Rest),
+            lambda: client.query("divider", wrong, Rest),
+            lambda: session.publish_many([Divide(1, 1), Divide(2, 1), wrong, Divide(3, 1)], into=positions),
+        ):
+            with pytest.raises(RejectedError, match=r"Expected `int`, got `str` - at `\$.whole`") as raised:
+                send()
+            assert raised.value.kind == "invalid_message"
+        assert len(positions) == 2
+        assert published_by(client, session) == [Divide(1, 1), Divide(2, 1)]
+
+
+def test_the_check_of_a_service_keeps_the_order_and_waits_for_no_replica(cluster):
+    async def story():
+        async with (
+            AsyncClient.from_directory(cluster.directory) as client,
+            await client.open_session("ordered") as session,
+        ):
+            call = asyncio.create_task(session.call("absent", Divide(1, 1), Rest, timeout_s=None))
+            await asyncio.wait_for(asyncio.create_task(session.publish(Divide(2, 1))), WAIT_S)
+            call.cancel()
+            return session
+
+    with ReplicaProcess(cluster, "absent", 1, machine="typed_machines:Idle", schemas=()) as one:
+        one.wait_for_text("ready: ")
+    session = asyncio.run(story())
+    with Client.from_directory(cluster.directory) as client:
+        assert published_by(client, session) == [Divide(1, 1), Divide(2, 1)]
+
+
+def test_indented_json_is_published_and_a_line_without_an_end_is_refused(cluster, tmp_path):
+    def publish(path, *options):
+        with path.open("rb") as source:
+            command = [sys.executable, "-m", "sequencer.cli", "publish", "-", "--dir", cluster.directory]
+            return subprocess.run(
+                [*command, *options],
+                stdin=source,
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=WAIT_S,
+            )
+
+    (tmp_path / "two.json").write_text(2 * (json.dumps({"whole": 4, "by": 2}, indent=2) + "\n"))
+    result = publish(tmp_path / "two.json", "--type", "typed_machines:Divide")
+    assert (result.returncode, result.stderr) == (0, "2 messages published.\n")
+    result = publish(Path("/dev/zero"))
+    assert result.returncode == 1
+    assert result.stderr.startswith("The message in line 1 of standard input is longer than")
 
 
 def test_a_wrong_field_is_named_and_nothing_is_published(cluster: Cluster) -> None:

@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 from ledger import Booked, Ledger, Transfer
-from sequencer.errors import NotActiveError, SessionClosedError
+from sequencer.errors import NotActiveError, RejectedError, SessionClosedError
 from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.testing import MemoryLog, ReplayMismatchError
@@ -76,6 +76,15 @@ def test_a_successor_has_read_everything_before_its_promotion(commit: bool) -> N
             assert first.events == ((1, 0), DemoteReason.SILENT, (3, 1 + commit))
             assert second.events == ((2, 1),)
             assert len([one async for one in first.link.read_log(at, gateways.log.end)]) == 1 + commit
+
+    asyncio.run(scene())
+
+
+def test_a_message_with_a_wrong_type_is_refused_at_once():
+    async def scene():
+        async with pair(Counting) as gateways:
+            with pytest.raises(RejectedError, match="Expected `int`, got `str`"):
+                gateways.active.link.publish(Transfer("a", "ann", "bob", "1"))
 
     asyncio.run(scene())
 

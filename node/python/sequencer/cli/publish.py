@@ -1,8 +1,5 @@
 """`sequencer publish`: publishes messages from the command line or from standard input."""
 
-import codecs
-import os
-import select
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated
@@ -11,19 +8,17 @@ from uuid import uuid4
 import msgspec
 import typer
 
-from sequencer._native import certified_name
-from sequencer._text_files import marked_encoding
+from sequencer._native import PAYLOAD_BYTES_MAX, certified_name
 from sequencer._tls import own_directory
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import ExitCode, FailedError
 from sequencer.cli.frames import decoded
-from sequencer.cli.output import Output, OutputOption, print_json
-from sequencer.cli.typed_messages import load_message_class, parse_message
+from sequencer.cli.input_lines import join_objects, read_lines
+from sequencer.cli.json_messages import parse_message
+from sequencer.cli.output import Output, OutputOption, print_json, print_note
+from sequencer.cli.typed_messages import load_message_class
 from sequencer.client.blocking import Positions, Session
 from sequencer.errors import SequencerError, SessionClosedError
-
-READ_BYTES = 1 << 20
-"""Largest amount of input that is published at a time, in bytes."""
 
 
 def publish(
@@ -54,7 +49,7 @@ def publish(
         typer.Option(
             "--type",
             metavar="MODULE:CLASS",
-            help="Message class. Each text is then a JSON object with its fields.",
+            help="Message class. Each message is then a JSON object with its fields, which may span lines.",
         ),
     ] = None,
     output: OutputOption = Output.TEXT,
@@ -69,17 +64,23 @@ def publish(
     prefix = f"{certified_name(own_directory())[0]}/" if own_directory() else ""
     name = session or f"{prefix}publish-{uuid4().hex[:12]}"
     teller = Teller(output)
-    batches: Iterable[list[bytes]] = [[text.encode("utf-8", "surrogateescape") for text in texts]]
-    if texts == ["-"]:
-        batches = read_lines(sys.stdin.fileno())
-        if not schema:
-            batches = teller.watch_encoding(batches)
+    given = None if texts == ["-"] else [text.encode("utf-8", "surrogateescape") for text in texts]
+    if given is None and sys.__stdin__ is None:
+        raise FailedError("Standard input is closed. Pass the messages as arguments, or a file with `<`.")
+    batches: Iterable[Sequence[bytes | msgspec.Struct]]
+    if struct is not None:
+        batches = _typed_batches(struct, given)
+    elif given is not None:
+        batches = [given]
+    else:
+        lines = read_lines(sys.stdin.fileno(), PAYLOAD_BYTES_MAX)
+        batches = lines if schema else teller.watch_encoding(lines)
     try:
         with (
             access.client() as client,
             client.open_session(name) as opened,
         ):
-            for batch in batches if struct is None else _parsed(struct, batches):
+            for batch in batches:
                 _publish(opened, batch, (schema, schema_version if schema else None), teller)
     except KeyboardInterrupt:
         teller.stopped("Interrupted")
@@ -131,65 +132,52 @@ class Teller:
     def stopped(self, why: str) -> None:
         """Report that publishing stopped before the end."""
         if self._under_way:
-            _say(f"{why}: {_count(self._positions)} published; {self._under_way} more may be in the log.")
+            print_note(
+                f"{why}: {_count(self._positions)} published; {self._under_way} more may be in the log."
+            )
         else:
-            _say(f"{why}: {_count(self._positions)} published.")
+            print_note(f"{why}: {_count(self._positions)} published.")
 
     def refused(self) -> None:
-        """Report that the cluster refused further messages."""
+        """Report that the cluster refused further messages, or that the further input is invalid."""
         if self._under_way:
-            _say(
+            print_note(
                 f"Failed: {_count(self._positions)} published; the next {self._under_way} are not in the log."
             )
+        elif self._positions:
+            self.stopped("Failed")
 
     def finished(self) -> None:
         """Report that all messages were published."""
         if self._output is Output.JSON:
             print_json({"event": "finished", "messages": self._positions})
         else:
-            _say(f"{_count(self._positions)} published.")
+            print_note(f"{_count(self._positions)} published.")
         if self._other_lines:
-            _say(
+            print_note(
                 f"Not UTF-8: {_count(len(self._other_lines))}, the first one in line {self._other_lines[0]}. Published "
                 "unchanged. For text, save the file as UTF-8."
             )
 
 
-def read_lines(descriptor: int) -> Iterator[list[bytes]]:
-    """Read lines without their line endings, as soon as they arrive.
-
-    Interactive input is published line by line, and a file in blocks of a megabyte. Both LF and CRLF end a line. A
-    byte-order mark of UTF-8 at the start is removed.
-
-    Raises:
-        FailedError: The input is UTF-16 or UTF-32, in which line ends cannot be found in this way.
-    """
-    rest, is_first = b"", True
-    while data := _read_available(descriptor):
-        rest += data
-        if is_first and b"\n" in rest:
-            rest, is_first = _without_mark(rest), False
-        *lines, rest = rest.replace(b"\r\n", b"\n").split(b"\n")
-        if lines:
-            yield lines
-    if is_first:
-        rest = _without_mark(rest)
-    if rest:
-        yield [rest]
+def _typed_batches(struct: type[msgspec.Struct], texts: list[bytes] | None) -> Iterable[list[msgspec.Struct]]:
+    """Parse the texts, or else standard input. Each batch is parsed as a whole before any of it is published."""
+    if texts is not None:
+        return [_parsed(struct, enumerate(texts, 1), "message")]
+    return (_parsed(struct, batch, "line") for batch in join_objects(read_lines(sys.stdin.fileno())))
 
 
-def _parsed(struct: type[msgspec.Struct], batches: Iterable[list[bytes]]) -> Iterator[list[msgspec.Struct]]:
-    """Parse each batch as a whole before any of it is published. Empty lines are skipped."""
-    number = 0
-    for batch in batches:
-        messages = []
-        for line in batch:
-            number += 1
-            try:
-                messages += [parse_message(struct, line)] if line.strip() else []
-            except typer.BadParameter as error:
-                raise typer.BadParameter(f"in message {number}, {error.message}") from None
-        yield messages
+def _parsed(
+    struct: type[msgspec.Struct], texts: Iterable[tuple[int, bytes]], unit: str
+) -> list[msgspec.Struct]:
+    """Parse numbered texts. An error names the number with its unit."""
+    messages = []
+    for number, text in texts:
+        try:
+            messages.append(parse_message(struct, text))
+        except typer.BadParameter as error:
+            raise typer.BadParameter(f"in {unit} {number}, {error.message}") from None
+    return messages
 
 
 def _publish(
@@ -206,28 +194,5 @@ def _publish(
         teller.published(positions)
 
 
-def _read_available(descriptor: int) -> bytes:
-    """Wait for input, and return all available bytes; none at its end."""
-    data = os.read(descriptor, READ_BYTES)
-    pieces = [data]
-    total = len(data)
-    while data and total < READ_BYTES and select.select([descriptor], [], [], 0.0)[0]:
-        data = os.read(descriptor, READ_BYTES - total)
-        pieces.append(data)
-        total += len(data)
-    return b"".join(pieces)
-
-
-def _without_mark(data: bytes) -> bytes:
-    encoding = marked_encoding(data)
-    if encoding in (None, "UTF-8"):
-        return data.removeprefix(codecs.BOM_UTF8)
-    raise FailedError(f"Standard input is {encoding}; save it as UTF-8. Nothing was published.")
-
-
 def _count(messages: int) -> str:
     return "1 message" if messages == 1 else f"{messages} messages"
-
-
-def _say(text: str) -> None:
-    sys.stderr.write(f"{text}\n")

@@ -1,14 +1,14 @@
 """`sequencer query`: queries the state of a service."""
 
-import sys
 from typing import Annotated
 
 import msgspec
 import typer
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
-from sequencer.cli.typed_messages import import_types, load_message_class, parse_message
+from sequencer.cli.json_messages import parse_message
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.typed_messages import import_types, load_message_class
 from sequencer.types import Position
 
 
@@ -62,7 +62,7 @@ def query(
     if output is Output.JSON:
         print_json({"answer": value, **found})
         return
-    print_text(msgspec.json.format(msgspec.json.encode(value), indent=2).decode())
-    sys.stderr.write(
-        f"Answer of replica {answer.replica}, version {answer.version}, at position {answer.position}.\n"
+    print_text(*msgspec.json.format(msgspec.json.encode(value), indent=2).decode().split("\n"))
+    print_note(
+        f"Answer of replica {answer.replica}, version {answer.version}, at position {answer.position}."
     )

@@ -80,11 +80,14 @@ class Client:
     def from_directory(cls, directory: str | Path) -> Self:
         """Connect to the cluster that `sequencer dev` runs in a directory.
 
+        Subscriptions read the older log from the same object stores as the command line: those in the variable
+        SEQUENCER_STORE, else those that the cluster was restored from, else `store` in the directory.
+
         Raises:
             ConfigError: The directory contains no such cluster.
         """
         found = read_cluster_file(Path(directory))
-        return cls(found.addresses, cluster=found.cluster)
+        return cls(found.addresses, cluster=found.cluster, stores=found.stores)
 
     async def __aenter__(self) -> Self:
         if not self._is_connected:
@@ -174,7 +177,12 @@ class Client:
             resume=resume,
         )
         session = Session(
-            native, name, Troubles(self._addresses), on_end=self._open.discard, read=self.subscribe_batches
+            native,
+            name,
+            Troubles(self._addresses),
+            on_end=self._open.discard,
+            read=self.subscribe_batches,
+            check_service=lambda service: self._queries().check_registered(service),
         )
         self._open.add(session)
         try:
@@ -212,8 +220,8 @@ class Client:
             TimedOutError: No replica answered in time, or none has applied the log up to the requested position.
             UnavailableError: The service has halted, or the cluster has too many pending queries.
             BackpressureError: This client has too many pending queries.
-            RejectedError: The service does not exist, does not answer this message or failed; or it sent another class
-                than `answer`.
+            RejectedError: The service does not exist, does not answer this message or failed; it sent another class
+                than `answer`; or a value of `request` does not match its field.
             MisuseError: A class is not a message.
         """
         answer_classes(answer)
@@ -233,16 +241,19 @@ class Client:
         timeout_s: float = QUERY_TIMEOUT_S,
     ) -> RawAnswer:
         """Send an encoded query: schema id, schema version, payload. Otherwise as `query`."""
-        if self._querying is None:
-            self._querying = Querying(self._native(), Troubles(self._addresses), on_end=self._forget_querying)
         with addressing(service) as number:
-            return await self._querying.ask(
+            return await self._queries().ask(
                 number,
                 query,
                 at_least=at_least,
                 latest=at_least is None if latest is None else latest,
                 timeout_s=timeout_s,
             )
+
+    def _queries(self) -> Querying:
+        if self._querying is None:
+            self._querying = Querying(self._native(), Troubles(self._addresses), on_end=self._forget_querying)
+        return self._querying
 
     def _forget_querying(self) -> None:
         self._querying = None

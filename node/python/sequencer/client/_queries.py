@@ -5,13 +5,14 @@ the service.
 """
 
 import asyncio
-from collections.abc import Callable
+import contextlib
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from sequencer._native import Client as NativeClient
 from sequencer.client._driver import Driver
 from sequencer.client.refusals import Troubles, refusal_error
-from sequencer.errors import SequencerError, SessionClosedError, TimedOutError
+from sequencer.errors import RejectedError, SequencerError, SessionClosedError, TimedOutError
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -19,6 +20,11 @@ if TYPE_CHECKING:
     from sequencer._native import _Why as Why
 
 _TIMED_OUT = "query_timed_out"
+_UNKNOWN_SERVICE = "unknown_service"
+_NO_SERVICE = 0
+_EMPTY = (0, 0, b"")
+_CHECK_TIMEOUT_S = 86_400.0
+"""So long that the caller's own timeout decides."""
 
 
 class RawAnswer(NamedTuple):
@@ -67,6 +73,46 @@ class Querying:
         Raises:
             As `Client.query`.
         """
+        at_least = Position(max(at_least or 0, self._seen.get(service, 0)))
+        with self._sent(service, query, at_least=at_least, latest=latest, timeout_s=timeout_s) as future:
+            answer = await future
+        self._seen[service] = max(answer.position, self._seen.get(service, answer.position))
+        return answer
+
+    async def check_registered(self, service: int) -> None:
+        """Ask the leader whether a service is registered. This waits for no replica, and leaves no trace in the log.
+
+        The leader refuses queries for unknown services in their order. So an empty query for the service is followed by
+        one for an id that no service has. If the second one is refused before the first, the service is registered.
+
+        An identity that may not query the service cannot check it. The call then returns too.
+
+        Raises:
+            RejectedError: The service is not registered (`unknown_service`), or every node refuses the connection.
+            TimedOutError: The cluster had no leader for a long time.
+        """
+        with self._sent(service, _EMPTY) as first, self._sent(_NO_SERVICE, _EMPTY) as second:
+            try:
+                await second
+            except RejectedError as error:
+                if error.kind not in (_UNKNOWN_SERVICE, "not_permitted"):
+                    raise
+            finally:
+                refusal = first.exception() if first.done() else None
+        if isinstance(refusal, RejectedError) and refusal.kind == _UNKNOWN_SERVICE:
+            raise refusal
+
+    @contextlib.contextmanager
+    def _sent(
+        self,
+        service: int,
+        query: tuple[int, int, bytes],
+        *,
+        at_least: int = 0,
+        latest: bool = False,
+        timeout_s: float = _CHECK_TIMEOUT_S,
+    ) -> Iterator[asyncio.Future[RawAnswer]]:
+        """Send a query, and provide the future of its answer. Leaving the block cancels the query."""
         if self._native is None:
             raise SessionClosedError("The client is closed.")
         schema_id, schema_version, payload = query
@@ -76,19 +122,16 @@ class Querying:
             timeout_s=timeout_s,
             schema_id=schema_id,
             schema_version=schema_version,
-            at_least=max(at_least or 0, self._seen.get(service, 0)),
+            at_least=at_least,
             latest=latest,
         )
-        future: asyncio.Future[RawAnswer] = self._loop.create_future()
-        self._waiting[tag] = future
+        future = self._waiting[tag] = self._loop.create_future()
         self._driver.wake()
         try:
-            answer = await future
+            yield future
         finally:
             if self._waiting.pop(tag, None) is not None and self._native is not None:
                 self._native.cancel_query(tag)
-        self._seen[service] = max(answer.position, self._seen.get(service, answer.position))
-        return answer
 
     def close(self) -> None:
         """Disconnect. Waiting callers get a `SessionClosedError`."""

@@ -1,7 +1,7 @@
 """Session: publishes each message exactly once and in order, across failures of nodes and connections."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
@@ -67,9 +67,13 @@ class Session:
         *,
         on_end: "Callable[[Session], None]",
         read: Callable[[Position], AsyncGenerator[Batch, None]] | None = None,
+        check_service: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
         self._on_end = on_end
         self._read = read
+        self._check_service = check_service
+        self._checked: set[int] = set()
+        """Services that `call` has checked. The cluster forgets no service."""
         self._asking: Asking | None = None
         self._standing = SessionState(native, name, troubles, on_end=self._end)
 
@@ -139,7 +143,8 @@ class Session:
 
         Raises:
             RetryableError: The cluster refused the message for now. It is not in the log.
-            RejectedError: The cluster refused the message. It is not in the log.
+            RejectedError: The cluster refused the message, or a value does not match its field (`invalid_message`). It
+                is not in the log.
             SessionLostError, FencedError: The message may be in the log; read the log to find out.
         """
         if not self._standing.room.queued:
@@ -151,15 +156,21 @@ class Session:
                 pass
             else:
                 return await future
-        schema_id, version, encoded = encode_payload(payload, schema_id, schema_version)
+        encoded = encode_payload(payload, schema_id, schema_version)
         async with self._standing.room.turn():
-            number = await self._standing.with_room(
-                lambda native: native.publish(
-                    encoded, schema_id=schema_id, schema_version=version, cause=cause or 0
-                )
-            )
-            future = self._standing.expect(number)
+            future = await self._send(*encoded, cause)
         return await future
+
+    async def _send(
+        self, schema_id: int, version: int, payload: "Payload", cause: Position | None
+    ) -> "asyncio.Future[Position]":
+        """Publish as soon as the window has room. Callers must hold the turn."""
+        number = await self._standing.with_room(
+            lambda native: native.publish(
+                payload, schema_id=schema_id, schema_version=version, cause=cause or 0
+            )
+        )
+        return self._standing.expect(number)
 
     def publish_nowait(
         self,
@@ -274,6 +285,8 @@ class Session:
     ) -> A:
         """Publish a message, and return the first output of the expected class that it has caused in a service.
 
+        The session's first call to a service asks the leader whether the service exists. Later messages wait meanwhile.
+
         Args:
             service: Name or id of the service.
             answer: Class of the answer, or a union of classes: `Booked | Refused`.
@@ -283,6 +296,7 @@ class Session:
 
         Raises:
             NoAnswerError: No such answer arrived in time. The message may take effect nevertheless.
+            RejectedError: No such service is registered (`unknown_service`). Nothing was published.
             MisuseError: A class is not a message.
             As `publish`.
         """
@@ -297,9 +311,9 @@ class Session:
 
         try:
             async with asyncio.timeout(timeout_s):
-                position = await self.publish(message)
-                if position:
-                    with addressing(service) as number:
+                with addressing(service) as number:
+                    position = await self._publish_for(number, message)
+                    if position:
                         return decode(
                             await answers.answer(position, service=number, schemas=schemas, where=is_answer)
                         )
@@ -314,6 +328,20 @@ class Session:
         raise NoAnswerError(
             "The message is in the log, but its position is unknown. Query its result.", position=None
         )
+
+    async def _publish_for(self, service: int, message: msgspec.Struct) -> Position:
+        """Publish a message, unless the service that is to answer it is unknown."""
+        if service in self._checked or self._check_service is None:
+            return await self.publish(message)
+        encoded = encode_message(message)
+        # Holding the turn during the check keeps the messages in the order of the calls.
+        async with self._standing.room.turn():
+            if service not in self._checked:
+                self._standing.usable()
+                await self._check_service(service)
+                self._checked.add(service)
+            future = await self._send(*encoded, None)
+        return await future
 
     async def query(
         self,

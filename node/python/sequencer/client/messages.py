@@ -1,7 +1,7 @@
 """Encodes and decodes messages of state machines for clients."""
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -21,13 +21,14 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 
 def encode_message(message: msgspec.Struct) -> tuple[int, int, bytes]:
-    """Encode a message. Return schema id, schema version and payload.
+    """Check and encode a message. Return schema id, schema version and payload.
 
     Raises:
         MisuseError: The class is not a message.
+        RejectedError: A value does not match its field (`invalid_message`).
     """
-    schema = _schema_of(type(message))
-    return schema.schema_id, schema.version, msgspec.msgpack.encode(message)
+    schema_id, version, encode = _encoding(type(message))
+    return schema_id, version, encode(message)
 
 
 def encode_payload(
@@ -37,7 +38,7 @@ def encode_payload(
 
     Raises:
         MisuseError: The class is not a message.
-        RejectedError: As `version_of`, or the given schema is not that of the class.
+        RejectedError: As `encode_message` and `version_of`, or the given schema is not that of the class.
     """
     if not isinstance(payload, msgspec.Struct):
         return schema_id, version_of(schema_id, version), payload
@@ -54,15 +55,23 @@ def encode_payload(
 def encode_runs(
     payloads: Sequence[Any], schema_id: int, version: int | None
 ) -> "Iterator[tuple[int, int, Sequence[Payload]]]":
-    """Encode like `encode_payload`, in runs of consecutive messages with the same schema."""
+    """Encode like `encode_payload`, in runs of consecutive messages with the same schema.
+
+    All messages in front of an invalid one are returned before the error is raised.
+    """
     for kind, group in groupby(payloads, type):
         run = list(group)
         own_id, own_version, _ = encode_payload(run[0], schema_id, version)
-        yield (
-            own_id,
-            own_version,
-            list(map(msgspec.msgpack.encode, run)) if issubclass(kind, msgspec.Struct) else run,
-        )
+        if not issubclass(kind, msgspec.Struct):
+            yield own_id, own_version, run
+            continue
+        encoded: list[bytes] = []
+        try:
+            encoded.extend(map(_encoding(kind)[2], run))
+        except RejectedError:
+            yield own_id, own_version, encoded
+            raise
+        yield own_id, own_version, encoded
 
 
 @contextlib.contextmanager
@@ -158,6 +167,15 @@ def schema_id_of(struct: type[msgspec.Struct]) -> int:
 @cache
 def _decoder(struct: type[Any]) -> msgspec.msgpack.Decoder[Any]:
     return msgspec.msgpack.Decoder(struct)
+
+
+@cache
+def _encoding(struct: type[msgspec.Struct]) -> tuple[int, int, Callable[[msgspec.Struct], bytes]]:
+    """Return schema id, schema version and the encoder of a class."""
+    from sequencer.state_machine.message_check import encode_checked
+
+    schema = _schema_of(struct)
+    return schema.schema_id, schema.version, encode_checked
 
 
 @cache

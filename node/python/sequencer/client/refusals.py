@@ -56,6 +56,9 @@ def refusal_error(why: "Why") -> SequencerError:
             if facts.get("version") == 0 and facts.get("newest"):
                 hint = f"pass the schema version of the payload: schema_version={facts['newest']}, or an older one"
             return RejectedError(f"{text}; {hint}", kind=kind, facts=facts)
+        case "unknown_service":
+            hint = "check the name; the first replica that starts registers the service"
+            return RejectedError(f"{text}; {hint}", kind=kind, facts=facts)
         case _ if is_retryable:
             return UnavailableError(text, retry_after_s=_RETRY_AFTER_S, kind=kind)
         case _:

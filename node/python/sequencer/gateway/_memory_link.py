@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from sequencer.client.messages import schema_id_of
+from sequencer.client.messages import encode_message
 from sequencer.errors import NotActiveError
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage
@@ -51,7 +51,7 @@ class MemoryLink:
     ) -> "asyncio.Future[Position]":
         if not self.may_speak:
             raise NotActiveError("This gateway is not active.", use=self.active_address)
-        schema_id_of(type(message))
+        encode_message(message)
         return self._group._submit(message, cause or 0)
 
     def listen(self, host: str, port: int) -> socket.socket:

@@ -1,13 +1,17 @@
 """Imports the gateway class that a command line names, and reads its configuration."""
 
+import logging
 from pathlib import Path
 
 import msgspec
 
-from sequencer._text_files import EncodingError, read_text_file
+from sequencer._text_files import read_text_file
 from sequencer.errors import ConfigError
 from sequencer.gateway._gateway import Gateway
 from sequencer.service import load_class
+from sequencer.state_machine.message_check import check_nothing_ignored
+
+_LOG = logging.getLogger(__name__)
 
 
 def load_gateway(name: str, config: Path | None) -> Gateway:
@@ -32,14 +36,22 @@ def load_gateway(name: str, config: Path | None) -> Gateway:
 
 
 def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct:
-    """Read a configuration.
+    """Read a configuration. An unknown field causes a warning, unless the struct forbids it.
 
     Raises:
         ConfigError: The file cannot be read, or does not match the struct.
     """
     try:
-        return msgspec.toml.decode(read_text_file(path), type=config_type)
+        text = read_text_file(path)
+        config = msgspec.toml.decode(text, type=config_type)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}.", path="config") from error
-    except (msgspec.MsgspecError, EncodingError) as error:
+    except RecursionError:
+        raise ConfigError(f"{path} is nested too deeply.", path="config") from None
+    except (msgspec.MsgspecError, ValueError) as error:
         raise ConfigError(f"{path}: {error}.", path="config") from error
+    try:
+        check_nothing_ignored(msgspec.toml.decode(text), config)
+    except msgspec.ValidationError as error:
+        _LOG.warning("%s has a setting that is ignored: %s.", path, error)
+    return config

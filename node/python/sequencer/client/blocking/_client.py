@@ -72,11 +72,14 @@ class Client:
     def from_directory(cls, directory: str | Path) -> Self:
         """Connect to the cluster that `sequencer dev` runs in a directory.
 
+        Subscriptions read the older log from the same object stores as the command line: those in the variable
+        SEQUENCER_STORE, else those that the cluster was restored from, else `store` in the directory.
+
         Raises:
             ConfigError: The directory contains no such cluster.
         """
         found = read_cluster_file(Path(directory))
-        return cls(found.addresses, cluster=found.cluster)
+        return cls(found.addresses, cluster=found.cluster, stores=found.stores)
 
     def __enter__(self) -> Self:
         if not self._is_connected:
@@ -168,8 +171,8 @@ class Client:
             TimedOutError: No replica answered in time, or none has applied the log up to the requested position.
             UnavailableError: The service has halted, or the cluster has too many pending queries.
             BackpressureError: This client has too many pending queries.
-            RejectedError: The service does not exist, does not answer this message or failed; or it sent another class
-                than `answer`.
+            RejectedError: The service does not exist, does not answer this message or failed; it sent another class
+                than `answer`; or a value of `request` does not match its field.
             MisuseError: A class is not a message.
         """
         return self._portal.run(

@@ -1,0 +1,46 @@
+"""Configuration files of gateways, as people write them."""
+
+import msgspec
+import pytest
+from exchange.ws.config import WsConfig, token_hash
+from sequencer.errors import ConfigError
+from sequencer.gateway.loader import read_config
+
+HASH = token_hash("word")
+
+
+def read(tmp_path, text, config_type=WsConfig):
+    (tmp_path / "east.toml").write_text(text)
+    return read_config(tmp_path / "east.toml", config_type)
+
+
+def test_the_hash_of_a_token_may_be_in_capitals(tmp_path):
+    assert read(tmp_path, f"port = 1\n[tokens]\n{HASH.upper()} = 2").tokens == {HASH: 2}
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("port = 1\n[tokens]\nword = 2", "`tokens`, the key of account 2 is not a SHA-256"),
+        (f"port = 1\n[tokens]\n{HASH} = 2\n{HASH.upper()} = 3", "accounts 2 and 3 have the same token"),
+        ("port = " + 5000 * "[" + 5000 * "]", "nested"),
+        ("port = " + 5000 * "9", "digits"),
+    ],
+    ids=["token for hash", "same token", "deep", "long number"],
+)
+def test_a_file_that_cannot_work_is_refused(tmp_path, text, said):
+    with pytest.raises(ConfigError, match=said):
+        read(tmp_path, text)
+
+
+def test_a_setting_that_the_class_ignores_causes_a_warning(tmp_path, caplog):
+    class Limits(msgspec.Struct):
+        daily: int = 0
+
+    class Config(msgspec.Struct):
+        limits: Limits
+
+    assert read(tmp_path, "[limits]\ndaily = 5", Config) == Config(Limits(5))
+    assert not caplog.records
+    assert read(tmp_path, "[limits]\ndayly = 5", Config) == Config(Limits(0))
+    assert "`$.limits` has no field 'dayly'" in caplog.text

@@ -1,0 +1,79 @@
+"""Messages that people write as JSON: what is read, and what the refusals say."""
+
+import itertools
+import json
+from decimal import Decimal
+
+import msgspec
+import pytest
+import typer
+from sequencer.cli.exits import FailedError
+from sequencer.cli.input_lines import join_objects
+from sequencer.cli.json_messages import parse_message
+
+
+class Leg(msgspec.Struct, frozen=True, omit_defaults=True, tag="leg"):
+    symbol: str
+    limit: int = 0
+
+
+class Order(msgspec.Struct, frozen=True, array_like=True):
+    legs: tuple[Leg, ...] = ()
+    by_day: dict[int, Leg | None] = {}
+    price: Decimal = Decimal(0)
+    count: int = 0
+
+
+def test_fields_are_read_at_every_depth():
+    text = '{"legs": [{"type": "leg", "symbol": "[{", "limit": 0}], "by_day": {"7": {"symbol": "Y"}}, "price": 0.10}'
+    order = parse_message(Order, text)
+    assert order == Order((Leg("[{"),), {7: Leg("Y")}, Decimal("0.10"))
+    assert str(order.price) == "0.10"
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        (
+            '{"legs": [{"symbol": "X", "limt": 500}]}',
+            "`legs[0]` has no field 'limt' (it has type, symbol, limit)",
+        ),
+        ('{"by_day": {"7": {"symbol": "X", "limt": 5}}}', "`by_day.7` has no field 'limt'"),
+        ('{"lgs": []}', "no field 'lgs' (it has legs,"),
+        ('{"legs": [{"symbol": "X", "limit": 1, "limit": 2}]}', "'limit' is given more than once"),
+        ('{"count": 18446744073709551616}', "serialize int"),
+        ('{"count": ' + 5000 * "9" + "}", "too many digits"),
+        ('{"legs":' + 5000 * "[" + 5000 * "]" + "}", "more than 100 levels"),
+        ('[{"count": 1}]', "jq -c '.[]'"),
+        ("7", "is no object"),
+        ('{"count":\xa01}', r"column 10, which is '\xa0'"),
+        ("{\u201ccount\u201d: 1}", r"column 2, which is '\u201c'"),
+        ('{\n  "count": 1,\n}', "line 3, column 1"),
+        ('{"count": 1} {"count": 2}', "a line of its own"),
+        ('{"count": 1', "ends before its object is closed"),
+        (b'{"legs": [{"symbol": "Z\xfcrich"}]}', "byte 0xfc, which is not UTF-8"),
+    ],
+    ids=lambda value: value[:30],
+)
+def test_a_refusal_names_the_mistake(text, said):
+    with pytest.raises(typer.BadParameter) as raised:
+        parse_message(Order, text)
+    assert said in raised.value.message
+
+
+@pytest.mark.parametrize("indent", [None, 0, 2, "\t"])
+def test_objects_are_found_however_they_are_indented_and_arrive(indent):
+    value = {"legs": [{"symbol": '}"]\\'}, {"symbol": "{"}]}
+    lines = [b"", *json.dumps(value, indent=indent).encode().split(b"\n")] * 2
+    for batches in ([lines], [[line] for line in lines]):
+        found = [(first, json.loads(text)) for batch in join_objects(batches) for first, text in batch]
+        assert found == [(2, value), (2 + len(lines) // 2, value)]
+
+
+def test_an_object_without_its_end_is_not_awaited_for_ever():
+    assert next(join_objects([[b'{"count": 1', b'{"count": 2}']])) == [
+        (1, b'{"count": 1'),
+        (2, b'{"count": 2}'),
+    ]
+    with pytest.raises(FailedError, match="in line 1 of standard input is longer"):
+        list(join_objects(itertools.repeat([b"[" + 100_000 * b" "], 1000)))

@@ -1,0 +1,102 @@
+"""Typed messages are checked at every depth before they are published, and valid ones keep their bytes."""
+
+import dataclasses
+from decimal import Decimal
+from typing import Annotated, Any, TypedDict
+
+import msgspec
+import pytest
+from sequencer.client.messages import encode_message
+from sequencer.errors import RejectedError
+from sequencer.state_machine import MisuseError, message
+
+
+class Leg(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+    symbol: str
+    price_limit: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
+class Hedge(Leg, frozen=True):
+    ratio: int = 1
+
+
+class Pair(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    left: int = 0
+
+
+@dataclasses.dataclass
+class Note:
+    text: str = ""
+
+
+class Extras(TypedDict, total=False):
+    desk: str
+
+
+@message(schema=811)
+class Order(msgspec.Struct, frozen=True):
+    legs: tuple[Leg, ...] = ()
+    by_day: dict[int, Leg] = {}
+    pair: Pair | None = None
+    note: Note | None = None
+    extras: Extras = {}
+    price: Decimal = Decimal(0)
+    share: float = 0.0
+    count: int = 0
+    anything: Any = None
+
+
+def nested(levels):
+    value = []
+    for _ in range(levels):
+        value = [value]
+    return value
+
+
+@pytest.mark.parametrize(
+    ("order", "named"),
+    [
+        (Order(count="1"), "Expected `int`, got `str` - at `$.count`"),
+        (Order(count=True), "got `bool`"),
+        (Order(count=2**64), "serialize int"),
+        (Order(count=object()), "object"),
+        (Order(legs=(Leg("X"), Leg("Y", 1.5))), "`$.legs[1].priceLimit`"),
+        (Order(legs=(Leg("X", -1),)), ">= 0"),
+        (Order(legs=(Leg("\udcff"),)), "surrogates"),
+        (Order(legs=({"symbol": "X", "limt": 5},)), "`$.legs[0]` has no field 'limt'"),
+        (Order(by_day={1: Hedge("X", ratio=2)}), "`$.by_day.1` has no field 'ratio'"),
+        (Order(pair=["Pair", 1, 2]), "`$.pair` has 2 fields, not 3"),
+        (Order(note={"txt": ""}), "no field 'txt'"),
+        (Order(extras={"dsk": ""}), "no field 'dsk'"),
+        (Order(anything=nested(100_000)), "nested too deeply"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_value_that_a_service_would_skip_or_ignore_is_refused(order, named):
+    with pytest.raises(RejectedError) as raised:
+        encode_message(order)
+    assert raised.value.kind == "invalid_message"
+    assert named in str(raised.value)
+
+
+def test_values_that_decode_as_their_field_are_published_unchanged():
+    order = Order(
+        legs=[Leg("X"), {"symbol": "Y", "priceLimit": 0}],
+        by_day={2: Leg("X", 3)},
+        pair=Pair(1),
+        note=Note("n"),
+        extras={"desk": "a"},
+        price="1.50",
+        share=float("nan"),
+        anything={"a": (1, {2: 3})},
+    )
+    assert encode_message(order) == (811, 1, msgspec.msgpack.encode(order))
+
+
+def test_a_class_that_nobody_can_decode_is_a_misuse():
+    @message(schema=812)
+    class Either(msgspec.Struct, frozen=True):
+        leg: Leg | Hedge
+
+    with pytest.raises(MisuseError, match="no service could decode"):
+        encode_message(Either(Leg("X")))
