@@ -3,10 +3,13 @@
 Input: URLs and small objects; no process runs and no network is used.
 """
 
+import errno
+import os
 from pathlib import Path
 
 import pytest
-from sequencer.errors import ConfigError, StorageError
+from sequencer.cli.store_option import stores_of
+from sequencer.errors import ConfigError, NotAuthorizedError, StorageError, UnavailableError
 from sequencer.object_store import Location, ObjectStore
 from sequencer.object_store._sealing import PART_BYTES
 
@@ -24,6 +27,7 @@ from sequencer.object_store._sealing import PART_BYTES
         ("az://a/b?account=me", ("az", "a", "b", {"account": "me"}), "az://a/b"),
         ("file:///var/x%20y", ("file", "", "/var/x y", {}), "file:///var/x y"),
         ("/var/x", ("file", "", "/var/x", {}), "file:///var/x"),
+        ("/var/C# 1?/%20", ("file", "", "/var/C# 1?/%20", {}), "file:///var/C%23 1%3F/%2520"),
     ],
 )
 def test_a_url_names_a_store(url: str, parsed: tuple[object, ...], shown: str) -> None:
@@ -39,6 +43,34 @@ def test_a_url_names_a_store(url: str, parsed: tuple[object, ...], shown: str) -
         ("s3://key:hidden@a/b", "contains credentials"),
         ("s3://a/b?secret_access_key=hidden", "unknown option 'secret_access_key'"),
         ("gs://a?region=b", "has no options"),
+        ("", "is empty"),
+        (" s3://a/b", "a space at an end"),
+        ("s3://a/b\r", "invisible character"),
+        *(
+            (url, "not the URL of an object store")
+            for url in ("s3:a/b", "s3:/a/b", "s3//a", "file:/a", "s3:key:hidden@a", "a/b?region=c", "s3://[a")
+        ),
+        ("$BACKUPS/a", "begin with ./"),
+        ("~nobody-of-that-name/a", "begin with ./"),
+        ("file:///C#/a", "Write %23"),
+        ("file:///why?", "%3F"),
+        ("s3://a/b#c", "Write %23"),
+        ("s3://host:9000/a", "follow a question mark"),
+        ("s3://a/b&region=c", "follow a question mark"),
+        ("s3://a?region=b&region=c", "an option twice"),
+        ("s3://a?region=", "no region"),
+        ("s3://a?region=b%0A", "no region"),
+        *(
+            (f"s3://a?endpoint={endpoint}", "Write http://")
+            for endpoint in (
+                "127.0.0.1:9",
+                "",
+                "http://",
+                "http://a b",
+                "http://a:99999",
+                "http://k:hidden@a",
+            )
+        ),
     ],
 )
 def test_a_wrong_url_is_explained_without_its_secrets(url: str, why: str) -> None:
@@ -77,3 +109,76 @@ def test_missing_and_truncated_objects_are_errors(tmp_path: Path) -> None:
     with pytest.raises(StorageError, match="the file does not exist"):
         store.upload("two", tmp_path / "two")
     assert store.list("nothing") == []
+
+
+def test_a_tilde_is_the_home_and_a_dot_makes_any_name_a_directory(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", "/home/me")
+    monkeypatch.chdir(tmp_path)
+    folders = [Location.parse(url).folder for url in ("~/backups", "./s3:a", "backups/18:30")]
+    assert folders == ["/home/me/backups", f"{tmp_path}/s3:a", f"{tmp_path}/backups/18:30"]
+
+
+@pytest.mark.parametrize("name", ["C# work", "why?", "100%25", "a b", "caf\udce9"])
+def test_the_default_store_is_in_the_directory_of_the_cluster(tmp_path, name):
+    (url,) = stores_of(None, tmp_path / name)
+    ObjectStore(url).create("one", b"1")
+    assert (tmp_path / name / "store" / "one").read_bytes() == b"1"
+
+
+def test_a_space_in_the_variable_makes_no_second_store(monkeypatch):
+    def stores(value):
+        monkeypatch.setenv("SEQUENCER_STORE", value)
+        return [Location.parse(url).folder for url in stores_of(value.split(), None)]
+
+    with pytest.raises(ConfigError, match="Write %20"):
+        stores("file:///My Backups/main")
+    assert stores("file:///My%20Backups/main /other") == ["/My Backups/main", "/other"]
+
+
+def test_only_a_write_creates_the_directory(tmp_path):
+    path = tmp_path / "new" / "store"
+    with pytest.raises(ConfigError, match="the directory does not exist"):
+        ObjectStore(str(path), must_exist=True)
+    store = ObjectStore(str(path))
+    assert (store.list("a"), store.read("a/b"), list(tmp_path.iterdir())) == ([], None, [])
+    store.create("a/b", b"1")
+    assert ObjectStore(str(path), must_exist=True).read("a/b") == b"1"
+    with pytest.raises(ConfigError, match="a/b is not a directory"):
+        ObjectStore(str(path / "a/b/c"))
+
+
+@pytest.mark.parametrize("method", ["create", "upload"])
+def test_a_power_loss_at_any_sync_leaves_the_object_whole_or_absent(tmp_path, monkeypatch, method):
+    store, source, synced = ObjectStore(str(tmp_path / "store")), tmp_path / "source", {}
+    source.write_bytes(b"data")
+    path, fsync = tmp_path / "store/a/b", os.fsync
+
+    def observe(descriptor):
+        # A name may reach the disk at any time, but data only by a sync.
+        assert [one.name for one in store.list("a")] == (["a/b"] if path.exists() else [])
+        assert not path.exists() or synced.get(path.stat().st_ino) == (4, False)
+        fsync(descriptor)
+        synced[os.fstat(descriptor).st_ino] = (os.fstat(descriptor).st_size, path.exists())
+
+    monkeypatch.setattr(os, "fsync", observe)
+    getattr(store, method)("a/b", b"data" if method == "create" else source)
+    assert all(synced[directory.stat().st_ino][1] for directory in path.parents[:3])
+    assert list(path.parent.iterdir()) == [path]
+
+
+@pytest.mark.parametrize(
+    ("number", "kind", "text"),
+    [
+        (errno.EROFS, NotAuthorizedError, "the store is read-only"),
+        (errno.EACCES, NotAuthorizedError, "Permission denied"),
+        (errno.ENOSPC, UnavailableError, "No space left"),
+    ],
+)
+def test_a_failed_write_leaves_nothing_and_says_whether_to_retry(tmp_path, monkeypatch, number, kind, text):
+    def fail(*_):
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(os, "fsync", fail)
+    with pytest.raises(kind, match=text):
+        ObjectStore(str(tmp_path)).create("one", b"1")
+    assert list(tmp_path.iterdir()) == []

@@ -8,22 +8,13 @@ import contextlib
 import os
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Final, NamedTuple
 
-import obstore
-from obstore import store as providers
-from obstore.exceptions import (
-    AlreadyExistsError,
-    BaseError,
-    NotSupportedError,
-    PermissionDeniedError,
-    UnauthenticatedError,
-)
-
-from sequencer.errors import ConfigError, NotAuthorizedError, StorageError, UnavailableError
+from sequencer.errors import StorageError, UnavailableError
+from sequencer.object_store._bucket import Bucket
+from sequencer.object_store._directory import Directory
 from sequencer.object_store._location import Location
+from sequencer.object_store._provider import PARTS_AT_ONCE, RETRY_AFTER_S, Provider, StoredObject
 from sequencer.object_store._sealing import (
     EXTRA_BYTES,
     HEADER_BYTES,
@@ -33,69 +24,33 @@ from sequencer.object_store._sealing import (
     sealed_bytes,
 )
 
-_PARTS_AT_ONCE: Final = 2
-"""Concurrent transfers of parts; with `PART_BYTES` this bounds the memory of a transfer."""
-_REQUEST_S: Final = 30
-_RETRY_S: Final = 20
-_RETRIES: Final = 6
-_RETRY_AFTER_S: Final = 5.0
-
-
-class StoredObject(NamedTuple):
-    """Object in a listing."""
-
-    name: str
-    bytes: int
-    modified: datetime
-    """Time of the last write, by the store's clock."""
-
 
 class ObjectStore:
     """Objects below one URL. All methods block; an instance may be used by several threads.
 
+    Opening a store creates nothing. A missing directory counts as empty, and the first write creates it.
+
     Args:
         url: URL of the store, such as `s3://bucket/folder`; see `Location`.
         sealing: Keys that encrypt the objects; by default those in SEQUENCER_STORE_KEY.
+        must_exist: Whether a missing directory is an error, as it is for commands that read a backup.
 
     Attributes:
         location: The parsed URL.
 
     Raises:
-        ConfigError: The URL names no store, the provider rejects a setting, or a key is invalid.
+        ConfigError: The URL names no store, the provider rejects a setting, a key is invalid, or the directory
+            cannot be used.
     """
 
-    def __init__(self, url: str, *, sealing: Sealing | None = None) -> None:
+    def __init__(self, url: str, *, sealing: Sealing | None = None, must_exist: bool = False) -> None:
         self.location = Location.parse(url)
         self._sealing = Sealing.from_environment() if sealing is None else sealing
-        self._directory = Path(self.location.folder) if self.location.scheme == "file" else None
-        try:
-            self._store = self._connect()
-        except (BaseError, ValueError, OSError) as error:
-            raise ConfigError(
-                f"The store {self.location} cannot be used: {_sentence(error)}.", path="store"
-            ) from None
-
-    def _connect(self) -> providers.ObjectStore:
-        location = self.location
-        if self._directory is not None:
-            return providers.LocalStore(self._directory, mkdir=True)
-        options: providers.ClientConfig = {
-            "timeout": timedelta(seconds=_REQUEST_S),
-            "allow_http": location.endpoint.startswith("http://"),
-        }
-        retries: providers.RetryConfig = {
-            "max_retries": _RETRIES,
-            "retry_timeout": timedelta(seconds=_RETRY_S),
-            "backoff": {"max_backoff": timedelta(seconds=5)},
-        }
-        url = f"{location.scheme}://{location.bucket}/{location.folder}"
-        config: dict[str, str] = dict(location.options)
-        if location.scheme == "s3":
-            # Signing the content would take most of the client's time. Readers verify it with hashes of their own.
-            config["unsigned_payload"] = os.environ.get("AWS_UNSIGNED_PAYLOAD", "true")
-        if "account" in config:
-            config["account_name"] = config.pop("account")
-        return providers.from_url(url, config=config, client_options=options, retry_config=retries)  # type: ignore[call-overload,no-any-return]
+        self._provider: Provider = (
+            Directory(Path(self.location.folder), must_exist=must_exist)
+            if self.location.scheme == "file"
+            else Bucket(self.location)
+        )
 
     def upload(self, name: str, path: Path) -> None:
         """Store the content of a file under a name, and replace an object of that name.
@@ -107,11 +62,16 @@ class ObjectStore:
         if not path.is_file():
             raise StorageError(f"{path} cannot be stored in {self.location}: the file does not exist.")
         with path.open("rb") as file, self._errors(f"{name} cannot be written to"):
-            data: Path | Iterator[bytes] = path
-            if self._sealing.is_on:
-                data = self._sealing.seal(name, iter(lambda: file.read(PART_BYTES), b""))
-            obstore.put(self._store, name, data, chunk_size=PART_BYTES, max_concurrency=_PARTS_AT_ONCE)
-            self._sync(name)
+
+            def content() -> bytes | Iterator[bytes]:
+                file.seek(0)
+                parts = iter(lambda: file.read(PART_BYTES), b"")
+                if self._sealing.is_on:
+                    return self._sealing.seal(name, parts)
+                # Parts need three requests at least.
+                return parts if os.fstat(file.fileno()).st_size > PART_BYTES else file.read()
+
+            self._provider.put(name, content, may_replace=True)
 
     def create(self, name: str, data: bytes) -> bytes:
         """Store a small object, unless one of that name exists.
@@ -124,13 +84,12 @@ class ObjectStore:
         """
         failure = UnavailableError(
             f"{name} was deleted from {self.location} while it was being written.",
-            retry_after_s=_RETRY_AFTER_S,
+            retry_after_s=RETRY_AFTER_S,
         )
         try:
-            with self._errors(f"{name} cannot be written to"), contextlib.suppress(AlreadyExistsError):
-                obstore.put(self._store, name, self._sealed(name, data), mode="create")
-                self._sync(name)
-                return data
+            with self._errors(f"{name} cannot be written to"):
+                if self._provider.put(name, lambda: self._sealed(name, data), may_replace=False):
+                    return data
         except UnavailableError as error:
             # The store may have created the object, and only the answer was lost.
             failure = error
@@ -146,7 +105,7 @@ class ObjectStore:
             UnavailableError, NotAuthorizedError: The store does not return it.
         """
         with self._errors(f"{name} cannot be read from"), contextlib.suppress(FileNotFoundError):
-            return self._unsealed(name, bytes(obstore.get(self._store, name).bytes()))
+            return self._unsealed(name, self._provider.get(name))
         return None
 
     def _sealed(self, name: str, data: bytes) -> bytes:
@@ -175,7 +134,7 @@ class ObjectStore:
         """
         with self._errors(f"{name} cannot be read from"):
             try:
-                found = obstore.head(self._store, name)["size"]
+                found = self._provider.size(name)
             except FileNotFoundError:
                 raise StorageError(f"{self.location} has no object {name}.") from None
         opened = None
@@ -183,11 +142,11 @@ class ObjectStore:
             opened = self._sealing.opened(name, self._range(name, 0, HEADER_BYTES))
         if opened is None and found != size:
             raise StorageError(f"{name} in {self.location} has {found} bytes instead of {size}.")
-        with ThreadPoolExecutor(_PARTS_AT_ONCE, thread_name_prefix="download") as pool:
+        with ThreadPoolExecutor(PARTS_AT_ONCE, thread_name_prefix="download") as pool:
             waiting: list[Future[bytes]] = []
             for number in range(-(-size // PART_BYTES)):
                 waiting.append(pool.submit(self._part, name, opened, number, found))
-                if len(waiting) == _PARTS_AT_ONCE:
+                if len(waiting) == PARTS_AT_ONCE:
                     yield waiting.pop(0).result()
             for part in waiting:
                 yield part.result()
@@ -203,7 +162,12 @@ class ObjectStore:
 
     def _range(self, name: str, start: int, end: int) -> bytes:
         with self._errors(f"{name} cannot be read from"):
-            return bytes(obstore.get_range(self._store, name, start=start, end=end))
+            try:
+                return self._provider.get_range(name, start, end)
+            except FileNotFoundError:
+                raise StorageError(
+                    f"{name} was deleted from {self.location} while it was being read."
+                ) from None
 
     def list(self, prefix: str) -> list[StoredObject]:
         """Return all objects below a prefix that ends at a `/` of their names, by name.
@@ -211,10 +175,8 @@ class ObjectStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not list them.
         """
-        with self._errors(f"{prefix} cannot be listed in", probe=f"{prefix}/probe"):
-            found = [one for batch in obstore.list(self._store, prefix) for one in batch]
-        objects = [StoredObject(one["path"], one["size"], one["last_modified"]) for one in found]
-        return sorted(objects)
+        with self._errors(f"{prefix} cannot be listed in"):
+            return sorted(self._provider.list(prefix))
 
     def delete(self, names: Sequence[str]) -> None:
         """Delete objects; missing ones are no error.
@@ -224,58 +186,15 @@ class ObjectStore:
         """
         for name in names:
             with self._errors(f"{name} cannot be deleted from"), contextlib.suppress(FileNotFoundError):
-                obstore.delete(self._store, name)
-
-    def _sync(self, name: str) -> None:
-        """Make an object in a directory of this host survive a power loss."""
-        if self._directory is None:
-            return
-        path = self._directory / name
-        for one in (path, *path.relative_to(self._directory).parents):
-            descriptor = os.open(self._directory / one, os.O_RDONLY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+                self._provider.delete(name)
 
     @contextlib.contextmanager
-    def _errors(self, failure: str, *, probe: str | None = None) -> Iterator[None]:
-        """Raise errors of this package instead of the provider's.
-
-        Args:
-            failure: Start of the message.
-            probe: Name of any object. Providers report wrong credentials less clearly for listings than for objects.
-        """
+    def _errors(self, failure: str) -> Iterator[None]:
+        """Raise errors of this package instead of the provider's. Their messages begin with `failure`."""
         try:
             yield
-        except FileNotFoundError:
-            raise ConfigError(
-                f"{failure} {self.location}: the bucket does not exist.", path="store"
-            ) from None
-        except (PermissionDeniedError, UnauthenticatedError) as error:
-            if "RequestTimeTooSkewed" in str(error):
-                raise UnavailableError(
-                    f"{failure} {self.location}: the clock of this host differs too much from that of the store.",
-                    retry_after_s=_RETRY_AFTER_S,
-                ) from None
-            raise NotAuthorizedError(
-                f"{failure} {self.location}: the store rejects the credentials, or they do not permit this. Check the "
-                "environment variables, such as AWS_ACCESS_KEY_ID."
-            ) from None
-        except NotSupportedError as error:
-            raise ConfigError(
-                f"{failure} {self.location}: the store does not support this operation: {_sentence(error)}.",
-                path="store",
-            ) from None
-        except (BaseError, OSError) as error:
-            if probe is not None:
-                self.read(probe)
-            raise UnavailableError(
-                f"{failure} {self.location}: {_sentence(error)}.", retry_after_s=_RETRY_AFTER_S
-            ) from None
-
-
-def _sentence(error: Exception) -> str:
-    """Return the first line of an error, which names the cause without request headers."""
-    lines = str(error).strip().splitlines() or [type(error).__name__]
-    return lines[0].rstrip(".")[:300]
+        except BaseException as error:  # A panic of native code is no `Exception`.
+            explained = self._provider.explain(error, f"{failure} {self.location}")
+            if explained is None:
+                raise
+            raise explained from None

@@ -1,0 +1,164 @@
+"""Mistyped settings of buckets, and servers that refuse requests.
+
+The client is real. The server is a small one on loopback, because real ones cannot be made to give these answers.
+"""
+
+import contextlib
+import os
+import ssl
+import threading
+from datetime import UTC, datetime
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+from sequencer.errors import ConfigError, NotAuthorizedError, UnavailableError
+from sequencer.object_store import ObjectStore, _bucket
+from sequencer_operator.certificates import issue, new_authority
+
+NOBODY = "http://127.0.0.1:9"
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_PUT(self):
+        data = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.requests.append((self.path, self.headers, data))
+        status, code, message = self.server.answer(self)
+        body = (
+            f'<?xml version="1.0"?>\n<Error><Code>{code}</Code><Message>{message}</Message></Error>'.encode()
+        )
+        self.send_response(status)
+        self.send_header("ETag", '"1"')
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_GET(self):
+        self.do_PUT()
+
+    def log_message(self, *_):
+        pass
+
+
+@contextlib.contextmanager
+def serving(answer=lambda _: (200, "", ""), tls=None):
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.answer, server.requests = answer, []
+        server.url = f"s3://books/main?endpoint=http://127.0.0.1:{server.server_port}"
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+@pytest.fixture(autouse=True)
+def environment(monkeypatch):
+    for name in list(os.environ):
+        if name.startswith(("AWS_", "AZURE_")) or name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv("AWS_METADATA_ENDPOINT", NOBODY)
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "key")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "secret")
+    monkeypatch.setattr(_bucket, "_RETRIES", 0)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "kind", "advice"),
+    [
+        (400, "ExpiredToken", UnavailableError, ""),
+        (503, "SlowDown", UnavailableError, ""),
+        (403, "RequestTimeTooSkewed", UnavailableError, "clock"),
+        (403, "SignatureDoesNotMatch", NotAuthorizedError, "AWS_SECRET_ACCESS_KEY"),
+        (404, "NoSuchBucket", ConfigError, "the bucket does not exist"),
+        (400, "AuthorizationHeaderMalformed", ConfigError, "region="),
+        (501, "NotImplemented", ConfigError, "conditional writes"),
+    ],
+)
+def test_an_error_keeps_its_code_and_reason(status, code, kind, advice):
+    with serving(lambda _: (status, code, "It&apos;s\n\x1bso.")) as server:
+        store = ObjectStore(server.url)
+        for request in (lambda: store.create("a", b""), lambda: store.read("a"), lambda: store.list("a")):
+            with pytest.raises(kind, match=f"{status} .*: {code}: It's so.*") as error:
+                request()
+            assert advice in str(error.value)
+
+
+def test_a_bucket_with_object_lock_gets_checksums(tmp_path):
+    def answer(request):
+        if "x-amz-checksum-sha256" in request.headers:
+            return 200, "", ""
+        return 400, "InvalidRequest", "Object Lock needs Content-MD5 or x-amz-checksum-"
+
+    (tmp_path / "file").write_bytes(b"1")
+    with serving(answer) as server:
+        store = ObjectStore(server.url)
+        store.upload("a", tmp_path / "file")
+        assert store.create("b", b"2") == b"2"
+    assert [data for _, _, data in server.requests] == [b"1", b"1", b"2"]
+
+
+def test_the_url_names_server_and_folder_whatever_the_environment_says(monkeypatch):
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", NOBODY)
+    with serving() as server:
+        ObjectStore(server.url.replace("main", "C%23/why%3F")).create("a", b"")
+    assert server.requests[0][0] == "/books/C%23/why%3F/a"
+
+
+def test_line_ends_around_variables_are_ignored(monkeypatch):
+    with serving() as server:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{server.server_port}\n")
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "key\r\n")
+        monkeypatch.setenv("AWS_SESSION_TOKEN", "token\n")
+        monkeypatch.setenv("AWS_DEFAULT_REGION", "north\n")
+        ObjectStore("s3://books").create("a", b"")
+    headers = server.requests[0][1]
+    assert headers["x-amz-security-token"] == "token"
+    assert "Credential=key/" in headers["authorization"]
+    assert "/north/" in headers["authorization"]
+
+
+@pytest.mark.parametrize(
+    ("variable", "value"),
+    [
+        ("AWS_SESSION_TOKEN", "hidden\nhidden"),
+        ("AWS_SESSION_TOKEN", "\n"),
+        ("AWS_ENDPOINT_URL", "127.0.0.1:9"),
+        ("AWS_ENDPOINT_URL", ""),
+        ("AWS_REGION", "eu west"),
+        ("AWS_CA_BUNDLE", __file__),
+    ],
+)
+def test_a_wrong_variable_is_named_when_the_store_is_opened(monkeypatch, variable, value):
+    monkeypatch.setenv("AWS_ENDPOINT_URL", NOBODY)
+    monkeypatch.setenv(variable, value)
+    with pytest.raises(ConfigError, match=variable) as error:
+        ObjectStore("s3://books")
+    assert "hidden" not in str(error.value)
+
+
+def test_a_dead_server_and_missing_credentials_differ(monkeypatch):
+    with pytest.raises(UnavailableError, match=f"{NOBODY} gives no valid answer .*Connection refused"):
+        ObjectStore(f"s3://books?endpoint={NOBODY}").read("a")
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    with pytest.raises(UnavailableError, match=r"has no credentials.*Set AWS_ACCESS_KEY_ID"):
+        ObjectStore(f"s3://books?endpoint={NOBODY}").read("a")
+
+
+def test_a_private_ca_is_named_and_can_be_trusted(tmp_path, monkeypatch):
+    now = datetime.now(UTC)
+    pair = issue(new_authority(now, 1), ["localhost"], now, 1)
+    (tmp_path / "server.pem").write_text(pair.chain + pair.key, encoding="utf-8")
+    (tmp_path / "ca.pem").write_text(new_authority(now, 1).chain + pair.trusted, encoding="utf-8")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "server.pem")
+    with serving(tls=tls) as server:
+        url = f"s3://books?endpoint=https://localhost:{server.server_port}"
+        with pytest.raises(ConfigError, match=r"certificate .* unknown CA. Set AWS_CA_BUNDLE"):
+            ObjectStore(url).create("a", b"1")
+        monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))
+        assert ObjectStore(url).create("a", b"1") == b"1"
+        with pytest.raises(ConfigError, match=r"certificate .* another name"):
+            ObjectStore(url.replace("localhost", "127.0.0.1")).read("a")
