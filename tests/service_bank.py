@@ -9,11 +9,12 @@ from typing import Any, cast
 
 import msgspec
 from log_builder import LogBuilder
+from sequencer.backup import ArchivedLog
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
 from sequencer.service._native_kernel import NativeMachine
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service.bodies import divergence_body, promote_body
+from sequencer.service.bodies import ABANDON, divergence_body, promote_body
 from sequencer.service.machine_loader import Previous
 from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Context, StateMachine, handles, message
@@ -99,6 +100,7 @@ class Bank:
         version: int,
         previous: Previous = MappingProxyType({}),
         checks_code: bool = False,
+        archived: ArchivedLog | None = None,
     ) -> Iterator[Host]:
         """Start a replica, or restart it from its newest snapshot."""
         settings = ServiceSettings(
@@ -121,6 +123,7 @@ class Bank:
                 settings,
                 [machine],
                 keeper,
+                archived=archived,
                 clock=lambda: next(self._clock) / 50,
                 connect=lambda _: cast(Any, self.leader),
             )
@@ -137,11 +140,19 @@ class Bank:
         body = divergence_body(replica=replica, what=0, expected=5, actual=6)
         self.log.add(FrameKind.DIVERGENCE_REPORT, body, source=SERVICE, epoch=1, sequence=1, cause=cause)
 
-    def promote(self, version: int, epoch: int) -> int:
+    def promote(self, version: int, epoch: int, *, at: int = 0) -> int:
         """Append the promotion of a version, and return its position."""
         return self.log.add(
-            FrameKind.PROMOTE, promote_body(version=version, at=0), source=SERVICE, epoch=epoch
+            FrameKind.PROMOTE, promote_body(version=version, at=at), source=SERVICE, epoch=epoch
         )
+
+    def take_over(self, epoch: int) -> None:
+        """Append the frame that abandons an epoch."""
+        self.leader.command(FrameKind.OUTPUT_END, b"", epoch=epoch, sequence=ABANDON, cause=0)
+
+    def skip(self, position: int) -> None:
+        """Append a skip of the input at a position."""
+        self.log.add(FrameKind.SKIP, source=SERVICE, cause=position)
 
     def turn(self, host: Host, count: int = 600) -> None:
         """Run a replica for much longer than it waits for the previous version."""

@@ -1,5 +1,6 @@
 """A fake leader with an in-memory log, seen by a replica's host through the interface of the native client."""
 
+import itertools
 import struct
 from collections.abc import Iterator
 from typing import Any
@@ -27,6 +28,9 @@ class FakeLeader:
         refuses: Whether commands are refused, as by a leader of an old release that does not know them.
         answers: Position and payload, or 0 and the name of the refusal, by query id.
         registered_at: Position of the service's registration, which the answer to a snapshot marker contains.
+        halt: Position and reason that the replica has reported last; position 0 while it runs.
+        offered: Version in whose name the replica answers queries; None before its offer.
+        waited_s: Sum of the times for which the replica was prepared to wait for events.
     """
 
     def __init__(self, log: LogBuilder, service: int) -> None:
@@ -42,6 +46,9 @@ class FakeLeader:
         self.output_room = 1 << 20
         self._replies: list[tuple[Any, ...]] = []
         self.registered_at = 0
+        self.halt = (0, "")
+        self.offered: int | None = None
+        self.waited_s = 0.0
         self._read_to: int | None = None
         self._is_asked = False
         self._epoch, self._k = 1, 0
@@ -57,7 +64,7 @@ class FakeLeader:
 
     def open_queries(self, version: int) -> None:
         """Accept answers to queries from now on."""
-        assert version > 0
+        self.offered = version
 
     def answer_query(
         self,
@@ -91,6 +98,7 @@ class FakeLeader:
     def poll(self, timeout_s: float, *, idle: str) -> list[tuple[Any, ...]]:
         """Return all events since the last poll."""
         assert timeout_s >= 0
+        self.waited_s += timeout_s
         assert idle
         events: list[tuple[Any, ...]] = (
             [] if self._is_asked else [("connected", "reader", 1, "a:1"), ("outputs_wanted", 1)]
@@ -125,7 +133,8 @@ class FakeLeader:
             return len(taken)
         if self._is_next(epoch, first_k + len(taken)):
             self._append(FrameKind.OUTPUT_END, end_at)
-            self._epoch, self._k = epoch + 1, 0
+            cancelled = {it.epoch for it in self.log.frames() if it.kind == FrameKind.CANCEL}
+            self._epoch, self._k = next(it for it in itertools.count(epoch + 1) if it not in cancelled), 0
         return len(taken) + 1
 
     def _is_next(self, epoch: int, k: int) -> bool:

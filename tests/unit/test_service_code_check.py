@@ -10,7 +10,8 @@ import pytest
 from sequencer.service._code_check import CodeCheck
 from sequencer.service._divergence import DivergenceError
 from sequencer.service.snapshots import SnapshotHead, Snapshots
-from service_bank import Bank, Till, WrongTill
+from sequencer.types import FrameKind
+from service_bank import Bank, FragileTill, Till, WrongTill
 
 
 def answered(path: Path) -> Bank:
@@ -40,6 +41,44 @@ def test_wrong_code_ends_and_sends_nothing(tmp_path: Path) -> None:
         bank.deposit(1000)
         bank.turn(host)
     assert bank.balances() == [*balances, 20900, -20900]
+
+
+def test_code_that_fails_at_a_past_message_stays_unchecked_after_a_restart_and_a_skip(tmp_path):
+    bank = Bank(tmp_path)
+    with bank.replica(Till, 1, version=1, checks_code=True) as host:
+        past = bank.deposit(13)
+        bank.turn(host, 5)
+        host.save()
+    bank.deposit(1)
+    commands = len(bank.leader.commands)
+    for _ in range(2):
+        with bank.replica(FragileTill, 1, version=1, checks_code=True) as host:
+            bank.turn(host, 5)
+            assert bank.balances() == [13]
+            assert bank.leader.halt[0] == past
+            assert bank.leader.halt[1].startswith("a skip does not help")
+    bank.skip(past)
+    with (
+        pytest.raises(DivergenceError, match="has changed, and differs from the log in output"),
+        bank.replica(FragileTill, 1, version=1, checks_code=True) as host,
+    ):
+        bank.turn(host, 5)
+    assert bank.balances() == [13]
+    assert FrameKind.DIVERGENCE_REPORT not in [kind for kind, _ in bank.leader.commands[commands:]]
+
+
+def test_new_code_waits_at_a_message_that_nobody_has_handled_and_continues_after_the_skip(tmp_path):
+    bank = Bank(tmp_path)
+    bank.deposit(10)
+    poison = bank.deposit(13)
+    bank.deposit(1)
+    with bank.replica(FragileTill, 1, version=1, checks_code=True) as host:
+        bank.turn(host, 5)
+        assert bank.leader.halt[0] == poison
+        assert bank.leader.halt[1].endswith("skip the input")
+        bank.skip(poison)
+        bank.turn(host, 10)
+    assert bank.balances() == [10, 11]
 
 
 def test_if_the_log_no_longer_reaches_back_the_newest_snapshot_is_used(tmp_path: Path) -> None:

@@ -108,14 +108,13 @@ def test_the_place_of_the_registration_is_asked_for_without_a_change() -> None:
     # A snapshot of position 0 is older than any other, so the leader answers without appending a frame.
     assert native.commands == [(FrameKind.SNAPSHOT_MARKER, b"\1" + bytes(15), {"source_id": SERVICE})]
     desk.on_answer(1, refusal("not_leader", is_retryable=True), 0.0)
-    assert [desk.registered_at] == [None], "it is asked again"
-    desk.find_registration(9.0)
+    assert desk.find_registration(9.0) is None, "it is asked again"
     desk.on_answer(2, msgspec.json.encode({"outcome": "already_admitted", "last": 72}), 9.0)
-    assert desk.registered_at == 72
+    assert desk.find_registration(9.0) == 72
     desk, _ = make()
     desk.find_registration(0.0)
     desk.on_answer(1, refusal("unknown_service"), 0.0)
-    assert desk.registered_at == 2**64 - 1, "it is new to the cluster"
+    assert desk.find_registration(0.0) == 2**64 - 1, "it is new to the cluster"
 
 
 def test_progress_is_told_and_forgotten() -> None:

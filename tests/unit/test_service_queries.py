@@ -27,6 +27,7 @@ class FakeKernel:
         self.position = position
         self.stopped: Exception | None = None
         self.divergence: object | None = None
+        self.is_in_charge = True
         self.size = 8
 
     def answer(self, schema_id: int, version: int, payload: bytes) -> tuple[int, int, int, bytes]:

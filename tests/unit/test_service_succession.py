@@ -69,7 +69,7 @@ def test_a_second_replica_computes_the_same_and_sends_nothing_twice(bank: Bank) 
         # The fake leader serves one replica at a time, so each one continues at its own position.
         for _ in range(300):
             for host in (one, two):
-                bank.leader.leap(host._read_to)
+                bank.leader.leap(host.reader.position)
                 host.turn()
         assert bank.balances() == [*ANSWERED, 127]
         assert one.kernel.measure() == two.kernel.measure()
@@ -269,7 +269,7 @@ def test_a_version_that_fails_at_its_promotion_leaves_everything_to_the_previous
             """Run both; the fake leader serves one replica at a time."""
             for _ in range(count):
                 for host in (old, new):
-                    bank.leader.leap(host._read_to)
+                    bank.leader.leap(host.reader.position)
                     host.turn()
 
         bank.deposit(10)

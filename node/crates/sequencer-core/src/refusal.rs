@@ -77,7 +77,10 @@ pub enum Refusal {
     // Schemas and services.
     #[error("schema {schema} version {version} is not registered; newest registered version: {newest:?}")]
     UnknownSchema { schema: u16, version: u16, newest: Option<u16> },
-    #[error("schema {schema} belongs to {owner:?}")]
+    #[error(
+        "schema {schema} belongs to {}, and only its owner may send it; give this message a schema id of its own",
+        describe_owner(*owner)
+    )]
     NotOwner { schema: u16, owner: SchemaOwner },
     #[error("service {service} is not registered")]
     UnknownService { service: u32 },
@@ -153,6 +156,13 @@ pub enum Refusal {
         "this identity lacks the permission `{permission}` for {what} {id}; ask the administrator of the cluster"
     )]
     NotPermitted { permission: &'static str, what: &'static str, id: u32 },
+}
+
+fn describe_owner(owner: SchemaOwner) -> String {
+    match owner {
+        SchemaOwner::Service(service) => format!("the outputs of service {service}"),
+        SchemaOwner::Class(class) => format!("clients of class {class}"),
+    }
 }
 
 impl Refusal {

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use sequencer_core::{
     ABANDON, ABANDON_IF_REPORTED, NOBODY, Outcome, Output, OutputEnd, Refusal, Request, SUCCESSOR,
 };
-use sequencer_wire::{Diverged, Divergence, Position};
+use sequencer_wire::{Diverged, Divergence, LogVersion, Position};
 
 const SERVICE: u32 = 7;
 
@@ -58,6 +58,16 @@ fn an_epoch_is_abandoned_once_behind_the_switch_and_only_where_a_replica_differs
     // The same version continues in a new epoch, so it ends its own epoch.
     desk.get(Request::Promote { service: SERVICE, version: 1, at: Position(0) }).expect("is admitted");
     assert_eq!(desk.get(end(1, ABANDON, Position(0), 3)), Err(none));
+
+    // So do the replicas that return to older code.
+    let (mut desk, _, switch) = halted(1);
+    assert!(is_admitted(desk.get(end(1, 2, switch, 1))));
+    let version = LogVersion { code: 1, runner: 2 }.number();
+    assert!(is_admitted(desk.get(Request::Promote { service: SERVICE, version, at: Position(0) })));
+    assert_eq!(
+        desk.get(end(0, ABANDON, Position(0), 0)),
+        Err(Refusal::NoSwitch { service: SERVICE, epoch: 3 })
+    );
 
     let (mut desk, _, switch) = halted(1);
     let gap = Refusal::OutputGap { service: SERVICE, epoch: 1, found: ABANDON_IF_REPORTED, expected: 2 };

@@ -5,11 +5,11 @@ mod snapshots;
 
 use std::ops::{Deref, DerefMut};
 
-use sequencer_wire::WireError;
+use sequencer_wire::{LogVersion, WireError};
 
 use crate::engine::{Engine, Halt, KernelSettings};
 use crate::failure::Poison;
-use crate::machine::StateMachine;
+use crate::machine::{Schema, StateMachine};
 use crate::native::{Fault, Native};
 use crate::program::{Stop, Trouble};
 use crate::replica_state::Progress;
@@ -83,15 +83,15 @@ impl<M: StateMachine> Kernel<M> {
         if at != applied && applied > 0 {
             return Err(ApplyError::NotNext { applied, found: at });
         }
-        match self.engine.apply_frames(frames, at) {
-            Ok(()) => Ok(()),
-            Err(Halt::Frame(error)) => Err(error.into()),
-            Err(Halt::Stopped(stop)) => {
-                let poison = Box::new(poison(stop, self.engine.settings().service));
-                self.stopped = Some(poison.clone());
-                Err(poison.into())
-            }
-        }
+        let stop = match (self.engine.apply_frames(frames, at), self.engine.wanted_version()) {
+            (Ok(()), None) => return Ok(()),
+            (Ok(()), Some(change)) => lacking(change.version, self.engine.position()),
+            (Err(Halt::Frame(error)), _) => return Err(error.into()),
+            (Err(Halt::Stopped(stop)), _) => stop,
+        };
+        let poison = Box::new(poison(stop, self.engine.settings().service));
+        self.stopped = Some(poison.clone());
+        Err(poison.into())
     }
 
     /// Keeps the outputs that this version computes for an epoch of another version, from now on, so that they can be sent in its place.
@@ -125,6 +125,16 @@ impl<M: StateMachine> DerefMut for Kernel<M> {
 }
 
 const CONTINUES: &str = "this version was promoted with the state of the version before, which a state machine in Rust cannot continue: run it beside the old version from the start of the log, and promote it with `sequencer service promote`";
+
+/// Returns the stop at a return to older code.
+fn lacking(version: u64, position: u64) -> Stop<Fault> {
+    let code = LogVersion::read(version).code;
+    let why = format!(
+        "the service returns to the code of version {code}, which a state machine in Rust cannot run"
+    );
+    let trouble = Trouble::Failed(Fault { step: "promote", why });
+    Stop { position, schema: Schema { id: 0, version: 0 }, is_timer: false, trouble }
+}
 
 fn poison(stop: Stop<Fault>, service: u32) -> Poison {
     let Stop { position, schema, is_timer, trouble } = stop;

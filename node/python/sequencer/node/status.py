@@ -232,6 +232,14 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
             description="First position that the next epoch answers; null if no promotion or rollback is pending."
         ),
     ] = None
+    next_run_by: Annotated[
+        int | None,
+        Meta(description="Version whose replicas answer from `until` on; null except on a leader."),
+    ] = None
+    is_taken_over: Annotated[
+        bool,
+        Meta(description="Whether the next version must end the current epoch; false except on a leader."),
+    ] = False
     k: Annotated[
         int, Meta(description="Output sequence of the last admitted output in that epoch; 0 for none.")
     ]

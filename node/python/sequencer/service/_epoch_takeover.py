@@ -32,7 +32,7 @@ from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_schedule import Keeper
 from sequencer.service.bodies import ABANDON_IF_REPORTED, NOBODY, SUCCESSOR
 from sequencer.state_machine import Divergence, Kernel
-from sequencer.state_machine.inputs import EPOCH, KIND, PAYLOAD, Awaited
+from sequencer.state_machine.inputs import KIND, Awaited
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -54,13 +54,17 @@ class Restart(NamedTuple):
     """Whether later snapshots may contain wrong state of another version; they are never used again."""
 
 
+def _awaited(kernel: Kernel | NativeKernel) -> Awaited | None:
+    """Return the epoch that this replica may have to end. An observer sends nothing, so it ends none."""
+    return None if isinstance(kernel, Kernel) and kernel.is_observer else kernel.awaited
+
+
 class Succession:
     """Takeover of the previous epoch by this replica. Times are in seconds of a monotonic clock.
 
     Attributes:
         remainder: Remaining outputs of the previous epoch, while they are computed and sent.
         restart: Starting point for a kernel that restarts for another reason.
-        early: Position at which the code of the previous version fails, and version that continues the state there.
     """
 
     def __init__(self, native: _native.Client, settings: ServiceSettings, keeper: Keeper) -> None:
@@ -69,7 +73,6 @@ class Succession:
         self._keeper = keeper
         self.remainder: Remainder | None = None
         self.restart = Restart()
-        self.early: tuple[Position, int] | None = None
         self._epoch = 0
         self._reported: dict[int, dict[int, Divergence]] = {}
         """Differences from the log, by epoch and replica."""
@@ -82,8 +85,6 @@ class Succession:
         self._asked: tuple[int, int] | None = None
         """Tag of the request to abandon an epoch, and number of the epoch."""
         self._is_told = False
-        self._promoted: dict[int, int] = {}
-        """Versions of later epochs, by epoch, while the kernel has stopped."""
 
     def read(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position) -> Restart | None:
         """Process a part of the log that the kernel has applied.
@@ -91,7 +92,7 @@ class Succession:
         Returns:
             Starting point if the kernel must restart; otherwise None.
         """
-        awaited, before = kernel.awaited, self._epoch
+        awaited, before = _awaited(kernel), self._epoch
         self._epoch = kernel.epoch
         self._note(kernel.reported.values())
         if self.remainder is None and awaited is None and before == self._epoch and not kernel.reported:
@@ -124,41 +125,13 @@ class Succession:
             return None
         return self._begin(awaited) if self._abandoned == awaited.epoch else None
 
-    def read_ahead(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position) -> bool:
-        """While the code of the previous version has stopped at an input, look for the frame that abandons its epoch.
-
-        Returns:
-            Whether the kernel must restart: then this version continues the state in front of that input.
-        """
-        if not isinstance(kernel, Kernel) or not kernel.is_observer or kernel.stopped is None:
-            return False
-        for item in frames_of_service(frames, at, service=self._settings.service):
-            if item[KIND] == FrameKind.PROMOTE:
-                self._promoted[item[EPOCH]] = int.from_bytes(item[PAYLOAD][:8], "little")
-            elif item[KIND] == _REPORT and read_report(item).replica == NOBODY:
-                number = self._promoted.get(item[EPOCH] + 1)
-                if item[EPOCH] == kernel.epoch and number is not None:
-                    facts = {"position": kernel.stopped.position, "epoch": item[EPOCH]}
-                    _LOG.warning(
-                        "the previous version has stopped at an input, and its epoch is abandoned: this version "
-                        "continues its state there",
-                        extra={"facts": facts},
-                    )
-                    self.early = kernel.stopped.position, number
-                    return True
-        return False
-
-    def is_early(self, kernel: Kernel | NativeKernel) -> bool:
-        """Return whether this version has continued the state before its own epoch; a snapshot would not say where."""
-        return self.early is not None and not kernel.is_in_charge
-
     def turn(self, kernel: Kernel | NativeKernel, now_s: float, *, is_current: bool) -> Restart | None:
         """Check whether the previous version has halted.
 
         Args:
             is_current: Whether the whole log has been read, and a leader accepts outputs.
         """
-        awaited = kernel.awaited
+        awaited = _awaited(kernel)
         if awaited is None or self.remainder is not None or awaited.epoch == self._hopeless:
             self._quiet = None
         elif self._abandoned == awaited.epoch:
@@ -198,8 +171,6 @@ class Succession:
 
     def restarted(self, kernel: Kernel | NativeKernel) -> None:
         """Adapt to a kernel that has restarted, from a snapshot or from the start of the log."""
-        if self.early is not None and isinstance(kernel, Kernel):
-            kernel.continue_early(*self.early)
         self._epoch = kernel.epoch
         if self.remainder is not None:
             self.remainder = Remainder(self.remainder.epoch, since=kernel.position)

@@ -55,7 +55,6 @@ class LeaderRequests:
         handled: Versions of the handled schemas, by schema id.
 
     Attributes:
-        registered_at: Position of the service's registration, after `find_registration`; `NOWHERE` if there is none.
         schemas: Owners of schemas, according to the log read so far.
         is_reported: Whether the leader has acknowledged the divergence report.
         reported_at: Newest position whose digest entered the log by a report of this replica.
@@ -76,23 +75,30 @@ class LeaderRequests:
         self._progress: dict[int, Position] = {}
         self._not_before_s: dict[tuple[_Asked, int], float] = {}
         self.schemas = schemas
-        self.registered_at: int | None = None
+        self._registered_at: int | None = None
         self.is_reported = False
         self.reported_at = Position(0)
         self._may_mark = True
         self._reads_archive = bool(settings.stores) and settings.hold_bytes > 0
         self._is_untold = self._reads_archive
 
-    def find_registration(self, now_s: float) -> None:
-        """Ask the leader for the position of the service's registration, until it answers."""
+    def find_registration(self, now_s: float) -> int | None:
+        """Ask the leader for the position of the service's registration; `NOWHERE` if there is none.
+
+        Returns:
+            None until the answer has arrived. Each answer is returned once, because the service may register later.
+        """
         key = (_Asked.PLACE, 0)
-        if self.registered_at is not None or now_s < self._not_before_s.get(key, 0.0):
-            return
-        self._not_before_s[key] = float("inf")
-        tag = self._native.command(
-            FrameKind.SNAPSHOT_MARKER, registered_body(), source_id=self._settings.service
-        )
-        self._asked[tag] = key
+        found, self._registered_at = self._registered_at, None
+        if found is not None:
+            del self._not_before_s[key]
+        elif now_s >= self._not_before_s.get(key, 0.0):
+            self._not_before_s[key] = float("inf")
+            tag = self._native.command(
+                FrameKind.SNAPSHOT_MARKER, registered_body(), source_id=self._settings.service
+            )
+            self._asked[tag] = key
+        return found
 
     def read_schema(self, body: bytes) -> None:
         """Process the registration of a schema from the log."""
@@ -212,7 +218,7 @@ class LeaderRequests:
         if asked is _Asked.READER:
             self._note_reader(reply)
         elif asked is _Asked.PLACE and refusal in {None, "unknown_service"}:
-            self.registered_at = reply["last"] if refusal is None else NOWHERE
+            self._registered_at = reply["last"] if refusal is None else NOWHERE
         elif refusal is None:
             self.is_reported |= asked is _Asked.REPORT
             # The registration appears in the log in a moment, unless it was lost with its leader.

@@ -11,8 +11,8 @@ def lost_beginning_error(
     """Return the error for a new replica whose service was registered before the start of the log."""
     return SubscriptionEndedError(
         f"The log begins at {start}, after the registration of {settings.name!r} at {registered_at}, so "
-        "the state can no longer be computed from it. Copy a snapshot of another replica into "
-        f"{settings.state}, or give the service a new name.",
+        "the state can no longer be computed from it. Name an object store with that log or with a snapshot "
+        f"(--store), copy a snapshot of another replica into {settings.state}, or give the service a new name.",
         reason="trimmed",
         position=start,
     )

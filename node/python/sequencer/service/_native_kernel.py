@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from typing import Any, Final, Protocol, TypeGuard
 
 from sequencer.errors import ConfigError, RejectedError
-from sequencer.state_machine import BadInputPolicy, PoisonError, Progress, Record
+from sequencer.state_machine import BadInputPolicy, HandoverError, PoisonError, Progress, Record, StoppedError
 from sequencer.state_machine.engine_view import EngineView
 from sequencer.types import Position
 
@@ -74,7 +74,7 @@ class NativeKernel(EngineView):
         self.service = service
         self.version = version
         self.replica = replica
-        self.stopped: PoisonError | None = None
+        self.stopped: StoppedError | None = None
         super().__init__(
             machines[0](
                 service=service,
@@ -127,6 +127,9 @@ class NativeKernel(EngineView):
         self._look()
         if stop is not None:
             position, schema_id, schema_version, step, text = stop
+            if step == "promote":
+                self.stopped = HandoverError(text, position=Position(position))
+                raise self.stopped
             self.stopped = PoisonError(
                 text,
                 position=Position(position),

@@ -4,6 +4,9 @@
 2. Queries are answered between two parts of the log, for a limited time in each turn, because outputs have priority.
 3. A query is dropped at its deadline, when the client gives up as well. A replica that has stopped or diverged refuses
    its queries, so that the leader asks another one.
+
+Invariant: a version answers only from a state in one of its own epochs. Elsewhere its state is not the service's: the
+previous version keeps applying messages behind a promotion, with its own rules. Clients repeat the refused queries.
 """
 
 import heapq
@@ -121,6 +124,9 @@ class Queries:
 
     def _answer(self, one: _Waiting) -> None:
         kernel = self._kernel
+        if not kernel.is_in_charge:
+            self._refuse(one.id, "replica_busy", f"another version answers at position {kernel.position}")
+            return
         try:
             schema_id, version, _, payload = kernel.answer(*one.query)
         except RejectedError as error:

@@ -22,6 +22,10 @@ ABANDON_IF_REPORTED = 2**64 - 1
 """Sequence of an `output_end` that abandons the epoch if a replica has reported a difference from the log."""
 ABANDON = 2**64 - 2
 """Sequence of an `output_end` that abandons the epoch unconditionally."""
+CONTINUES = 1
+"""Sequence of a `promote` frame whose version continues the state of the one before."""
+NO_SKIP = "a skip does not help"
+"""First words of a halted replica's reason, if only other code lets it continue. `service status` looks for them."""
 
 
 class OwnerKind(IntEnum):
@@ -62,6 +66,11 @@ def progress_body(digest: int) -> bytes:
 def promote_body(*, version: int, at: int) -> bytes:
     """Encode a promotion; `at` 0 stands for the position of its frame."""
     return encode_body(FrameKind.PROMOTE, version=version, at=at)
+
+
+def read_promotion(body: bytes) -> int:
+    """Decode the version of a promotion, as `LogVersion.read` takes it."""
+    return int.from_bytes(body[:8], "little")
 
 
 def continue_body(*, version: int, at: int, seen: int) -> bytes:

@@ -144,6 +144,12 @@ class Applying(EngineView):
         registrations: list[bytes] = self._native.take_registrations()
         return registrations
 
+    @property
+    def planned(self) -> dict[int, int]:
+        """Versions of the epochs that the log has announced and that have not begun, by epoch."""
+        *_, index, epochs, _ = self._native.place()
+        return {number: version for number, version, *_ in epochs[index + 1 :]}
+
     def _run(self, apply: Callable[[], Any]) -> None:
         """Apply a part of the log under the guard."""
         self._runner.watch()
@@ -162,12 +168,19 @@ class Applying(EngineView):
             Whether the code has changed; then the frames from `position` on have not been applied.
 
         Raises:
-            HandoverError: The other version cannot continue the state. The kernel has stopped.
+            HandoverError: The other version's code is missing, or cannot continue the state. The kernel has stopped.
         """
-        versions = self._versions
-        if versions is None or (wanted := self._native.wanted_version()) is None:
+        if (wanted := self._native.wanted_version()) is None:
             return False
-        number, before = wanted
+        versions, (number, before) = self._versions, wanted
+        if versions is None or not versions.is_known(number):
+            older = LogVersion.read(number).version
+            self.stopped = HandoverError(
+                f"service {self.name} returns to version {older} at position {self.position}, but this replica lacks "
+                f"the code of version {older}: restart it with `--previous {older}=DIRECTORY`",
+                position=self.position,
+            )
+            raise self.stopped
         try:
             if before is not None:
                 self._hand_over(versions.machines(number), LogVersion.read(before), LogVersion.read(number))

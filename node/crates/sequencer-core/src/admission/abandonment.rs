@@ -9,8 +9,8 @@
 //!    version does.
 //!
 //! Invariants:
-//! - An epoch is abandoned only while a switch to another version waits for its end, and the position of that switch is committed. A frame records it, so a
-//!   new leader knows of it.
+//! - An epoch is abandoned only while a switch to other replicas waits for its end, and the position of that switch is committed. A frame records it, so a
+//!   new leader knows of it. After a return to older code the same replicas continue: if their outputs were refused, nobody could end the epoch.
 //! - Outputs before that frame are of the epoch's own version, outputs behind it of the next version. This holds even if replicas of the old version come
 //!   back later.
 //! - The order rules hold across that frame: output sequences are 1, 2, 3, ..., causes do not go back, and one end is admitted.
@@ -19,7 +19,7 @@
 //! abandoned under a leader that would not reject the old version. A leader of an earlier release that succeeds a newer one admits outputs of both versions.
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, Diverged, Divergence, FrameKind};
+use sequencer_wire::{Body, Diverged, Divergence, FrameKind, LogVersion};
 
 use super::outputs::{check_committed, check_epoch};
 use super::{Head, Ruling};
@@ -46,7 +46,9 @@ impl Core {
         if epoch != 0 {
             check_epoch(state, service, epoch)?;
         }
-        let next = state.switches.first().filter(|next| next.version != state.current.version);
+        let runner = |version| LogVersion::read(version).runner;
+        let next =
+            state.switches.first().filter(|next| runner(next.version) != runner(state.current.version));
         let until = next.ok_or(Refusal::NoSwitch { service, epoch: current + 1 })?.at;
         check_committed(until, self.commit)?;
         if state.is_abandoned() {

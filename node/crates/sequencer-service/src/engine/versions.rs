@@ -8,14 +8,15 @@
 //! Invariants:
 //! 1. Code changes directly before the first frame that belongs to the new epoch, wherever parts of the log end.
 //! 2. An observer never sends outputs, progress or reports.
+//! 3. No frame behind a return is applied with the withdrawn code. The engine asks for the older program even if the owner lacks it; the owner then stops.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use sequencer_wire::FrameKind;
 use sequencer_wire::mutations::{self, Bug};
+use sequencer_wire::{FrameKind, LogVersion};
 
 use super::{Engine, table};
-use crate::epochs::NOWHERE;
+use crate::epochs::{NOWHERE, runner_of};
 use crate::frame_header::Head;
 use crate::program::{Program, Trouble};
 use crate::replica_state::{Divergence, Switch};
@@ -30,8 +31,8 @@ pub(super) struct Versions {
     wanted: Option<Change>,
     /// Position of the last change.
     changed_at: Option<u64>,
-    /// Position and version of a change before the start of an epoch; see [`Engine::change_early`].
-    early: Option<(u64, u64)>,
+    /// Versions of the changes before the start of an epoch, by position; see [`Engine::change_early`].
+    early: BTreeMap<u64, u64>,
 }
 
 /// Change of the program that the next frame needs.
@@ -52,9 +53,9 @@ impl<P: Program> Engine<P> {
 
     /// Changes to the program of a version from `position` on, although the epoch there belongs to another one, whose program fails at that position.
     ///
-    /// The caller ensures that the log abandons that epoch, so that all replicas do the same.
+    /// The caller ensures that the log abandons that epoch, so that all replicas do the same. Each abandoned epoch may have one such change.
     pub fn change_early(&mut self, position: u64, version: u64) {
-        self.versions.early = Some((position, version));
+        self.versions.early.insert(position, version);
         self.alarm = self.alarm.min(position);
     }
 
@@ -91,9 +92,6 @@ impl<P: Program> Engine<P> {
 
     /// Returns whether a frame belongs to an epoch whose code the owner must pass first.
     pub(super) fn wants_program(&mut self, head: &Head<'_>) -> bool {
-        if self.versions.known.is_empty() {
-            return false;
-        }
         let announced = if head.source == self.settings.service { self.state.announced(head) } else { None };
         let begun = announced.filter(|it| it.start <= head.at).map(|it| it.version);
         self.want(begun.or_else(|| self.version_at(head.at)))
@@ -101,43 +99,54 @@ impl<P: Program> Engine<P> {
 
     /// Returns the position of an early change from `from` on, or `NOWHERE`.
     pub(super) fn next_early(&self, from: u64) -> u64 {
-        self.versions.early.map(|(at, _)| at).filter(|at| *at >= from).unwrap_or(NOWHERE)
+        self.versions.early.range(from..).next().map_or(NOWHERE, |(at, _)| *at)
+    }
+
+    /// Returns the version of an early change at or before a position, in the epoch of that position.
+    fn early_at(&self, position: u64) -> Option<u64> {
+        let (from, version) = self.versions.early.range(..=position).next_back()?;
+        (self.state.epochs.epoch_at(position)?.start <= *from).then_some(*version)
     }
 
     /// Returns the version whose program handles the frame at a position.
     fn version_at(&self, position: u64) -> Option<u64> {
         let late = if mutations::is_active(Bug::ContinueLate) { 8 } else { 0 };
         let epoch = self.state.epochs.epoch_at(position.saturating_sub(late))?;
-        let is_early = |(from, _): &(u64, u64)| *from <= position && epoch.start <= *from;
-        Some(self.versions.early.filter(is_early).map_or(epoch.version, |(_, version)| version))
+        Some(self.early_at(position).unwrap_or(epoch.version))
     }
 
     /// Checks the same at the end of a part of the log.
     pub(super) fn wants_program_next(&mut self) {
-        if !self.versions.known.is_empty() {
-            self.want(self.version_at(self.position));
-        }
+        self.want(self.version_at(self.position));
     }
 
     fn want(&mut self, version: Option<u64>) -> bool {
-        let is_other =
-            |version: &u64| *version != self.state.epochs.version && self.versions.known.contains(version);
+        let own = self.state.epochs.version;
+        let is_other = |version: &u64| {
+            let LogVersion { code, runner } = LogVersion::read(*version);
+            let is_return = code != runner && runner == runner_of(own);
+            *version != own && (is_return || self.versions.known.contains(version))
+        };
         let before = self.state.epochs.current().map(|epoch| epoch.version);
         self.versions.wanted = version.filter(is_other).map(|version| Change { version, before });
         self.versions.wanted.is_some()
     }
 
     /// Refuses to go on with state that this version computed itself, if the log says that it continues the state of another one.
-    pub(super) fn check_start(&self, head: &Head<'_>) -> Result<(), Trouble<P::Fault>> {
+    pub(super) fn check_start(&mut self, head: &Head<'_>) -> Result<(), Trouble<P::Fault>> {
         let own = self.settings.version;
         let is_own = |it: Switch| it.version == own;
         let answers = self.state.epochs.epoch_at(head.at).is_some_and(|epoch| epoch.version == own);
         let is_wrong = !answers
             && self.versions.changed_at != Some(head.at)
-            && self.versions.early.is_none()
+            && self.early_at(head.at).is_none()
             && head.kind == FrameKind::Promote
             && head.sequence == CONTINUES
             && self.state.announced(head).is_some_and(is_own);
-        if is_wrong { Err(Trouble::Continues) } else { Ok(()) }
+        if is_wrong {
+            self.acting = (head.at, head.schema, false);
+            return Err(Trouble::Continues);
+        }
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Health of services, as the leader sees it in the offers of their replicas.
 
 use sequencer_core::{Core, Now, ServiceState};
-use sequencer_wire::Position;
+use sequencer_wire::{LogVersion, Position};
 use serde_json::{Value, json};
 
 use super::{Offer, Place, Queries};
@@ -20,6 +20,7 @@ impl Queries {
             let works = |offer: &&Offer| {
                 (offer.serve.service, offer.serve.version) == (id, service.current.version)
                     && offer.halt.is_none()
+                    && !service.is_abandoned()
                     && !service.reports.contains(&(service.current.epoch, offer.serve.replica))
             };
             if core.admits() && self.offers.iter().filter(works).count() < usize::from(service.agree) {
@@ -42,6 +43,9 @@ impl Queries {
         };
         status["connected"] =
             self.offers.iter().filter(|offer| offer.serve.service == id).map(describe).collect();
+        status["next_run_by"] =
+            service.switches.first().map(|next| LogVersion::read(next.version).runner).into();
+        status["is_taken_over"] = service.is_abandoned().into();
         status["down_s"] = self.down_ns.get(&id).map(|since| (now.monotonic_ns - since) as f64 / 1e9).into();
     }
 }

@@ -1,0 +1,116 @@
+"""Reads the log for a replica: from a node, and from object stores where the nodes have trimmed it.
+
+A replica without state needs the log only from the registration of its service on. If the beginning was trimmed, it
+asks the leader for that position first. Older log is never read, so it may be missing or damaged.
+
+Invariant: the replica gets every frame from the registration on, once and in order.
+"""
+
+from sequencer import _native
+from sequencer.backup import ArchivedLog, LogPiece
+from sequencer.client.nearest_node import resolve_near
+from sequencer.errors import CorruptionError, SubscriptionEndedError
+from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._missing_log import lost_beginning_error
+from sequencer.service._settings import ServiceSettings
+from sequencer.types import Position
+
+
+class LogReader:
+    """Subscription of one replica. Times are in seconds of a monotonic clock.
+
+    Attributes:
+        position: End of the log that has been read; ahead of the kernel while that has stopped.
+        commit: Newest known commit position of the log.
+        has_read_all: Whether the last part reached the commit position.
+        is_replaced: Whether the rest of the current poll belongs to a previous subscription.
+        has_node: Whether a connection for reading is open, beside the one to the leader.
+    """
+
+    def __init__(
+        self,
+        native: _native.Client,
+        settings: ServiceSettings,
+        requests: LeaderRequests,
+        archived: ArchivedLog,
+    ) -> None:
+        self._native = native
+        self._settings = settings
+        self._requests = requests
+        self._archived = archived
+        self._read_at = resolve_near(settings.read_at, settings.addresses)
+        self._trimmed_to: Position | None = None
+        self.position = Position(0)
+        self.commit = Position(0)
+        self.has_read_all = False
+        self.is_replaced = False
+        self.has_node = False
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether there is a node to read from, provided that there is a leader."""
+        return self.has_node or self._read_at == "leader"
+
+    @property
+    def reads_store(self) -> bool:
+        """Whether the next part comes from `read_stored`; no event announces it."""
+        return self._archived.is_open
+
+    def subscribe(self, position: Position) -> None:
+        """Read from a node, from a position on."""
+        self._archived.close()
+        self._trimmed_to = None
+        self.position, self.has_read_all, self.is_replaced = position, False, True
+        self._native.subscribe(position, at=self._read_at)
+
+    def advance(self, at: Position, commit: Position, size: int) -> None:
+        """Record that a part of the log has been read.
+
+        Raises:
+            CorruptionError: It does not follow the previous part.
+        """
+        self.commit, self.has_read_all = commit, at + size >= commit
+        if size == 0:
+            return
+        if at != self.position:
+            raise CorruptionError(
+                f"The log was read up to {self.position}, but the next part that a node sent begins at {at}.",
+                position=at,
+            )
+        self.position = Position(at + size)
+
+    def bridge(self, start: Position, *, has_state: bool) -> bool:
+        """Find the log before `start`, where the nodes begin; return False if no store has it.
+
+        Without state, `find_beginning` does this later.
+        """
+        if has_state:
+            return self._archived.open(self.position, start)
+        self._trimmed_to = start
+        return True
+
+    def find_beginning(self, now_s: float) -> SubscriptionEndedError | None:
+        """Start a replica without state in a trimmed log; return an error if it needs log that is gone."""
+        start = self._trimmed_to
+        if start is None or (registered_at := self._requests.find_registration(now_s)) is None:
+            return None
+        self._trimmed_to = None
+        if registered_at >= start:
+            self.subscribe(start)
+        elif self._archived.open(Position(registered_at), start):
+            self.position = Position(registered_at)
+        else:
+            return lost_beginning_error(self._settings, start, registered_at)
+        return None
+
+    def read_stored(self) -> LogPiece | None:
+        """Return the next part from a store; after the last one, continue with the nodes.
+
+        A part without frames covers positions that a restore has left out. The caller passes others to `advance`.
+        """
+        piece = self._archived.read()
+        if piece is None:
+            self.subscribe(self.position)
+        elif not piece.frames:
+            self.position = piece.end
+        return piece

@@ -1,0 +1,135 @@
+"""Finds out how a replica continues after its kernel has stopped at an input.
+
+The replica reads ahead until one of two frames decides, and then restarts the kernel from a snapshot:
+
+- A skip of the input: the code that failed continues behind it.
+- The frame that abandons the epoch, if the replica runs that epoch's code as an observer: the next version continues
+  the state in front of the input. This is an *early change*; each epoch has at most one.
+
+If the log contains neither, the replica reports the stop, with the step that helps.
+
+Invariant: the earlier of the two frames wins, however the log is divided into parts. Otherwise replicas would compute
+different states. So the kernel never learns of a skip before all earlier frames that abandon an epoch are processed.
+"""
+
+import logging
+from typing import Final
+
+from sequencer import _native
+from sequencer.service._divergence import read_report
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._service_frames import frames_of_service
+from sequencer.service._settings import ServiceSettings
+from sequencer.service.bodies import NO_SKIP, NOBODY, read_promotion
+from sequencer.state_machine import HandoverError, Kernel, StoppedError
+from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, PAYLOAD
+from sequencer.types import FrameKind, Position, with_service_name
+
+_LOG = logging.getLogger(__name__)
+_SKIP_ADVICE: Final = "; fix the code, or skip the input"
+
+
+class Stops:
+    """Stops of one replica, and the early changes that have ended them."""
+
+    def __init__(self, native: _native.Client, settings: ServiceSettings) -> None:
+        self._native = native
+        self._settings = settings
+        self._early: dict[int, tuple[Position, int]] = {}
+        """Position and next version of each early change, by abandoned epoch."""
+        self._planned: dict[int, int | None] = {}
+        """Versions of the epochs after the stop, by epoch; None for a rollback."""
+        self._is_passed = False
+        """Whether the log shows that other replicas of the epoch got past the input."""
+        self._is_reported = False
+
+    def begin(self, kernel: Kernel | NativeKernel) -> None:
+        """Begin to read ahead for a kernel that has just stopped."""
+        self._planned = dict(kernel.planned) if isinstance(kernel, Kernel) else {}
+        self._is_passed = self._is_reported = False
+        facts = {"position": kernel.position}
+        _LOG.info("reading ahead for a frame that resolves a stop", extra={"facts": facts})
+
+    def read_ahead(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position) -> bool:
+        """Process a part of the log while the kernel has stopped; return whether it must restart."""
+        if kernel.stopped is None or isinstance(kernel.stopped, HandoverError):
+            return False
+        position, begin = kernel.stopped.position, 0
+        for item in frames_of_service(frames, at, service=self._settings.service):
+            kind, epoch = item[KIND], item[EPOCH]
+            if kind == FrameKind.PROMOTE:
+                self._planned[epoch] = read_promotion(item[PAYLOAD])
+            elif kind == FrameKind.ROLLBACK:
+                self._planned[epoch] = None
+            elif kind == FrameKind.CANCEL:
+                self._planned.pop(epoch, None)
+            elif kind in (FrameKind.OUTPUT, FrameKind.PROGRESS):
+                # The cause of progress is the end of the applied log.
+                last = item[CAUSE] - (kind == FrameKind.PROGRESS)
+                self._is_passed |= epoch == kernel.epoch and last >= position
+            elif kind == FrameKind.DIVERGENCE_REPORT and read_report(item).replica == NOBODY:
+                end = item[AT] - at
+                if self._is_skipped(kernel, frames[begin:end], at + begin):
+                    return True
+                if epoch == kernel.epoch and self._changes_early(kernel, position):
+                    return True
+                begin = end
+        return self._is_skipped(kernel, frames[begin:], at + begin)
+
+    def _is_skipped(self, kernel: Kernel | NativeKernel, frames: bytes, at: int) -> bool:
+        is_skipped = kernel.look_ahead_frames(frames, at)
+        if is_skipped:
+            _LOG.info("the input is skipped", extra={"facts": {"position": kernel.position}})
+        return is_skipped
+
+    def _changes_early(self, kernel: Kernel | NativeKernel, position: Position) -> bool:
+        if not _is_observer(kernel) or kernel.epoch in self._early:
+            return False
+        # Epochs that were cancelled leave gaps in the numbers.
+        following = min((epoch for epoch in self._planned if epoch > kernel.epoch), default=0)
+        if (number := self._planned.get(following)) is None:
+            return False
+        self._early[kernel.epoch] = position, number
+        _LOG.warning(
+            "the previous version has failed at an input, and its epoch is abandoned: the next version continues its "
+            "state there",
+            extra={"facts": {"position": position, "epoch": kernel.epoch}},
+        )
+        return True
+
+    def restarted(self, kernel: Kernel | NativeKernel) -> None:
+        """Pass the early changes to a new kernel, and withdraw the report of the stop."""
+        if isinstance(kernel, Kernel):
+            for position, number in self._early.values():
+                kernel.continue_early(position, number)
+        self._native.report_halt(0, "")
+
+    def has_early_change(self, kernel: Kernel | NativeKernel) -> bool:
+        """Return whether the code changes within the kernel's epoch; a snapshot would not say where."""
+        return kernel.epoch in self._early
+
+    def report(self, kernel: Kernel | NativeKernel, error: StoppedError) -> None:
+        """Tell the operator and the leader of a stop, once; call it when the whole log has been read."""
+        if self._is_reported:
+            return
+        self._is_reported = True
+        name = self._settings.name
+        why = with_service_name(str(error), self._settings.service, name)
+        if isinstance(error, HandoverError):
+            text = "stopped at a switch of versions"
+            why = f"{NO_SKIP}: {why.removesuffix(_SKIP_ADVICE)}"
+        elif self._is_passed and (kernel.is_in_charge or _is_observer(kernel)):
+            text = "stopped at an input that other replicas have handled: run the same code as they did"
+            why = (
+                f"{NO_SKIP}, because other replicas have handled the input: {why.removesuffix(_SKIP_ADVICE)}"
+            )
+        else:
+            command = f"sequencer service skip {name} {error.position}"
+            text = f"stopped at an input: fix the code, or skip the input with `{command}`"
+        self._native.report_halt(error.position, why)
+        facts = {"position": error.position, "why": why}
+        _LOG.error("%s", text, extra={"facts": facts}, exc_info=error.__cause__)
+
+
+def _is_observer(kernel: Kernel | NativeKernel) -> bool:
+    return isinstance(kernel, Kernel) and kernel.is_observer
