@@ -95,6 +95,11 @@ class ReplicaProcess:
 
     def stop(self) -> int:
         """Ask the replica to stop, and return its exit code."""
+        # A process that is still starting has no handler for the signal.
+        wait_for(
+            lambda: self.process.poll() is not None or "following the log" in self._text_of_run() or None,
+            f"a start in {self._log}",
+        )
         self.process.terminate()
         return self.wait()
 
@@ -113,8 +118,17 @@ class ReplicaProcess:
         """Wait until the log output matches a pattern."""
         wait_for(lambda: re.search(pattern, self.text()), f"{pattern!r} in {self._log}")
 
+    def wait_until_ready(self) -> None:
+        """Wait until the running process has read the whole log. Replies may all come from another replica."""
+        wait_for(lambda: "ready: " in self._text_of_run() or None, f"readiness in {self._log}")
+
+    def _text_of_run(self) -> str:
+        """Return the log output since the last start."""
+        return self._log.read_bytes()[self._run_offset :].decode(errors="replace")
+
     def _start(self) -> subprocess.Popen[bytes]:
         with self._log.open("ab") as log:
+            self._run_offset = log.tell()
             return subprocess.Popen(
                 self._command,
                 stdin=subprocess.PIPE,

@@ -75,7 +75,7 @@ def test_a_version_whose_replicas_disagree_is_taken_over_from(cluster: Cluster) 
             assert wrong.wait() != ExitCode.OK
         ask(asker, 3)
         with (
-            ReplicaProcess(cluster, "till", 3, "--version", "2", machine="Next"),
+            ReplicaProcess(cluster, "till", 3, "--version", "2", machine="Next") as one,
             ReplicaProcess(cluster, "till", 4, "--version", "2", machine="Next") as other,
         ):
             told = change(cluster, "promote", "till", "--version", "2")
@@ -91,9 +91,10 @@ def test_a_version_whose_replicas_disagree_is_taken_over_from(cluster: Cluster) 
             assert wrong.wait() != ExitCode.OK, "it finds that the log is not its own any more"
             asker.ask(1)
             assert until_answered(asker, 18)[-1] == (2, 18 + NEXT_BASE)
-            differences = other.state / "answers-of-epoch-1.jsonl"
+            # A replica that starts after the other one has ended the epoch has nothing to take over, and lists nothing.
+            lists = [replica.state / "answers-of-epoch-1.jsonl" for replica in (one, other)]
             wait_for(
-                lambda: (differences.exists() and differences.read_text().count("\n") == 12) or None,
+                lambda: any(path.exists() and path.read_text().count("\n") == 12 for path in lists) or None,
                 "all replies in which this version differs",
             )
 

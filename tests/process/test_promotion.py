@@ -142,8 +142,6 @@ def test_versions_follow_each_other_under_load_while_replicas_of_both_are_killed
         )
         ends = {end.cause: end.at for end in asker.of(FrameKind.OUTPUT_END)}
         assert (back["end"], again["end"]) == (ends[back["start"]], ends[again["start"]])
-        for replica in (*first, *second):
-            replica.wait_for_text("(?s)following the log.*following the log")
         assert {replica.stop() for replica in (*first, *second)} == {ExitCode.OK}
     replay_both(cluster, asker)
 
@@ -194,8 +192,6 @@ def test_a_version_that_died_after_the_switch_finishes_from_its_snapshot_before_
         second[0].again()
         asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
         audit(asker, [(1, 1, 0), (2, 2, promoted["start"])])
-        # The replica has started for the second time, so it handles a request to stop.
-        second[0].wait_for_text("(?s)following the log.*following the log")
         assert {replica.stop() for replica in (*first, *second)} == {ExitCode.OK}
     replay_both(cluster, asker)
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from dev_cluster import WAIT_S
+from dev_cluster import WAIT_S, wait_for
 from process.harness import Cluster
 from process.service_processes import TESTS, Asker, ReplicaProcess, service_command
 from sequencer.cli.exits import ExitCode
@@ -44,13 +44,20 @@ def test_a_service_registers_itself_and_answers_each_message_once(cluster: Clust
         asker.ask(1, LATER, 50_000_000)
         asker.until_answered()
         asker.until(lambda: bool(asker.of(FrameKind.PROGRESS)), "progress")
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=WAIT_S) as answer:
-            metrics = answer.read().decode()
-        labels = 'replica="1",service="alone",version="1"'
-        values = dict(line.rsplit(" ", 1) for line in metrics.splitlines() if not line.startswith("#"))
-        assert float(values[f"sequencer_service_admitted_k{{{labels}}}"]) == asker.asked
-        assert float(values[f"sequencer_service_outbox_outputs{{{labels}}}"]) == 0
-        assert f'schema="{ASK}"' in metrics
+
+        def settled() -> str | None:
+            """The replica may read its last outputs later than the client does."""
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=WAIT_S) as answer:
+                metrics = answer.read().decode()
+            labels = 'replica="1",service="alone",version="1"'
+            values = dict(line.rsplit(" ", 1) for line in metrics.splitlines() if not line.startswith("#"))
+            found = [
+                float(values[f"sequencer_service_{name}{{{labels}}}"])
+                for name in ("admitted_k", "outbox_outputs")
+            ]
+            return metrics if found == [asker.asked, 0] else None
+
+        assert f'schema="{ASK}"' in wait_for(settled, "metrics with all outputs admitted")
         assert replica.stop() == ExitCode.OK
     assert len(asker.of(FrameKind.SERVICE_REGISTRATION)) == 1
     progress = asker.of(FrameKind.PROGRESS)[-1]
@@ -97,8 +104,8 @@ def test_killing_stopping_slowing_and_starting_replicas_changes_nothing_that_a_c
                 two.again()
             one, two = two, one
         asker.until_answered()
-        assert len(list(one.state.glob("snapshot-*"))) == 2
-        assert "snapshot loaded" in one.text() + two.text()
+        wait_for(lambda: len(list(one.state.glob("snapshot-*"))) == 2 or None, "the two newest snapshots")
+        wait_for(lambda: "snapshot loaded" in one.text() + two.text() or None, "a start from a snapshot")
     assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
 
 

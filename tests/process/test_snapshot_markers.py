@@ -75,7 +75,7 @@ def test_all_replicas_keep_equal_snapshots_of_the_position_of_a_marker(cluster: 
         assert {f"{snapshot.head.digest:#018x}" for snapshot in kept} == {second["digest"]}
         # It is kept in addition to the two newest snapshots, and replaces the one of the previous marker.
         wait_for(lambda: len(list(one.state.glob("snapshot-*"))) == 3 or None, "two others")
-        assert list(one.state.glob("*-marker")) == [kept[0].path]
+        wait_for(lambda: list(one.state.glob("*-marker")) == [kept[0].path] or None, "one of a marker")
         # Another version that counts differently has another state at the same position.
         assert snapshot_of(shadow, position).head.digest not in {None, kept[0].head.digest}
         # A replica that starts without state reaches the marker later, and stores the same snapshot.
