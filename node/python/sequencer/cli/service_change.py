@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from sequencer.cli.exits import FailedError
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.service_target import (
     NameArgument,
@@ -13,7 +14,7 @@ from sequencer.cli.service_target import (
     ServiceTarget,
 )
 from sequencer.cli.store_option import StoresOption
-from sequencer.errors import UnavailableError
+from sequencer.errors import SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position
 
 AtOption = Annotated[
@@ -24,7 +25,7 @@ WaitOption = Annotated[
     float,
     typer.Option(
         "--wait",
-        help="Seconds to wait until the previous version has sent its last output; 0 returns at once.",
+        help="Seconds to wait for the end of the previous epoch, and then for answers; 0 returns at once.",
         min=0,
     ),
 ]
@@ -33,7 +34,9 @@ WaitOption = Annotated[
 _LOOK_EVERY_S = 0.2
 
 _TAKE_OVER_HINTS = {
-    "no_switch": "No promoted version is waiting. Promote one first with `sequencer service promote`.",
+    "no_switch": "No replicas of another version wait for the end of this epoch. Promote a version first with "
+    "`sequencer service promote`. After `canary rollback`, or a promotion of the active version, the same replicas "
+    "continue: start them instead.",
     "output_gap": "The leader's release cannot prevent outputs of the previous version. Upgrade the nodes, or start "
     "replicas of the previous version.",
 }
@@ -69,13 +72,37 @@ def rollback(
     name: NameArgument,
     at: AtOption = 0,
     wait: WaitOption = 30.0,
+    discard_state: Annotated[
+        bool,
+        typer.Option(
+            "--discard-state",
+            help="Do not check the log first. Accept that changes which only the active version has made are lost.",
+        ),
+    ] = False,
     access: ServiceAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Return to the previous version from one position of the log on. Its replicas must still run."""
-    from sequencer.service.bodies import rollback_body
+    """Return to the replicas of the previous version, and to their own state, from one position of the log on.
+
+    The command is refused if the active version has continued their state, or has taken over from them, and has run
+    since. `canary rollback` returns to the previous code, and keeps the state.
+    """
+    from sequencer.service.bodies import registered_body, rollback_body
+    from sequencer.service.rollback_check import find_rollback_harm
 
     target = access.target(name)
+    if not discard_state:
+        harm = find_rollback_harm(
+            target.read_to_end,
+            name=target.name,
+            service=target.service,
+            registered_at=target.send(FrameKind.SNAPSHOT_MARKER, registered_body(), output)["last"],
+            directory=access.directory,
+        )
+        if harm is not None:
+            raise FailedError(
+                f"{target.name} is not rolled back. {harm} --discard-state rolls back regardless."
+            )
     done = target.send(FrameKind.ROLLBACK, rollback_body(at=at), output)
     report_switch(target, done, "the previous version", payload_at=0, wait_s=wait, output=output)
 
@@ -112,25 +139,19 @@ def take_over(
 
     target = access.target(name)
     done = target.send(FrameKind.OUTPUT_END, b"", output, sequence=ABANDON, hints=_TAKE_OVER_HINTS)
-    position, end = done.get("position"), None
+    told = {**done, "end": None}
     if output is Output.TEXT:
-        print_text(f"{target.name}: the promoted version sends the remaining outputs of the previous one.")
+        print_text(f"{target.name}: the log leaves the rest of the previous epoch to the promoted version.")
+    advice = "Check that replicas of the promoted version are running. Older releases cannot take over."
     try:
-        if wait and position is not None:
-            end = target.find(
-                int(position),
-                lambda frame: frame.kind == FrameKind.OUTPUT_END,
-                "The end of the previous epoch",
-                wait,
-            )
-    except UnavailableError as error:
-        text = f"{error} Check that replicas of the promoted version are running. Older releases cannot take over."
-        raise UnavailableError(text, retry_after_s=error.retry_after_s) from error
+        # A repeated command appends no frame.
+        if wait and (position := done.get("position")) is not None:
+            told["end"] = _wait_for_end(target, int(position), wait, output, advice=advice)
+        if wait:
+            _wait_for_answers(target, wait, output)
     finally:
         if output is Output.JSON:
-            print_json({**done, "end": None if end is None else end.at})
-    if output is Output.TEXT and end is not None:
-        print_text(f"The previous epoch has ended: {end.source_sequence - 1} outputs in epoch {end.epoch}.")
+            print_json(told)
 
 
 def skip(
@@ -144,18 +165,31 @@ def skip(
     name: NameOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Skip one message on every replica. This unblocks a service that has halted at it."""
+    """Skip one message on every replica that fails at it. This unblocks a service that has halted there."""
     *names, last = words
     if not last.isdecimal() or int(last) >= 2**64 or len(names) + (name is not None) > 1:
         raise typer.BadParameter(
             "name the service once, and then the position: `sequencer service skip ledger 1136`."
         )
     position, target = int(last), access.target(names[0] if names else name)
+    _check_frame(target, position)
     done = target.send(FrameKind.SKIP, b"", output, cause=position)
     if output is Output.JSON:
         print_json(done)
     else:
-        print_text(f"Every replica of {target.name} skips the message at {position}.")
+        print_text(f"Replicas of {target.name} skip the message at {position} if they fail at it.")
+
+
+def _check_frame(target: ServiceTarget, position: int) -> None:
+    """Refuse a position at which no frame begins. Replicas may still read a trimmed part from a store."""
+    try:
+        next(target.read_to_end(position))
+    except SubscriptionEndedError as error:
+        if error.reason == "no_such_position":
+            raise FailedError(
+                f"No message begins at position {position}. `sequencer service status` shows where {target.name} has "
+                "halted."
+            ) from error
 
 
 def snapshot(
@@ -185,7 +219,7 @@ def snapshot(
     marker = target.find(position, lambda frame: frame.at == position, "The marker")
     told: dict[str, Any] = {**done, "snapshot": marker.end, "epoch": None, "k": None, "digest": None}
     if output is Output.TEXT:
-        print_text(f"Each running replica of {target.name} saves a snapshot of position {marker.end}.")
+        print_text(f"The log asks each replica of {target.name} for a snapshot of position {marker.end}.")
     try:
         if wait:
             told |= _wait_for_digest(target, position, marker.end, wait)
@@ -196,6 +230,8 @@ def snapshot(
             print_json(told)
     if output is Output.TEXT and told["digest"] is not None:
         print_text(f"Its digest is {told['digest']}, after {told['k']} outputs in epoch {told['epoch']}.")
+    elif output is Output.TEXT and wait:
+        print_text("A replica has passed that position, but the log has no digest for it.")
     if output is Output.TEXT and stores:
         print_text(f"It is stored in {', '.join(told['stores'])}.")
 
@@ -257,39 +293,66 @@ def delete(
     if output is Output.JSON:
         print_json(done)
     else:
-        print_text(f"The cluster no longer keeps the log for {target.name}.")
+        print_text(
+            f"The cluster no longer keeps the log for {target.name}, unless one of its replicas still runs."
+        )
 
 
 def report_switch(
     target: ServiceTarget, done: dict[str, Any], who: str, *, payload_at: int, wait_s: float, output: Output
 ) -> None:
-    """Report the epoch and position of a version switch, and wait until the previous epoch has ended."""
+    """Report the epoch and position of a version switch, and wait until the next version answers."""
     position = int(done["position"])
     frame = target.find(position, lambda frame: frame.at == position, "The frame of the switch")
     start = max(frame.at, int.from_bytes(frame.payload[payload_at : payload_at + 8], "little"))
     told: dict[str, Any] = {**done, "epoch": frame.epoch, "start": start, "end": None}
     if output is Output.TEXT:
-        print_text(
-            f"{target.name}: {who} answers all messages from position {start} on, in epoch {frame.epoch}."
-        )
-    end = None
+        print_text(f"{target.name}: the log switches to {who} at position {start}, in epoch {frame.epoch}.")
+    advice = (
+        "The switch is in the log, but the replaced version has not sent its last output yet. Check that its replicas "
+        "are running. If they are gone or have halted, and other replicas follow them, run `sequencer service "
+        f"take-over {target.name}`."
+    )
+    if start > frame.at:
+        advice = f"The switch takes effect once the log reaches position {start}. {advice}"
     try:
         if wait_s:
-            end = target.find(
-                position,
-                lambda frame: frame.kind == FrameKind.OUTPUT_END and frame.cause == start,
-                "The end of the previous epoch",
-                wait_s,
-            )
-            told["end"] = end.at
-    except UnavailableError as error:
-        text = (
-            f"{error} The switch is in the log, but the replaced version has not sent its last output yet. Check that "
-            "its replicas are running. If they are gone, run `sequencer service take-over`."
-        )
-        raise UnavailableError(text, retry_after_s=error.retry_after_s) from error
+            told["end"] = _wait_for_end(target, position, wait_s, output, advice=advice, start=start)
+            _wait_for_answers(target, wait_s, output)
     finally:
         if output is Output.JSON:
             print_json(told)
-    if output is Output.TEXT and end is not None:
+
+
+def _wait_for_end(
+    target: ServiceTarget,
+    position: int,
+    wait_s: float,
+    output: Output,
+    *,
+    advice: str,
+    start: int | None = None,
+) -> int:
+    """Wait for the end of an epoch behind a position, and return the position of that frame.
+
+    Args:
+        start: Start of the epoch that follows; None for any.
+    """
+    try:
+        end = target.find(
+            position,
+            lambda frame: frame.kind == FrameKind.OUTPUT_END and start in (None, frame.cause),
+            "The end of the previous epoch",
+            wait_s,
+        )
+    except UnavailableError as error:
+        raise UnavailableError(f"{error} {advice}", retry_after_s=error.retry_after_s) from error
+    if output is Output.TEXT:
         print_text(f"The previous epoch has ended: {end.source_sequence - 1} outputs in epoch {end.epoch}.")
+    return end.at
+
+
+def _wait_for_answers(target: ServiceTarget, wait_s: float, output: Output) -> None:
+    target.wait_until_answering(wait_s)
+    if output is Output.TEXT:
+        print_text(f"{target.name} answers.")

@@ -84,10 +84,24 @@ def health_of(leader: NodeStatus | None, admin: AdminAccess) -> list[ServiceHeal
 
 def judge(service: ServiceStatus, options: str) -> ServiceHealth:
     """Judge one service. `options` end each command."""
-    active = [one for one in service.connected or () if one.is_active and one.replica not in service.diverged]
-    working = sorted(one.replica for one in active if one.halted_at is None)
-    halted = next((one for one in active if one.halted_at is not None), None)
-    name, version = shlex.quote(service.name), service.run_by or service.version
+    # Import the SDK only here: it loads slowly, and other commands do not need it.
+    from sequencer.service.bodies import NO_SKIP, SUCCESSOR
+    from sequencer.state_machine.versions import LogVersion
+
+    connected = service.connected or ()
+    active = [one for one in connected if one.is_active and one.replica not in service.diverged]
+    working = sorted(one.replica for one in active if one.halted_at is None and not service.is_taken_over)
+    # After a take-over, only the replicas of the next version matter.
+    deciding = [one for one in connected if not one.is_active] if service.is_taken_over else active
+    halted = next((one for one in deciding if one.halted_at is not None), None)
+    name, runner = shlex.quote(service.name), service.run_by or service.version
+    is_followed = service.until is not None and service.next_run_by != runner
+    free = max((one.replica + 1 for one in connected), default=0)
+
+    def run(version: int, replica: int) -> str:
+        previous = f" --previous {service.version}=DIRECTORY" if service.run_by and version == runner else ""
+        return f"run MODULE:CLASS --name {name} --version {version} --replica {replica}{previous}"
+
     state: State = "up" if len(working) >= service.agree else "down"
     why, remedies = "", {}
     if service.connected is None:
@@ -95,16 +109,35 @@ def judge(service: ServiceStatus, options: str) -> ServiceHealth:
     elif halted is not None:
         state = "up" if state == "up" else "halted"
         why = f"replica {halted.replica} reports: {halted.reason}"
-        remedies["If the message is wrong"] = f"skip {name} {halted.halted_at}"
+        if not halted.reason.startswith(NO_SKIP):
+            remedies["If the message is wrong"] = f"skip {name} {halted.halted_at}"
+        else:
+            version = (service.next_run_by or runner) if service.is_taken_over else runner
+            remedies["Correct its code or options, and restart it"] = run(version, halted.replica)
+            if (
+                state != "up"
+                and service.epoch > 1
+                and (service.k, service.until, service.run_by) == (0, None, None)
+            ):
+                remedies["Or, if the promotion has failed, return"] = f"rollback {name} --wait 0"
+                remedies["and then"] = f"take-over {name}"
+    elif service.is_taken_over:
+        version = service.next_run_by or runner
+        why = f"replicas of version {version} must end epoch {service.epoch}, and have not done so yet."
+        # An older leader may have let replicas take over from themselves. They then need the flag in their number.
+        remedies["If none runs, start one" if is_followed else "Start one with this number"] = run(
+            version, free if is_followed else SUCCESSOR | free
+        )
     elif service.diverged:
         state = "up" if state == "up" else "diverged"
         why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
-        remedies["If a replay confirms the log, restart them after"] = f"promote {name} --version {version}"
+        # After a return, the number of the replicas' own version would bring back the withdrawn code.
+        number = LogVersion(service.version, runner).number
+        remedies["If a replay confirms the log, restart them after"] = f"promote {name} --version {number}"
     elif state == "down":
-        why = f"{len(working)} replicas of version {version} are connected; it needs {service.agree}."
-        replica = max((one.replica + 1 for one in service.connected), default=0)
-        remedies["Start one"] = f"run MODULE:CLASS --name {name} --version {version} --replica {replica}"
-    if remedies and state != "up" and service.until is not None:
+        why = f"{len(working)} replicas of version {runner} are connected and have caught up; it needs {service.agree}."
+        remedies["Start one"] = run(runner, free)
+    if remedies and state != "up" and is_followed and not service.is_taken_over:
         remedies["Or let the promoted version answer"] = f"take-over {name}"
     return ServiceHealth(
         name=service.name,

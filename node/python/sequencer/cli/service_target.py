@@ -8,11 +8,11 @@ import typer
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import RefusedError
 from sequencer.cli.output import Output, print_json
-from sequencer.errors import NotAuthorizedError, RejectedError
-from sequencer.types import FrameKind, with_service_name
+from sequencer.errors import NotAuthorizedError, RejectedError, UnavailableError
+from sequencer.types import FrameKind, Position, with_service_name
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from sequencer._native import Frame
     from sequencer.service.machine_loader import Machines
@@ -109,6 +109,42 @@ class ServiceTarget(NamedTuple):
             what=what,
             timeout_s=wait_s,
         )
+
+    def read_to_end(self, position: int) -> "Iterator[tuple[Position, bytes]]":
+        """Return the parts of the log from a position to its end, each with its position."""
+        from sequencer.service.log_wait import read_to_end
+
+        return read_to_end(
+            cluster=self.cluster,
+            addresses=self.addresses,
+            identity=self.identity,
+            secret=self.secret,
+            position=position,
+            timeout_s=READ_WAIT_S,
+        )
+
+    def wait_until_answering(self, wait_s: float) -> None:
+        """Wait until a replica of the active version has applied the whole log.
+
+        Raises:
+            UnavailableError: None has within that time.
+        """
+        from sequencer.service.command import find_silence
+
+        why = find_silence(
+            cluster=self.cluster,
+            addresses=self.addresses,
+            identity=self.identity,
+            secret=self.secret,
+            service=self.service,
+            timeout_s=wait_s,
+        )
+        if why is not None:
+            raise UnavailableError(
+                f"The switch is in the log, but {self.name} does not answer after {wait_s:g} s: "
+                f"{with_service_name(why, self.service, self.name)}. `sequencer service status` names the next step.",
+                retry_after_s=1.0,
+            )
 
     def _explain(self, error: RejectedError) -> str:
         if error.kind == "unknown_service":

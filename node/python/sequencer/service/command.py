@@ -1,4 +1,4 @@
-"""Sends one operator command, and waits for the answer."""
+"""Sends one request of an operator, and waits for the answer."""
 
 import time
 from collections.abc import Sequence
@@ -61,6 +61,40 @@ def send_command(
     raise UnavailableError(
         f"No leader answered within {timeout_s} s: {troubles.describe()}.", retry_after_s=1.0
     )
+
+
+def find_silence(
+    *,
+    cluster: str,
+    addresses: Sequence[str],
+    identity: str,
+    secret: bytes | None,
+    service: int,
+    timeout_s: float,
+) -> str | None:
+    """Wait until a replica of the active version has applied the whole log; if none does, return the reason.
+
+    This sends a query without a schema. Only such a replica gets as far as to say that it does not know the schema.
+
+    Raises:
+        RejectedError: The nodes refuse the connection.
+    """
+    client = _native.Client(cluster, addresses, identity=identity, secret=secret, role="operator")
+    troubles = Troubles(addresses)
+    client.query_service(service, b"", timeout_s=timeout_s, latest=True)
+    while True:
+        for event in client.poll(timeout_s):
+            match event:
+                case ("query_answered", *_) | ("query_refused", _, ("unknown_query", *_)):
+                    return None
+                case ("query_refused" | "query_timed_out", _, why):
+                    return "no replica has replied" if why is None else why[1]
+                case ("disconnected", _, address, reason, message):
+                    troubles.note(address, reason, message)
+                    if (lasting := troubles.lasting()) is not None:
+                        raise lasting
+                case _:
+                    pass
 
 
 def _done(answer: bytes) -> dict[str, Any]:

@@ -1,0 +1,124 @@
+"""Decides from the log whether `sequencer service rollback` would rewrite the state of a service.
+
+That command returns to the replicas of the previous version, and to the state that they have computed themselves. This
+is the intent if both versions compute their own state from the log. But a version that continues the state of the
+previous one holds the only state that agrees with the outputs in the log, once it has run.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from sequencer.errors import SubscriptionEndedError
+from sequencer.service._divergence import read_report as read_divergence_report
+from sequencer.service._service_frames import frames_of_service
+from sequencer.service.bodies import CONTINUES, NOBODY, read_promotion
+from sequencer.service.canary_report import REPORT, read_report
+from sequencer.state_machine import Input
+from sequencer.state_machine.inputs import EPOCH, KIND, PAYLOAD, SEQUENCE
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import FrameKind, Position
+
+_SWITCHES = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL, FrameKind.DIVERGENCE_REPORT)
+
+
+@dataclass
+class _Epoch:
+    """One epoch. Number and version are 0 where the frames that were read do not name them."""
+
+    number: int = 0
+    version: LogVersion = LogVersion.of(0)  # noqa: RUF009  # immutable
+    is_continued: bool = False
+    has_run: bool = False
+    """Whether the log contains an output or progress of the epoch."""
+    is_taken_over: bool = False
+
+
+def find_rollback_harm(
+    read_log: Callable[[int], Iterable[tuple[Position, bytes]]],
+    *,
+    name: str,
+    service: int,
+    registered_at: int,
+    directory: Path,
+) -> str | None:
+    """Return why a rollback is refused, and what to do instead; None if it is harmless.
+
+    Args:
+        read_log: Returns the parts of the log from a position to its end, each with its position.
+        directory: Directory of a local cluster, whose canaries say whether they continue a state.
+    """
+    try:
+        epochs = _read_epochs(read_log(registered_at), service)
+    except SubscriptionEndedError as error:
+        if error.reason != "trimmed":
+            raise
+        epochs = _read_epochs(read_log(error.position), service)
+        if len(epochs) == 1:
+            return (
+                "The log was trimmed, and does not show whether the active version continues the state of the previous "
+                f"one. If it does, use `sequencer service canary rollback {name}`."
+            )
+    if len(epochs) == 1:
+        return None
+    before, newest = epochs[-2:]
+    code, runner = newest.version
+    if code != runner or runner == before.version.runner:
+        # The same replicas continue, with their state.
+        return None
+    if before.is_continued and runner < before.version.runner:
+        return (
+            f"The service has already rolled back from {before.version}, whose replicas have no state behind that. "
+            "Promote a new version instead."
+        )
+    if newest.has_run and (newest.is_continued or _is_local_canary(name, directory, newest.number)):
+        return (
+            f"Version {code} continues the state of the previous version, whose own replicas lack the changes since "
+            f"then. Return to the previous code, and keep the state, with `sequencer service canary rollback "
+            f"{name}`. If version {code} has halted, skip the message, or promote a corrected version."
+        )
+    if newest.has_run and before.is_taken_over:
+        return (
+            f"Version {code} has taken over from the previous version, whose own state may contradict the outputs "
+            "since then. Promote a corrected version instead."
+        )
+    return None
+
+
+def _is_local_canary(name: str, directory: Path, epoch: int) -> bool:
+    """Return whether a local replica continues a state in this epoch; `service promote` does not record that."""
+    reports = (read_report(place / REPORT) for place in (directory / "services").glob(f"{name}-*"))
+    return any(
+        one is not None and (one.service, one.epoch) == (name, epoch) and one.continues for one in reports
+    )
+
+
+def _read_epochs(parts: Iterable[tuple[Position, bytes]], service: int) -> list[_Epoch]:
+    """Return the epochs that were not cancelled; the first one began before these parts of the log."""
+    epochs = [_Epoch()]
+    for at, frames in parts:
+        # Decoding all outputs would be slow, and the first one of an epoch is enough.
+        if epochs[-1].has_run or len(epochs) == 1:
+            kinds = (frames_of_service(frames, at, service=service, kind=kind) for kind in _SWITCHES)
+            if not any(kinds):
+                continue
+        for item in frames_of_service(frames, at, service=service):
+            _note(epochs, item)
+    return epochs
+
+
+def _note(epochs: list[_Epoch], item: Input) -> None:
+    kind, number = item[KIND], item[EPOCH]
+    if kind == FrameKind.PROMOTE:
+        version = LogVersion.read(read_promotion(item[PAYLOAD]))
+        epochs.append(_Epoch(number, version, is_continued=item[SEQUENCE] == CONTINUES))
+    elif kind == FrameKind.ROLLBACK:
+        epochs.append(_Epoch(number, epochs[-2].version) if len(epochs) > 1 else _Epoch(number))
+    elif kind == FrameKind.CANCEL:
+        epochs[1:] = [one for one in epochs[1:] if one.number != number]
+    elif kind in (FrameKind.OUTPUT, FrameKind.PROGRESS, FrameKind.DIVERGENCE_REPORT):
+        epoch = next((one for one in reversed(epochs) if one.number == number), epochs[0])
+        if kind != FrameKind.DIVERGENCE_REPORT:
+            epoch.has_run = True
+        elif read_divergence_report(item).replica == NOBODY:
+            epoch.is_taken_over = True
