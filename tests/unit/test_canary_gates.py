@@ -6,11 +6,13 @@ allows a promotion, what the servers are told, and that everything else prevents
 
 import http.server
 import json
+import queue
 import threading
 import urllib.parse
 from collections.abc import Iterator
 
 import pytest
+from dev_cluster import wait_for
 from sequencer.canary import OutsideGate, ask_outside, read_outside_gate
 from sequencer.errors import ConfigError
 from sequencer.service._outside_gates import OutsideGates
@@ -24,6 +26,13 @@ PROMETHEUS = {
     "3": (200, {"status": "success", "data": {"resultType": "scalar", "result": [1798004530.791, "3"]}}),
     "up[": (400, {"status": "error", "errorType": "bad_data", "error": BAD}),
 }
+RAW = {
+    "/login": b"HTTP/1.0 302 Found\r\nLocation: /page\r\n\r\n",
+    "/chunk": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n20\r\ncut off",
+    "/short": b"HTTP/1.0 200 OK\r\nContent-Length: 20\r\n\r\ncut off",
+    "/refusal": b"HTTP/1.1 403 No\r\nTransfer-Encoding: chunked\r\n\r\n20\r\ncut off",
+    "/other": b"SSH-2.0\r\n",
+}
 
 
 class Server(http.server.BaseHTTPRequestHandler):
@@ -32,6 +41,9 @@ class Server(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         """Answer a question."""
         body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+        if self.path in RAW:
+            self.wfile.write(RAW[self.path])
+            return
         if self.path == "/api/v1/query":
             status, answer = PROMETHEUS[urllib.parse.parse_qs(body)["query"][0]]
             text = json.dumps(answer)
@@ -43,6 +55,10 @@ class Server(http.server.BaseHTTPRequestHandler):
         self.send_response(status)
         self.end_headers()
         self.wfile.write(text.encode())
+
+    def do_GET(self) -> None:
+        """Show a login page."""
+        self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\nPlease log in.")
 
     def log_message(self, *_: object) -> None:
         """Print nothing."""
@@ -118,3 +134,32 @@ def test_everything_is_closed_until_it_was_asked_and_nobody_is_asked_without_a_c
     gates.close()
     gates._thread.join(10)
     assert gates.closed == {"two": "closed"}
+
+
+@pytest.mark.parametrize("path", RAW)
+def test_a_redirect_or_a_broken_answer_closes_the_gate(url: str, path: str) -> None:
+    why = "redirects to /page" if path == "/login" else "broken answer"
+    assert why in ask_outside(OutsideGate(name="a", url=url + path), CANARY)
+
+
+def test_an_open_gate_closes_after_an_exception_and_when_its_answer_is_old() -> None:
+    answers: queue.Queue[str | None] = queue.Queue()
+    now_s = 0.0
+
+    def ask(gate: OutsideGate, _: dict[str, object]) -> str:
+        if gate.url == "open":
+            return ""
+        if (answer := answers.get()) is None:
+            raise LookupError
+        return answer
+
+    # The second gate has the same name, and must not hide the first.
+    both = [OutsideGate(name="a", url=url) for url in ("asked", "open")]
+    gates = OutsideGates(both, lambda: CANARY, ask=ask, pause_s=0.001, clock=lambda: now_s)
+    for answer, closed in (("", {}), (None, {"a": "it could not be asked: LookupError()"}), ("", {})):
+        answers.put(answer)
+        wait_for(lambda closed=closed: gates.closed == closed or None, f"the verdict {closed}")
+    now_s = 31.0
+    assert gates.closed == {"a": "its last answer is more than 30 s old"}
+    gates.close()
+    answers.put("")

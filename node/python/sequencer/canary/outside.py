@@ -1,5 +1,6 @@
 """Conditions for a promotion that other systems decide: an HTTP server, or an expression in Prometheus."""
 
+import http.client
 import json
 import urllib.error
 import urllib.parse
@@ -22,7 +23,8 @@ class OutsideGate(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         name: Name in reports.
         url: Address to ask. It gets a POST with a JSON object that describes the canary. Any status from 200 to 299
-            allows the promotion; with other ones, the first line of the answer is shown as the reason.
+            allows the promotion; with other ones, the first line of the answer is shown as the reason. Redirects are
+            not followed.
         query: If there is one, `url` is a Prometheus server, and this expression is evaluated there, as in an alert:
             the promotion is allowed while it returns no series.
     """
@@ -30,6 +32,13 @@ class OutsideGate(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     url: str
     query: str = ""
+
+
+class _NoRedirects(urllib.request.HTTPRedirectHandler):
+    """Treats a redirect as a refusal: it often leads to a login page, whose status is 200."""
+
+    def redirect_request(self, *_: object, **__: object) -> None:
+        return None
 
 
 def read_outside_gate(text: str) -> OutsideGate:
@@ -64,15 +73,26 @@ def ask_outside(gate: OutsideGate, canary: dict[str, object]) -> str:
     # The scheme was checked when the condition was read.
     request = urllib.request.Request(url, data, {"Content-Type": kind})  # noqa: S310
     try:
-        with urllib.request.urlopen(request, timeout=_TIMEOUT_S) as answer:  # noqa: S310
+        return _judge_answer(request, is_prometheus=bool(gate.query))
+    except http.client.HTTPException as error:
+        return f"{url} gives a broken answer: {error!r:.{_TEXT_MAX}}"
+    except (OSError, ValueError) as error:
+        return f"{url} does not answer: {getattr(error, 'reason', None) or error}"
+
+
+def _judge_answer(request: urllib.request.Request, *, is_prometheus: bool) -> str:
+    try:
+        with urllib.request.build_opener(_NoRedirects).open(request, timeout=_TIMEOUT_S) as answer:
             text = answer.read(_ANSWER_BYTES_MAX)
-            return _judge_series(text) if gate.query else ""
+            if answer.length and len(text) < _ANSWER_BYTES_MAX:
+                raise http.client.IncompleteRead(text, answer.length)
+            return _judge_series(text) if is_prometheus else ""
     except urllib.error.HTTPError as error:
         with error:
             text = error.read(_ANSWER_BYTES_MAX)
+        if (location := error.headers.get("Location")) is not None:
+            return f"it redirects to {location:.{_TEXT_MAX}}, and a gate must answer itself (status {error.code})"
         return f"{_reason_in(text) or error.reason} (status {error.code})"
-    except (OSError, ValueError) as error:
-        return f"{url} does not answer: {getattr(error, 'reason', None) or error}"
 
 
 def _reason_in(text: bytes) -> str:
