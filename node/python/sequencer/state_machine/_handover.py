@@ -2,7 +2,7 @@
 
 1. State machines are matched by their names. One that the old version lacks starts with the state that `__init__` sets.
 2. Attributes are matched by their names as well, and restored by the types that the new version declares. Then the
-   method marked with `@migrates` adjusts them. Without such a method, an attribute of another type is an error.
+   method marked with `@migrates` adjusts them. An attribute of another type is an error, unless the method sets it.
 3. Timers and random numbers continue.
 
 The values of attributes with equal types are moved, not copied, so the old version must not be used again.

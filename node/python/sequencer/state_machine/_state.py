@@ -20,6 +20,7 @@ from typing import Any, ClassVar, get_origin
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
 
+from sequencer.state_machine._assignments import assigned_by
 from sequencer.state_machine._attribute_names import attribute_names
 from sequencer.state_machine._containers import content_of, restored
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
@@ -117,11 +118,14 @@ class StateCodec:
             exact[name] = msgspec.Raw(_GONE)
         return _ENCODER.encode(plain), _ENCODER.encode(exact) if exact else b""
 
-    def decode(self, plain: bytes, exact: bytes = b"", *, is_lenient: bool = False) -> StateMachine:
+    def decode(
+        self, plain: bytes, exact: bytes = b"", *, unread: dict[str, str] | None = None
+    ) -> StateMachine:
         """Create a state machine with this state; all other attributes are as `__init__` sets them.
 
         Args:
-            is_lenient: Whether to leave attributes as `__init__` sets them if the state has another type.
+            unread: If given, attributes of another type stay as `__init__` sets them. It receives the reason for each
+                of them, by name, except for empty containers, which lose nothing.
 
         Raises:
             MisuseError: The state does not match the declared types.
@@ -147,7 +151,9 @@ class StateCodec:
                     else self._read_plain(name, data, like)
                 )
             except (msgspec.MsgspecError, NoFormError) as error:
-                if is_lenient:
+                if unread is not None:
+                    if bytes(data) not in _EMPTY:
+                        unread[name] = str(error)
                     continue
                 raise MisuseError(
                     f"the snapshot contains another type ({error}); keep the declared type, or define `snapshot` and "
@@ -177,7 +183,8 @@ class StateCodec:
             MisuseError: The state cannot be converted.
         """
         moved = {name: found for name, found in vars(machine).items() if self._moves(name, found, source)}
-        made = self.decode(*source.keep(machine, omitted=moved), is_lenient=migrate is not None)
+        unread: dict[str, str] = {}
+        made = self.decode(*source.keep(machine, omitted=moved), unread=None if migrate is None else unread)
         # A function may set an attribute of this name for the previous version. Without a type, this one lacks it.
         known = self._types.keys() | self._initial.keys()
         for name in () if self._has_hooks else vars(made).keys() - known:
@@ -186,12 +193,40 @@ class StateCodec:
         vars(made).update(moved)
         if migrate is None:
             return made
-        migrate(made)
+        self._migrate(made, migrate, unread)
         # The method may have assigned objects of the previous version's classes, or others that a snapshot changes.
         same = {name: found for name, found in moved.items() if vars(made).get(name) is found}
         settled = self.decode(*self.keep(made, omitted=same))
         vars(settled).update(same)
         return settled
+
+    def _migrate(
+        self, made: StateMachine, migrate: Callable[[StateMachine], None], unread: dict[str, str]
+    ) -> None:
+        """Call a method marked with `@migrates`.
+
+        Invariant: an attribute that could not be decoded never keeps the value from `__init__` unnoticed. The method
+        assigns it or changes it in place; otherwise the conversion fails.
+        """
+        if not unread:
+            migrate(made)
+            return
+
+        def encoded(name: str) -> bytes:
+            found = self._values(made).get(name, getattr(made, name, None))
+            return self._plain(name, found) or self._exact(name, found)
+
+        initial = {name: encoded(name) for name in unread}
+        assigned = assigned_by(migrate, made)
+        for name, why in unread.items():
+            # With `snapshot` and `restore`, all attributes together count as one.
+            is_assigned = bool(assigned) if self._has_hooks else name in assigned
+            if not is_assigned and encoded(name) == initial[name]:
+                raise MisuseError(
+                    f"its value does not fit the type in this version ({why}), and the method marked with `@migrates` "
+                    "does not assign it; assign it there",
+                    path=self._path(name),
+                )
 
     def _moves(self, name: str, found: object, source: "StateCodec") -> bool:
         """Return whether an attribute of a previous version has the same form here, so that it need not be encoded."""
@@ -410,5 +445,6 @@ _UNDECLARED = ExactForm(UNKNOWN)
 _ENCODER = Encoder()
 _GONE = _ENCODER.encode(["gone"])
 """Marks an attribute that `__init__` sets and that was deleted later."""
+_EMPTY = (_ENCODER.encode({}), _ENCODER.encode([]))
 _FIELDS = Decoder(dict[str, msgspec.Raw])
 _ANYTHING: Decoder[Any] = Decoder()
