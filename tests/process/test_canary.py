@@ -197,6 +197,7 @@ def test_a_version_waits_until_another_system_allows_its_promotion(cluster: Clus
         gate = ("--gate", f"calendar=http://127.0.0.1:{server.server_port}/")
         canary = stack.enter_context(ReplicaProcess(cluster, "one", 2, *CONTINUED, *gate, machine="Echo"))
         asker.begin()
+        canary.wait_for_text("another version is active")
         asker.ask(200)
         asker.until_answered()
         compared(canary, 10)
@@ -216,9 +217,13 @@ def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(cluster:
     options = ("--check-code", "--replicas", "2", "--snapshot-mib", "0.01")
     with ReplicaProcess(cluster, "both", 1, *options), ReplicaProcess(cluster, "both", 2, *options) as second:
         asker.begin()
+        # The first replica alone may give all answers; the second one must have accepted its code, and read them.
+        wait_for(lambda: (second.state / "code").exists() or None, "the record of the code")
         for _ in range(10):
             asker.ask(100)
             asker.until_answered()
+        assert change_service(cluster, "snapshot", "both").returncode == ExitCode.OK
+        second.wait_for_text("the log requests a snapshot")
         assert second.stop() == ExitCode.OK
         asker.ask(200)
         with ReplicaProcess(cluster, "both", 2, *options, machine="Next") as changed:

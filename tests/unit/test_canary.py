@@ -5,6 +5,7 @@ migrations. Checked: which inputs count as different, that a difference has no c
 conditions keep a version from its promotion.
 """
 
+import cProfile
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -100,10 +101,10 @@ class Broken(Till, name="Till"):
 CENTS = [1, 77, 5, 6, 77, 200, 8, 9]
 
 
-def answered(path: Path) -> Bank:
+def answered(path: Path, machine: type[StateMachine] = Till) -> Bank:
     """Return a log in which version 1 has replied to all deposits."""
     bank = Bank(path)
-    with bank.replica(Till, 1, version=1) as host:
+    with bank.replica(machine, 1, version=1) as host:
         for cents in CENTS:
             bank.deposit(cents)
             bank.turn(host, 2)
@@ -189,6 +190,73 @@ def test_declared_differences_are_counted_apart(tmp_path: Path) -> None:
             read_expectation(wrong)
 
 
+@message(schema=404)
+class Order(msgspec.Struct, frozen=True):
+    text: str
+    cents: int = 0
+
+
+@message(schema=404)
+class LongerOrder(msgspec.Struct, frozen=True):
+    __module__ = "service_bank"  # one module may have only one class for a schema
+    text: str
+    cents: int
+    currency: str
+
+
+@message(schema=405)
+class NamedOrder(msgspec.Struct, frozen=True):
+    text: str
+    cents: dict[str, int]
+
+
+def ordering(order: msgspec.Struct, fee: int = 0) -> type[StateMachine]:
+    class Ordering(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            ctx.emit(Balance(deposit.cents - fee))
+            ctx.emit(order)
+
+    return Ordering
+
+
+LONG = "x" * 300
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "declared", "is_expected"),
+    [
+        (Order(LONG + "1"), Order(LONG + "100"), "Balance.cents", False),
+        (Order(LONG + "1"), Order(LONG + "100"), "Order.cents", False),
+        (Order(LONG, 1), Order(LONG, 2), "Order.cents", True),
+        (Order(LONG, 1), Order(LONG, 2), "Order.cent", False),
+        (LongerOrder("", 1, "EUR"), Order("", 2), "Order.cents", False),
+        (NamedOrder("", {"a": 1, "b": 1}), NamedOrder("", {"a": 2, "b": 1}), "NamedOrder.cents.a", True),
+        (NamedOrder("", {"a": 1, "b": 1}), NamedOrder("", {"a": 2, "b": 2}), "NamedOrder.cents.a", False),
+    ],
+)
+def test_a_declaration_hides_only_the_values_that_it_names(
+    tmp_path: Path, old: msgspec.Struct, new: msgspec.Struct, declared: str, is_expected: bool
+) -> None:
+    bank = answered(tmp_path, ordering(old))
+    expectations = [read_expectation(f"{what}=intended") for what in ("Balance.cents", declared)]
+    trial, _ = run(bank, ordering(new, fee=1), copy=ordering(old), expectations=expectations)
+    assert counts(trial)[0] == counts(trial)[2 if is_expected else 1] > 0
+    for difference in trial.differences:
+        assert difference.computed is not None
+        assert (difference.computed.name, difference.ordinal) == (type(new).__name__, 1), (
+            "the one that is not declared"
+        )
+
+
+def test_the_modules_of_all_versions_are_searched_once_and_not_for_each_message(tmp_path: Path) -> None:
+    bank = answered(tmp_path)
+    with cProfile.Profile() as profile:
+        trial, _ = run(bank, WrongTill, expectations=[read_expectation("Balance=all")])
+    calls = [one.callcount for one in profile.getstats() if getattr(one.code, "co_name", "") == "add_modules"]
+    assert (counts(trial)[2] > 1, calls) == (True, [1])
+
+
 def test_a_reply_in_a_newer_schema_version_is_reported_even_if_it_is_intended(tmp_path: Path) -> None:
     intended = read_expectation("Balance=it has a currency")
     trial, _ = run(
@@ -241,6 +309,7 @@ GOOD = CanaryReport(
         ({"state": CanaryState.ACTIVE}, {}, "active already"),
         ({"state": CanaryState.FAILED, "problem": "it cannot"}, {}, "it cannot"),
         ({"control": "the copy differs"}, {}, "the copy differs"),
+        ({"awaits_digest": True}, {}, "not compared with a digest of version 1"),
         ({"lag_bytes": 2 << 20}, {}, "lags 2097152 bytes"),
         ({}, {"min_messages": 501}, "compared 500 of 501 messages$"),
         ({}, {"min_per_type": 501}, "of type Deposit"),

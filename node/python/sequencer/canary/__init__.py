@@ -17,7 +17,9 @@ from sequencer.canary._report import (
     MessageCount,
     NewerSchema,
     Rehearsal,
+    WayBack,
     unmet,
+    unmet_for_rollback,
 )
 from sequencer.canary._trial import Trial
 from sequencer.canary.outside import OutsideGate, ask_outside, read_outside_gate
@@ -33,8 +35,10 @@ __all__ = [
     "Recount",
     "Rehearsal",
     "Trial",
+    "WayBack",
     "ask_outside",
     "read_expectation",
     "read_outside_gate",
     "unmet",
+    "unmet_for_rollback",
 ]

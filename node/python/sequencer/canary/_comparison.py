@@ -6,11 +6,11 @@ from typing import Final
 import msgspec
 
 from sequencer._native import decode_inputs
-from sequencer.canary._expectations import Expectation, is_expected
-from sequencer.canary._report import MessageCount, NewerSchema
+from sequencer.canary._expectations import Expectation, first_unexpected
+from sequencer.canary._report import CanaryReport, MessageCount, NewerSchema
 from sequencer.canary.decoding import Decoding
-from sequencer.canary.differences import Difference
-from sequencer.canary.matching import Judged, Read, read_input
+from sequencer.canary.differences import Difference, What
+from sequencer.canary.matching import Judged, Read, difference_of, read_input
 from sequencer.state_machine import Input, Kernel, StateMachine
 from sequencer.state_machine.inputs import SCHEMA_ID, SCHEMA_VERSION
 from sequencer.types import Position
@@ -37,13 +37,30 @@ class Comparison:
         self, service: int, machines: Sequence[type[StateMachine]], expectations: Sequence[Expectation]
     ) -> None:
         self._service = service
-        self._machines = machines
         self._expectations = expectations
-        self._emitted: dict[tuple[int, int], type[msgspec.Struct]] = {}
+        # Searching the modules takes time in proportion to the number of versions, so it is done once. The classes
+        # of the new version come last, and so take precedence.
+        self._decoding = Decoding(machines[::-1], {})
+        self._forget()
+
+    def _forget(self) -> None:
         self.since: Position | None = None
         self.messages: dict[int, MessageCount] = {}
         self.differences: list[Difference] = []
         self.newer: dict[int, NewerSchema] = {}
+
+    def resume(self, report: CanaryReport) -> None:
+        """Keep what the same code has found before a restart, unless all differences are declared by now."""
+        self.newer = {one.schema_id: one for one in report.newer}
+        if not all(map(self._is_declared, report.differences)):
+            self.messages, self.differences = report.messages, report.differences
+
+    def _is_declared(self, difference: Difference) -> bool:
+        computed, logged = ([] if one is None else [one] for one in (difference.computed, difference.logged))
+        return (
+            difference.what is What.OUTPUT
+            and first_unexpected(self._expectations, self._decoding, computed, logged) is None
+        )
 
     def _inputs(self, kernel: Kernel, frames: bytes, at: Position) -> Sequence[Input]:
         """Decode the frames that concern a kernel."""
@@ -52,8 +69,8 @@ class Comparison:
         )
         return inputs
 
-    def _is_expected(self, judged: Judged, kernel: Kernel) -> bool:
-        """Return whether a difference is declared, and note outputs in a higher schema version."""
+    def _unexpected(self, judged: Judged, kernel: Kernel) -> Difference | None:
+        """Return the first difference of an input that is not declared, and note outputs in a higher schema version."""
         read = self._reader(kernel)
         computed = [read(one[0], one[1], one[3]) for one in judged.computed]
         known = {one[SCHEMA_ID]: one[SCHEMA_VERSION] for one in judged.logged}
@@ -63,7 +80,15 @@ class Comparison:
                 self.newer[one.schema_id] = NewerSchema(
                     schema_id=one.schema_id, name=name, version=one.schema_version
                 )
-        return is_expected(self._expectations, computed, [read_input(one, read) for one in judged.logged])
+        if not self._expectations:
+            return difference_of(judged, read)
+        logged = [read_input(one, read) for one in judged.logged]
+        found = first_unexpected(self._expectations, self._decoding, computed, logged)
+        if found is None:
+            return None
+        own, other = found
+        rest = judged._replace(computed=judged.computed[own:], logged=judged.logged[other:])
+        return msgspec.structs.replace(difference_of(rest, read), ordinal=own)
 
     def _note(self, count: MessageCount, difference: Difference) -> None:
         count.differing += 1
@@ -79,6 +104,5 @@ class Comparison:
         return found
 
     def _reader(self, kernel: Kernel) -> Read:
-        # A new copy has not emitted anything yet.
-        self._emitted |= kernel.emitted_schemas
-        return Decoding(self._machines, self._emitted).read
+        self._decoding.learn(kernel.emitted_schemas)
+        return self._decoding.read

@@ -1,10 +1,12 @@
 """Intended differences between two versions, declared before the comparison."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import zip_longest
 from typing import NamedTuple
 
 import msgspec
 
+from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer
 from sequencer.errors import ConfigError
 
@@ -40,35 +42,45 @@ def read_expectation(text: str) -> Expectation:
 
 
 class _Output(NamedTuple):
-    name: str
-    fields: tuple[tuple[str, str], ...]
-    payload: bytes
-    """Empty if the fields are known."""
+    """The part of an output that must not differ."""
+
+    ordinal: int
+    rest: object
 
 
-def is_expected(
-    expectations: Sequence[Expectation], computed: Sequence[Answer], logged: Sequence[Answer]
-) -> bool:
-    """Return whether declared differences explain everything in which two lists of outputs differ."""
-    return bool(expectations) and _reduced(expectations, computed) == _reduced(expectations, logged)
+def first_unexpected(
+    expectations: Sequence[Expectation],
+    decoding: Decoding,
+    computed: Sequence[Answer],
+    logged: Sequence[Answer],
+) -> tuple[int, int] | None:
+    """Return the indexes of the first outputs whose difference is not declared; None if there are none.
+
+    The length of a list stands for an output that it lacks.
+
+    Invariant: payloads are compared, never their text for display. A declaration hides only what it names.
+    """
+    both = zip_longest(_reduced(expectations, decoding, computed), _reduced(expectations, decoding, logged))
+    for own, other in both:
+        if own is None or other is None or own.rest != other.rest:
+            return len(computed) if own is None else own.ordinal, len(
+                logged
+            ) if other is None else other.ordinal
+    return None
 
 
-def _reduced(expectations: Sequence[Expectation], outputs: Sequence[Answer]) -> list[_Output]:
+def _reduced(
+    expectations: Sequence[Expectation], decoding: Decoding, outputs: Sequence[Answer]
+) -> Iterator[_Output]:
     """Return the outputs without everything that may differ."""
-    whole = {one.message for one in expectations if not one.field}
-    left = []
-    for output in outputs:
+    for ordinal, output in enumerate(outputs):
         name = output.name or str(output.schema_id)
-        if name in whole:
+        ignored = tuple(f"{one.field}." for one in expectations if one.message == name)
+        if "." in ignored:
             continue
-        ignored = tuple(one.field for one in expectations if one.message == name)
-        if output.fields is None:
-            left.append(_Output(name, (), output.payload))
-            continue
-        fields = tuple(
-            item
-            for item in output.fields.items()
-            if not any(item[0] == field or item[0].startswith(f"{field}.") for field in ignored)
-        )
-        left.append(_Output(name, fields, b""))
-    return left
+        leaves = decoding.leaves(output.schema_id, output.schema_version, output.payload) if ignored else None
+        if leaves is None:
+            yield _Output(ordinal, (output.schema_id, output.schema_version, output.payload))
+        else:
+            left = [leaf for leaf in leaves if not f"{leaf.path}.".startswith(ignored)]
+            yield _Output(ordinal, (output.schema_id, left))

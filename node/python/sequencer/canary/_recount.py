@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from sequencer.canary._comparison import Comparison
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._report import Rehearsal
-from sequencer.canary.matching import Matching, difference_of
+from sequencer.canary.matching import Matching
 from sequencer.state_machine import Kernel, StateMachine
 from sequencer.types import Position
 
@@ -42,6 +42,11 @@ class Recount(Comparison):
         self._begin = self.since = kernel.position
         kernel.keep_outputs_of(None)
 
+    @property
+    def is_whole(self) -> bool:
+        """Whether all past messages are counted: the kernel began at the start of the log, and has not restarted."""
+        return self._begin == 0 and not self._is_over
+
     def read(self, kernel: Kernel, frames: bytes, at: Position) -> None:
         """Compare a part of the log that the kernel has applied."""
         if self._is_over:
@@ -54,10 +59,10 @@ class Recount(Comparison):
             count.compared += 1
             if judged.is_equal:
                 continue
-            if self._is_expected(judged, kernel):
+            if (difference := self._unexpected(judged, kernel)) is None:
                 count.expected += 1
             else:
-                self._note(count, difference_of(judged, self._reader(kernel)))
+                self._note(count, difference)
 
     def restart(self) -> None:
         """End the comparison: the replica starts again, to answer for a halted version."""

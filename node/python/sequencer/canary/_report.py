@@ -1,11 +1,14 @@
-"""Report of a canary, as plain values that can be written as JSON, and the conditions for its promotion."""
+"""Report of a canary, as plain values that can be written as JSON, and the conditions for promotion and rollback."""
 
 from collections.abc import Iterator
 from enum import StrEnum
+from typing import Final
 
 import msgspec
 
 from sequencer.canary.differences import Difference
+
+NOT_TRIED: Final = "the rollback was not tried on the current state yet"
 
 
 class CanaryState(StrEnum):
@@ -37,6 +40,28 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
     lost: list[str] = []
     way_back: str = ""
+
+
+class WayBack(msgspec.Struct, frozen=True, kw_only=True):
+    """Trial of a rollback on a copy of the current state of the active version.
+
+    Attributes:
+        version: Version to which a rollback returns, according to the log; 0 if it is unknown.
+        epoch: Epoch of the state.
+        position: Position of the state.
+        copied_at: Time of the copy, in seconds since 1970 on the replica's host.
+        seconds: Duration of the trial.
+        obstacles: Why a rollback would halt the service or skip messages, as sentences without a full stop.
+        lost: What the previous version would drop: attributes as `Machine.attribute`, timers, and types of messages.
+    """
+
+    version: int
+    epoch: int
+    position: int
+    copied_at: float
+    seconds: float = 0.0
+    obstacles: list[str] = []
+    lost: list[str] = []
 
 
 class MessageCount(msgspec.Struct, kw_only=True):
@@ -79,7 +104,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         version: Version of the replica.
         replica: Number of the replica.
         state: State of the canary.
-        continues: Version whose state it continues.
+        continues: Version whose state it continues, according to the log; 0 if there is none, or it is unknown.
         epoch: Epoch of the service at `position`. A promotion names it, so a repeated one has no effect.
         position: Position up to which the log was applied.
         lag_bytes: Committed log that was not applied yet.
@@ -96,6 +121,9 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         problem: Why the canary has failed; empty if it has not.
         outside: Conditions that other systems decide and that are not met, with the reasons.
         newer: Outputs that readers may not know.
+        awaits_digest: Whether its copy of the active version's state was not compared with a digest in the log yet.
+        way_back: Newest trial of a rollback; None unless one was requested shortly before.
+        replicas: Number of replicas of this version, according to its settings; 0 if it is not known.
     """
 
     service: str
@@ -117,6 +145,9 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
     outside: dict[str, str] = {}
     newer: list[NewerSchema] = []
+    awaits_digest: bool = False
+    way_back: WayBack | None = None
+    replicas: int = 0
 
     @property
     def compared(self) -> int:
@@ -175,6 +206,11 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
         return
     if report.control:
         yield report.control
+    elif report.awaits_digest:
+        yield (
+            f"its copy of the state was not compared with a digest of version {report.continues} yet; if this lasts, "
+            f"check that version's replicas, and run `sequencer service snapshot {report.service}`"
+        )
     if report.lag_bytes > gates.max_lag_bytes:
         yield f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}"
     if report.compared < gates.min_messages:
@@ -198,6 +234,27 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
     for name, why in report.outside.items():
         yield f"{name}: {why}"
     yield from _unready(report.rehearsal, gates)
+
+
+def unmet_for_rollback(report: CanaryReport, *, since: float) -> Iterator[str]:
+    """Return what prevents a rollback, as sentences without a full stop. Losses are not included: one may accept them.
+
+    Invariant: only a trial on the current state allows a rollback.
+
+    Args:
+        since: Oldest time of a copy that counts as current; see `WayBack.copied_at`.
+    """
+    found = report.way_back
+    if report.state is CanaryState.FAILED:
+        yield f"it has stopped, and a rollback cannot get past that: {report.problem}"
+    elif report.state is CanaryState.RETURNED:
+        yield f"the service has returned to version {report.continues} already"
+    elif report.state is not CanaryState.ACTIVE:
+        yield f"version {report.version} is not active, but {report.state.value}"
+    elif found is None or found.epoch != report.epoch or found.copied_at < since:
+        yield NOT_TRIED
+    else:
+        yield from found.obstacles
 
 
 def _unready(rehearsal: Rehearsal | None, gates: Gates) -> Iterator[str]:

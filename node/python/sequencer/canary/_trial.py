@@ -7,6 +7,7 @@
    code fails.
 4. After an expected difference, the trial also begins again soon, but compares meanwhile: otherwise a change that
    concerns most inputs would hide a fault in a few. An unexpected difference then names the expected one before it.
+5. Only the version that is to be continued counts. If another one becomes active, all results are dropped.
 
 Copies take time in proportion to the state, so the trial spends at most a tenth of the time on them.
 """
@@ -21,9 +22,9 @@ import msgspec
 from sequencer.canary._comparison import Comparison
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._rehearsal import rehearse
-from sequencer.canary._report import Rehearsal
+from sequencer.canary._report import CanaryReport, Rehearsal
 from sequencer.canary.differences import Difference, What
-from sequencer.canary.matching import Judged, Matching, difference_of, read_input
+from sequencer.canary.matching import Judged, Matching, read_input
 from sequencer.state_machine import Input, Kernel, StateMachine, StoppedError
 from sequencer.state_machine.inputs import AT
 from sequencer.types import Position
@@ -81,9 +82,16 @@ class Trial(Comparison):
         self._next_copy_s = self._next_way_back_s = 0.0
         self._way_back_pause_s = _WAY_BACK_S_MIN
         self.rehearsal: Rehearsal | None = None
+        self._continues = 0
+
+    def resume(self, report: CanaryReport) -> None:
+        """Keep what the same code has found before a restart, as long as the same version is active."""
+        super().resume(report)
+        self._continues = report.continues
 
     def read(self, observer: Kernel, frames: bytes, at: Position) -> None:
         """Compare a part of the log, which the observer has already applied."""
+        self._follow(observer)
         kernel = self._kernel
         if kernel is not None:
             inputs = self._inputs(observer, frames, at)
@@ -95,13 +103,14 @@ class Trial(Comparison):
                 except StoppedError as error:
                     self._on_stop(kernel, error, inputs, at)
             # The copy that runs the new code has not emitted the messages of the active version.
-            self._emitted |= observer.emitted_schemas
+            self._decoding.learn(observer.emitted_schemas)
             for judged in self._matching.take(inputs, computed):
                 self._judge(judged, kernel)
         self.turn(observer)
 
     def turn(self, observer: Kernel) -> None:
         """Begin, or begin again, if that is due; the observer has applied the same part of the log."""
+        self._follow(observer)
         now_s, kernel = self._clock(), self._kernel
         if now_s < self._next_copy_s:
             return
@@ -116,6 +125,14 @@ class Trial(Comparison):
         self._matching = self._new_matching()
         self._runs.clear()
 
+    def _follow(self, observer: Kernel) -> None:
+        """Begin from nothing if another version has become active."""
+        if observer.is_observer and observer.acting.version != self._continues:
+            self._continues = observer.acting.version
+            self.restart()
+            self._forget()
+            self.rehearsal, self._next_copy_s, self._next_way_back_s = None, 0.0, 0.0
+
     def _new_matching(self) -> Matching:
         # Whether declared differences explain everything shows only with all outputs.
         return Matching(self._service, own_epochs=lambda _: False, is_early=not self._expectations)
@@ -128,7 +145,7 @@ class Trial(Comparison):
             # The copy also contains outputs of the observer that were not in the log yet.
             kernel.pass_over(kernel.position)
             kernel.take_kept()
-            self._emitted |= observer.emitted_schemas
+            self._decoding.learn(observer.emitted_schemas)
             self._kernel = kernel
             self._runs.append(_Run(observer.position))
             if self.since is None:
@@ -182,12 +199,12 @@ class Trial(Comparison):
         count.compared += 1
         if judged.is_equal:
             return
-        if self._is_expected(judged, kernel):
+        difference = self._unexpected(judged, kernel)
+        if difference is None:
             count.expected += 1
             run.changed_at = judged.cause if run.changed_at is None else run.changed_at
             return
         run.spoiled_at = judged.cause
-        difference = difference_of(judged, self._reader(kernel))
         if run.changed_at is not None:
             detail = f"It may follow from the expected difference for the input at {run.changed_at}."
             difference = msgspec.structs.replace(difference, detail=detail)

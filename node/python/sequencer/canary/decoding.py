@@ -1,7 +1,9 @@
-"""Decodes payloads to named fields for display, as far as their types are known."""
+"""Decodes payloads to named fields, as far as their types are known: as text for display, and exactly."""
 
 import sys
+import zlib
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -10,6 +12,20 @@ from sequencer.state_machine import StateMachine, schema_of
 from sequencer.state_machine.message_types import MessageTypes
 
 _TEXT_MAX = 200
+
+
+class Leaf(NamedTuple):
+    """One value in a payload.
+
+    Attributes:
+        path: Path as in `Answer.fields`.
+        keys: The same path, without ambiguity.
+        value: The value in msgpack, so that 1, 1.0 and True differ.
+    """
+
+    path: str
+    keys: tuple[str, ...]
+    value: bytes
 
 
 class Decoding:
@@ -34,7 +50,25 @@ class Decoding:
                 self._classes[schema.schema_id, schema.version] = message
                 for version, (old, _) in schema.upcasters.items():
                     self._classes[schema.schema_id, version] = old
+        self.learn(emitted)
+
+    def learn(self, emitted: Mapping[tuple[int, int], type[msgspec.Struct]]) -> None:
+        """Use these classes from now on, by schema id and version."""
         self._classes |= emitted
+
+    def leaves(self, schema_id: int, schema_version: int, payload: bytes) -> list[Leaf] | None:
+        """Return everything that a payload contains, also what its class ignores; None if it is not msgpack."""
+        try:
+            found = msgspec.msgpack.decode(payload)
+        except (msgspec.MsgspecError, ValueError):
+            return None
+        try:
+            typed = msgspec.msgpack.decode(
+                payload, type=self._classes.get((schema_id, schema_version), object)
+            )
+        except (msgspec.MsgspecError, ValueError):
+            typed = None
+        return list(_leaves(found, typed, "", ()))
 
     def read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
         """Decode a payload."""
@@ -57,6 +91,37 @@ def _fields(payload: bytes, known: type[msgspec.Struct] | None) -> dict[str, str
     return dict(_flatten(value, ""))
 
 
+def _leaves(found: object, typed: object, path: str, keys: tuple[str, ...]) -> Iterator[Leaf]:
+    """Return the leaves of a plain value; `typed` is the same value with its classes, which name the fields."""
+    parts: list[tuple[object, object]] = []
+    if isinstance(found, dict):
+        parts = list(found.items())
+    elif isinstance(found, list):
+        parts = list(enumerate(found))
+    if not parts:
+        yield Leaf(path or "value", keys, msgspec.msgpack.encode(found))
+    named = _named_parts(typed, [key for key, _ in parts])
+    for key, part in parts:
+        name, inner = named.get(key, (key, None))
+        below = f"{path}.{name}" if path else str(name)
+        yield from _leaves(part, inner, below, (*keys, repr(name)))
+
+
+def _named_parts(typed: object, keys: list[object]) -> dict[object, tuple[object, object]]:
+    """Return name and value of the parts of a decoded value, by their key or index in the payload."""
+    if isinstance(typed, msgspec.Struct):
+        fields = [(name, getattr(typed, name)) for name in typed.__struct_fields__]
+        config = typed.__struct_config__
+        if config.array_like:
+            return dict(enumerate(fields, start=config.tag is not None))
+        return dict(zip(typed.__struct_encode_fields__, fields, strict=True))
+    if isinstance(typed, Mapping) and len(typed) == len(keys):
+        return dict(zip(keys, typed.items(), strict=True))
+    if isinstance(typed, list | tuple):
+        return {index: (index, part) for index, part in enumerate(typed)}
+    return {}
+
+
 def _flatten(value: object, path: str) -> Iterator[tuple[str, str]]:
     """Return every leaf value with its path."""
     parts: list[tuple[str, object]]
@@ -70,6 +135,9 @@ def _flatten(value: object, path: str) -> Iterator[tuple[str, str]]:
         parts = []
     if not parts:
         text = repr(value)
-        yield path or "value", text if len(text) <= _TEXT_MAX else text[: _TEXT_MAX - 3] + "..."
+        if len(text) > _TEXT_MAX:
+            # The checksum shows that two texts differ behind the cut.
+            text = f"{text[: _TEXT_MAX - 20]}... (crc32 {zlib.crc32(text.encode()):08x})"
+        yield path or "value", text
     for name, part in parts:
         yield from _flatten(part, f"{path}.{name}" if path else name)

@@ -1,37 +1,32 @@
 """`sequencer service canary status|diff|promote|rollback`: a new version that runs beside the active one."""
 
 import time
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
 
-from sequencer.cli.exits import EPILOG, FailedError, RefusedError
+from sequencer.cli.canary_reports import LOOK_EVERY_S, Found, Replicas
+from sequencer.cli.canary_switch import switch
+from sequencer.cli.exits import EPILOG, FailedError
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.replay_report import print_difference
-from sequencer.cli.service_change import AtOption, WaitOption, report_switch
-from sequencer.cli.service_target import NameArgument, ServiceAccess, ServiceTarget
-from sequencer.types import FrameKind
+from sequencer.cli.service_change import AtOption, WaitOption
+from sequencer.cli.service_target import NameArgument, ServiceAccess
+from sequencer.errors import UnavailableError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from sequencer.canary import CanaryReport
 
-    from sequencer.canary import CanaryReport, Gates
-
-_AGE_S_MAX = 5.0
-"""A running replica writes its report once per second."""
-_LOOK_EVERY_S = 0.1
-_SETTLED_S = 2.0
-"""Time after which each replica has reported the newest epoch."""
+_ANSWER_S_MAX = 5.0
+"""Time in which a running replica takes a request and reports news."""
+_TRIAL_S_MIN = 30.0
+"""Time for a trial of the rollback, unless --wait is longer."""
 _DIFFERENCES_SHOWN = 3
 _COLUMNS = ("replica", "state", "compared", "different", "expected", "p99 new/active", "switch", "lag")
 _COUNTS = ("replica", "message", "compared", "different", "expected")
-_HINTS = {
-    "malformed": "The leader's release cannot promote a version with the state of the previous one. Upgrade the nodes."
-}
 
 app = Commands(
     no_args_is_help=True,
@@ -50,13 +45,13 @@ StateOption = Annotated[
         show_default="all below --dir",
     ),
 ]
-
-
-class _Found(NamedTuple):
-    """Report of one replica."""
-
-    report: "CanaryReport"
-    age_s: float
+UnseenOption = Annotated[
+    bool,
+    typer.Option(
+        "--allow-unseen",
+        help="Accept that the reports of some replicas cannot be read here, as on other hosts.",
+    ),
+]
 
 
 @app.command(epilog=EPILOG)
@@ -71,18 +66,18 @@ def status(
     """Show what the replicas of a new version have found, and what still prevents its promotion."""
     from sequencer.canary import Gates
 
-    found = _find(name, version, state, access)
-    reasons = _reasons(found, Gates())
+    replicas = Replicas(name, version, state, access)
+    found = replicas.find()
+    try:
+        reasons = replicas.unready(found, Gates())
+    except UnavailableError as error:
+        reasons = [*replicas.unready(found, Gates(), allows_unseen=True), str(error).rstrip(".")]
     if output is Output.JSON:
         print_json({"replicas": [msgspec.to_builtins(one.report) for one in found], "unmet": reasons})
         return
     first = found[0].report
-    how = (
-        f"continues the state of version {first.continues}"
-        if first.continues
-        else "has computed its state from the start of the log"
-    )
-    print_text(f"{name}: version {first.version} {how}.")
+    how = f" It continues the state of version {first.continues}." if first.continues else ""
+    print_text(f"{name}: version {first.version}.{how}")
     rows = [_row(one.report) for one in found]
     print_table(make_table(_COLUMNS, rows, right=_COLUMNS[2:]))
     counts = [
@@ -113,7 +108,7 @@ def diff(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Show inputs that the new version answers differently, with both answers."""
-    found = _find(name, version, state, access)
+    found = Replicas(name, version, state, access).find()
     if output is Output.JSON:
         for one in found:
             for difference in one.report.differences:
@@ -152,35 +147,27 @@ def promote(
             "promotion.",
         ),
     ] = False,
+    allows_unseen: UnseenOption = False,
     wait: WaitOption = 30.0,
     access: ServiceAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Promote a new version that has proved itself: it continues the state, and answers from one position on."""
     from sequencer.canary import Gates
+    from sequencer.state_machine.versions import LogVersion
 
-    found = _find(name, version, state, access)
+    replicas = Replicas(name, version, state, access)
+    found = replicas.find()
+    chosen = found[0].report.version
     gates = Gates(
         min_messages=min_messages,
         max_differences=max_differences,
         needs_way_back=needs_way_back,
         readers_know=readers_know,
     )
-    if reasons := _reasons(found, gates):
-        if output is Output.JSON:
-            print_json({"unmet": reasons})
-        raise FailedError(f"Version {found[0].report.version} is not ready: {'; '.join(reasons)}.")
-    chosen = found[0].report.version
-    _switch(
-        access.target(name),
-        found,
-        chosen,
-        f"version {chosen}",
-        at,
-        wait,
-        output,
-        partial(_find, name, chosen, state, access),
-    )
+    if reasons := replicas.unready(found, gates, allows_unseen=allows_unseen):
+        raise _refusal(f"Version {chosen} is not ready", reasons, output)
+    switch(replicas._replace(version=chosen), found, LogVersion.of(chosen), at=at, wait_s=wait, output=output)
 
 
 @app.command(epilog=EPILOG)
@@ -191,121 +178,96 @@ def rollback(
     state: StateOption = None,
     at: AtOption = 0,
     may_lose: Annotated[
-        bool, typer.Option("--may-lose", help="Accept that the previous version lacks some attributes.")
+        bool,
+        typer.Option(
+            "--may-lose",
+            help="Accept that the previous version drops attributes, timers or types of messages.",
+        ),
     ] = False,
+    allows_unseen: UnseenOption = False,
     wait: WaitOption = 30.0,
     access: ServiceAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Return to the code of the previous version, which continues the state. The replicas of the new one run it."""
-    from sequencer.canary import CanaryState
+    """Return to the code of the previous version, which continues the state. The replicas of the new one run it.
+
+    Each replica first tries this on a copy of its current state. If one of them objects, nothing changes.
+    """
+    from sequencer.canary import unmet_for_rollback
     from sequencer.state_machine.versions import LogVersion
 
-    deadline_s = time.monotonic() + _AGE_S_MAX
-    while True:
-        found = _find(name, version, state, access)
-        report = found[0].report
-        # Shortly after a promotion, the reports may still be from before it.
-        if report.state is CanaryState.ACTIVE or time.monotonic() >= deadline_s:
-            break
-        time.sleep(_LOOK_EVERY_S)
-    if report.state is not CanaryState.ACTIVE:
-        raise FailedError(f"Version {report.version} of {name} is not active, but {report.state.value}.")
-    if not report.continues:
-        raise FailedError(
-            f"Version {report.version} has a state of its own, and so has the one before. Return to that state with "
-            f"`sequencer service rollback {name}`."
-        )
-    rehearsal = report.rehearsal
-    lost = [] if rehearsal is None else rehearsal.lost
-    if rehearsal is not None and rehearsal.way_back:
-        raise FailedError(f"There is no way back to version {report.continues}: {rehearsal.way_back}.")
-    if lost and not may_lose:
-        raise FailedError(
-            f"Version {report.continues} would lose {', '.join(lost)}. Accept this with --may-lose."
-        )
-    number = LogVersion(report.continues, report.version).number
-    _switch(
-        access.target(name),
-        found,
-        number,
-        f"version {report.continues}",
-        at,
-        wait,
-        output,
-        partial(_find, name, report.version, state, access),
-    )
-
-
-def _switch(
-    target: ServiceTarget,
-    found: list[_Found],
-    number: int,
-    who: str,
-    at: int,
-    wait_s: float,
-    output: Output,
-    again: "Callable[[], list[_Found]]",
-) -> None:
-    from sequencer.service.bodies import continue_body, promote_body
-
-    if not found[0].report.continues:
-        done = target.send(FrameKind.PROMOTE, promote_body(version=number, at=at), output)
-        report_switch(target, done, who, payload_at=8, wait_s=wait_s, output=output)
-        return
-    seen = max(one.report.epoch for one in found)
-
-    def send(newest: int) -> dict[str, Any]:
-        body = continue_body(version=number, at=at, seen=newest)
-        return target.send(FrameKind.PROMOTE, body, output, hints=_HINTS)
-
-    try:
-        done = send(seen)
-    except RefusedError as error:
-        newest = error.body["facts"].get("newest")
-        if error.kind != "epoch_changed" or not isinstance(newest, int):
-            raise
-        # A cancelled promotion has used this number. If another one took effect, the replicas will know it.
-        time.sleep(_SETTLED_S)
-        if any(one.report.epoch != seen for one in again()):
-            raise
-        done = send(newest)
-    report_switch(target, done, who, payload_at=8, wait_s=wait_s, output=output)
-
-
-def _find(name: str, version: int | None, state: list[Path] | None, access: ServiceAccess) -> list[_Found]:
-    """Return the reports of all replicas of one version, by replica."""
-    from sequencer.service.canary_report import REPORT, read_report
-
-    places = state or sorted((access.directory / "services").glob(f"{name}-*"))
-    reports = [(read_report(place / REPORT), place / REPORT) for place in places]
-    known = [
-        _Found(report, time.time() - path.stat().st_mtime)
-        for report, path in reports
-        if report is not None and report.service == name
-    ]
-    chosen = max((one.report.version for one in known), default=0) if version is None else version
-    found = [one for one in known if one.report.version == chosen]
-    if not found:
-        what = "new version" if version is None else f"version {version}"
-        raise FailedError(
-            f"No replica of a {what} of {name} runs here. Start one with `sequencer service canary start`, or name its "
-            "directory with --state."
-        )
-    return sorted(found, key=lambda one: one.report.replica)
-
-
-def _reasons(found: list[_Found], gates: "Gates") -> list[str]:
-    from sequencer.canary import unmet
-
+    replicas = Replicas(name, version, state, access)
+    chosen = replicas.find()[0].report.version
+    replicas = replicas._replace(version=chosen)
+    asked_at = time.time()
+    found = _try_rollback(replicas, asked_at, max(wait, _TRIAL_S_MIN))
+    what = f"Version {chosen} of {name} is not rolled back"
     reasons = [
-        f"replica {one.report.replica}: {reason}" for one in found for reason in unmet(one.report, gates)
-    ]
-    return reasons + [
-        f"replica {one.report.replica} has written its last report {one.age_s:.0f} s ago, so it does not run"
+        f"replica {one.report.replica}: {why}"
         for one in found
-        if one.age_s > _AGE_S_MAX
+        for why in unmet_for_rollback(one.report, since=asked_at)
     ]
+    reasons += replicas.missing(found, is_active=True, allows_unseen=allows_unseen or bool(reasons))
+    trials = [one.report.way_back for one in found if one.report.way_back is not None]
+    if len({(one.version, one.epoch) for one in trials}) > 1:
+        reasons.append("the replicas are in different epochs; try again")
+    if reasons:
+        advice = " You can also deploy the corrected code as a higher version." if trials else ""
+        raise _refusal(what, reasons, output, advice)
+    lost = ", ".join(dict.fromkeys(name for one in trials for name in one.lost))
+    if lost and not may_lose:
+        reason = f"version {trials[0].version} would lose {lost}"
+        advice = (
+            " Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
+        )
+        raise _refusal(what, [reason], output, advice)
+    switch(replicas, found, LogVersion(trials[0].version, chosen), at=at, wait_s=wait, output=output)
+
+
+def _try_rollback(replicas: Replicas, asked_at: float, wait_s: float) -> list[Found]:
+    """Have the replicas try a rollback; return their reports once no more trials are to be expected.
+
+    Raises:
+        FailedError: A replica cannot be asked, or ignores the request.
+    """
+    from sequencer.canary import CanaryState
+    from sequencer.service.canary_report import WAY_BACK_REQUEST
+
+    requests = [one.directory / WAY_BACK_REQUEST for one in replicas.find() if not one.is_stale]
+    for path in requests:
+        try:
+            path.touch()
+        except OSError as error:
+            raise FailedError(
+                f"{path} cannot be written: {error.strerror}. Run this command as the user of the replica."
+            ) from error
+    began_s = time.monotonic()
+    while True:
+        found, waited_s = replicas.find(), time.monotonic() - began_s
+        running = [one for one in found if not one.is_stale]
+        untried = [
+            one.report.state
+            for one in running
+            if one.report.way_back is None or one.report.way_back.copied_at < asked_at
+        ]
+        # Shortly after a promotion or a restart, a replica may not report yet that it is active.
+        patience_s = dict.fromkeys((CanaryState.ACTIVE, CanaryState.READING), wait_s)
+        patience_s[CanaryState.COMPARING] = _ANSWER_S_MAX
+        if all(waited_s >= patience_s.get(state, 0.0) for state in untried):
+            return found
+        for one in running if waited_s > 2 * _ANSWER_S_MAX else ():
+            if (one.directory / WAY_BACK_REQUEST).exists():
+                raise FailedError(
+                    f"Nothing is rolled back: replica {one.report.replica} does not try the rollback on its state. "
+                    "Releases before 0.3.0 cannot do that; restart the replica with this release."
+                )
+        time.sleep(LOOK_EVERY_S)
+
+
+def _refusal(what: str, reasons: list[str], output: Output, advice: str = "") -> FailedError:
+    if output is Output.JSON:
+        print_json({"unmet": reasons})
+    return FailedError(f"{what}: {'; '.join(reasons)}.{advice}")
 
 
 def _row(report: "CanaryReport") -> tuple[object, ...]:

@@ -53,6 +53,7 @@ class Outcome(msgspec.Struct, kw_only=True):
         unwritable: Reason why the snapshot cannot be written; empty if it can.
         error: Any other reason why a part is missing; empty if nothing is.
         cpu_s: CPU time for encoding.
+        result: What other work has found, as JSON; empty for none.
     """
 
     position: int
@@ -63,6 +64,7 @@ class Outcome(msgspec.Struct, kw_only=True):
     unwritable: str = ""
     error: str = ""
     cpu_s: float = 0.0
+    result: str = ""
 
 
 class _Copy:

@@ -1,7 +1,6 @@
 """Runs one replica with its state directory and its object stores."""
 
 import contextlib
-import time
 from collections.abc import Callable, Sequence
 from types import MappingProxyType
 
@@ -71,18 +70,8 @@ def run_service(
         if stores:
             uploads = Uploads(settings.state, stores, name=settings.name, replica=settings.replica)
         host = Host(settings, machines, keeper, uploads=uploads, archived=archived)
-        if previous or recomputes:
-            known = [*python_machines(machines), *(one for classes in previous.values() for one in classes)]
-            now_s = time.monotonic()
-            host.canary = Canary(
-                settings,
-                known,
-                expectations,
-                host.timing,
-                now_s,
-                outside=outside,
-                recomputed=host.kernel if recomputes and isinstance(host.kernel, Kernel) else None,
-            )
+        if (previous or recomputes) and isinstance(host.kernel, Kernel):
+            host.canary = Canary(host, python_machines(machines), previous, expectations, outside)
         on_start(host)
         try:
             host.run(is_stopping)
@@ -99,4 +88,4 @@ def run_service(
             raise
         finally:
             if host.canary is not None:
-                host.canary.outside.close()
+                host.canary.close()

@@ -72,6 +72,8 @@ class Keeper:
         taken: Number of snapshots written so far.
         inherited: Position up to which another version has computed the state; 0 if there is none.
         is_paused: Whether no snapshot is taken now.
+        is_recounting: Whether no snapshot is taken, because a restart must compare the whole log again.
+        marked: Progress of this replica at the last marker; None if it has passed none since the kernel's start.
         code: Record of the code that has computed the state.
     """
 
@@ -104,6 +106,8 @@ class Keeper:
         """Position at which the last snapshot was refused."""
         self._refused = ""
         self.is_paused = False
+        self.is_recounting = False
+        self.marked: Progress | None = None
         self.code = CodeCheck(settings.state, code_identity(machines) if settings.check_code else "")
         if self.code.is_checked:
             snapshots.distance = settings.snapshot_bytes
@@ -133,6 +137,7 @@ class Keeper:
             StorageError: A snapshot that was still being written has failed.
         """
         self.finish()
+        self.marked = None
         if self.code.is_new and upto is None and self._passed_over is None:
             kernel = self._begin_earlier(schemas, skips)
             if kernel is not None:
@@ -272,6 +277,8 @@ class Keeper:
         marks = [
             found for outcome in self._copies.turn() if (found := self._take(outcome, kernel)) is not None
         ]
+        if marks:
+            self.marked = marks[-1]
         if self._writing is not None:
             if self._writing.done():
                 self._finish_writing()
@@ -293,7 +300,7 @@ class Keeper:
                 return None
             kernel.arrived(kernel.position, None)
         began_s = time.thread_time()
-        found = kernel.mark()
+        found = self.marked = kernel.mark()
         self._copies.note(time.thread_time() - began_s)
         if (head := self._head(kernel, schemas)) is not None:
             self._finish_writing()
@@ -331,7 +338,10 @@ class Keeper:
         """Return the metadata of a snapshot at the current position; None if none is to be taken."""
         if kernel.stopped is not None or kernel.divergence is not None or kernel.position <= self.position:
             return None
-        if kernel.awaited is not None or self.is_paused:
+        # Invariant: state that is known to differ from the log is never saved, because a restart would trust it.
+        if kernel.observed_difference is not None:
+            return None
+        if kernel.awaited is not None or self.is_paused or self.is_recounting:
             return None
         settings = self._settings
         return SnapshotHead(

@@ -9,6 +9,10 @@ from sequencer.canary import CanaryReport
 
 REPORT: Final = "canary.json"
 """Name of the file."""
+WAY_BACK_REQUEST: Final = "try-rollback"
+"""Name of an empty file beside it, which asks the replica to try a rollback; the replica removes it."""
+AGE_S_MAX: Final = 5.0
+"""Age from which on a report is stale; a running replica writes one each second."""
 
 
 def read_report(path: Path) -> CanaryReport | None:

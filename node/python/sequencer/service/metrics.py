@@ -8,12 +8,11 @@ the values from the host in a thread of its own, so they may be a few messages a
 | `/healthz` | while the process runs |
 | `/readyz` | while the replica has caught up with the log and could answer; see `_readiness` |
 | `/schemas` | always, with the newest schema version that the replica can read, by schema id, as JSON |
-| `/canary` | always, with the report of a canary as JSON, and the conditions in the query that it does not meet |
+| `/canary` | always, with the report of a canary and its verdicts, as JSON; see `_canary_page` |
 | any other | always, with the metrics |
 """
 
 from collections.abc import Iterable, Iterator
-from urllib.parse import parse_qsl
 from wsgiref.simple_server import WSGIServer
 
 import msgspec
@@ -22,7 +21,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from sequencer._probes import ProbeAnswer, serve_probes
-from sequencer.canary import Gates, unmet
+from sequencer.service._canary_page import canary_page
 from sequencer.service._host import Host
 from sequencer.service._processing_times import BUCKETS_S
 from sequencer.service._readiness import ReadyState
@@ -175,10 +174,7 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
     probes = {"/healthz": lambda: ProbeAnswer(is_good=True, text="running"), "/readyz": is_ready}
 
     def canary(query: str) -> bytes:
-        report = None if host.canary is None else host.canary.report
-        gates = msgspec.convert(dict(parse_qsl(query)), Gates, strict=False)
-        reasons = [] if report is None else list(unmet(report, gates))
-        return msgspec.json.encode({"report": report, "unmet": reasons})
+        return canary_page(host.canary, query)
 
     def schemas(_: str) -> bytes:
         return msgspec.json.encode({"reads": host.reads})

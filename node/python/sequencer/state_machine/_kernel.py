@@ -159,6 +159,26 @@ class Kernel(Applying):
         """
         self._native.change_early(position, number)
 
+    def continued_version(self) -> int:
+        """Return the version whose state this replica's version continues, according to the log; 0 if it is unknown.
+
+        This is the last other version whose code answered. Snapshots contain the epoch before the current one, so the
+        result does not depend on where the replica has started.
+        """
+        _, _, _, index, epochs, _ = self._native.place()
+        versions = [LogVersion.read(SavedEpoch(*epoch).version).version for epoch in epochs[: index + 1]]
+        return next((version for version in reversed(versions) if version != self.version), 0)
+
+    def pending_timers(self) -> dict[int, str]:
+        """Return the pending timers by number, as `Machine.timer`.
+
+        Raises:
+            MisuseError: The method of a timer cannot decode its payload.
+        """
+        self._machines.check_timers()
+        names = [cls._spec.name for cls in self._machines.classes]
+        return {one.number: f"{names[one.machine]}.{one.name}" for one in self._machines.save_timers()[0]}
+
     def copy(self) -> Self:
         """Create another kernel with the same state.
 

@@ -6,6 +6,8 @@ from contextlib import suppress
 from types import ModuleType
 from typing import TypeVar
 
+import msgspec
+
 from sequencer._native import ServiceClock
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._field_types import find_in_type
@@ -118,6 +120,22 @@ class RunningMachines:
                         "its payload contains a set, whose order differs between replicas; use a sorted tuple",
                         path=path,
                     )
+
+    def check_timers(self) -> None:
+        """Check that the method of each pending timer can decode its payload.
+
+        Raises:
+            MisuseError: One of them cannot.
+        """
+        for timer in self.save_timers()[0]:
+            _, decode = self.routes.timers[timer.machine, timer.name]
+            try:
+                decode(timer.payload)
+            except msgspec.MsgspecError as error:
+                raise MisuseError(
+                    f"a pending timer {timer.name!r} has a payload of another type ({error})",
+                    path=self.classes[timer.machine].__qualname__,
+                ) from error
 
     def timer_kind(self, index: int, name: str) -> int:
         """Return the number by which the engine knows a timer name of a state machine."""
