@@ -38,7 +38,7 @@ def test_a_replica_goes_on_without_a_snapshot_that_is_refused_and_says_why(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     log = MemoryLog()
-    log.start(Shares)
+    log.start(Shares, service=1)
     for number in (3, 3, 3, 4):
         log.publish(Share(number))
     inputs: list[Input] = log._inputs

@@ -154,7 +154,7 @@ def test_what_depends_on_its_arguments_alone_works(what: str) -> None:
 @pytest.mark.parametrize("what", HARMLESS)
 def test_a_message_that_was_refused_for_it_and_skipped_stays_skipped(what: str) -> None:
     log = MemoryLog()
-    log.start(Idle)
+    log.start(Idle, service=1)
     at = log.publish(Touch(what))
     log.publish(Touch("zone"))
     inputs = [raw_input(frame) for frame in log.frames]
@@ -234,7 +234,7 @@ def test_outside_of_handlers_everything_works_and_on_other_threads() -> None:
 def test_it_can_be_left_out() -> None:
     kernel = Kernel([Touching], service=1, version=1, guard=False)
     log = MemoryLog()
-    log.start(Touching)
+    log.start(Touching, service=1)
     at = log.end
     kernel.apply([raw_input(frame) for frame in log.frames], at)
     payload = msgspec.msgpack.encode(Touch("time.time"))

@@ -339,7 +339,7 @@ class TestPoison:
             log.publish(Break("a"))
         at = caught.value.position
         assert (caught.value.service, caught.value.schema_id, caught.value.handler) == (
-            1,
+            service.id,
             16,
             "Accounts.broken",
         )

@@ -5,13 +5,14 @@ Input: two services, and a state machine that reads its own outputs. The fixture
 
 import time
 from datetime import datetime
+from functools import partial
 
 import msgspec
 import pytest
 from sequencer.errors import RejectedError
 from sequencer.state_machine import BadInputPolicy, Context, MisuseError, StateMachine, handles, message
 from sequencer.testing import START_NS, MemoryLog, ReplayMismatchError
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, service_id
 
 
 @message(schema=1)
@@ -170,3 +171,38 @@ def test_the_order_of_a_set_is_found_out_by_a_check() -> None:
         log.publish(Order(quantity))
     with pytest.raises(ReplayMismatchError, match="iteration over sets"):
         log.check()
+
+
+def test_services_get_their_ids_from_their_names():
+    log = MemoryLog()
+    risk, matching = log.start(Risk), log.start(Matching)
+    assert (risk.id, matching.id) == (service_id("risk"), service_id("matching"))
+    assert log.start(Matching, version=2).id == matching.id
+    with pytest.raises(MisuseError, match="risk or matching"):
+        log.start(Endless, version=2)
+    assert log.start(Endless, version=2, service=risk.id).id == risk.id
+    log.check()
+
+
+@pytest.mark.parametrize(("first", "second"), [({}, {}), ({"service": 1}, {}), ({}, {"service": 1})])
+def test_a_later_version_of_the_only_service_may_have_another_name(first, second):
+    log = MemoryLog()
+    assert log.start(Risk, **first).id == log.start(Matching, version=2, **second).id
+
+
+@message(schema=4000)
+class Typed(msgspec.Struct, frozen=True):
+    cents: int
+
+
+def test_a_field_of_the_wrong_type_is_refused_as_by_a_client():
+    log = MemoryLog()
+    service, end = log.start(Risk), log.end
+    for send in (
+        log.publish,
+        partial(log.ask, service, reply=Typed),
+        partial(log.query, service, reply=Typed),
+    ):
+        with pytest.raises(RejectedError, match="cents"):
+            send(Typed("1"))
+    assert log.end == end

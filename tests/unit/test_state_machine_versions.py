@@ -287,7 +287,7 @@ def test_after_a_rollback_to_replicas_with_their_own_state_the_copy_stops() -> N
 
 def test_a_snapshot_before_the_promotion_needs_the_code_of_the_previous_version() -> None:
     log = MemoryLog()
-    log.start(Teller)
+    log.start(Teller, service=1)
     log.publish(Deposit("ann", 100))
     new = log.start(TellerWithFee, version=2, previous={1: [Teller]})
     snapshot = new.snapshot()

@@ -6,12 +6,20 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
-from msgspec.msgpack import Encoder
 
 from sequencer.errors import NoAnswerError, RejectedError
-from sequencer.state_machine import BadInputPolicy, Input, OutputBatch, StateMachine, StoppedError, schema_of
+from sequencer.state_machine import (
+    BadInputPolicy,
+    Input,
+    MisuseError,
+    OutputBatch,
+    StateMachine,
+    StoppedError,
+    schema_of,
+)
 from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import CAUSE, KIND, SCHEMA_ID, SOURCE_ID
+from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
 from sequencer.state_machine.query_failures import read_failure, skipped_positions
 from sequencer.state_machine.versions import LogVersion
@@ -19,7 +27,7 @@ from sequencer.testing._check import check_replay
 from sequencer.testing._frames import LoggedFrame, make_input
 from sequencer.testing._replicas import Replicas
 from sequencer.testing._service import TestedService
-from sequencer.types import FrameKind, Position, QueryAnswer
+from sequencer.types import FrameKind, Position, QueryAnswer, service_id
 
 if TYPE_CHECKING:
     from typing_extensions import TypeForm
@@ -35,7 +43,6 @@ A larger number means that a state machine answers itself in an endless loop.
 """
 
 R = TypeVar("R", bound=msgspec.Struct)
-_ENCODER = Encoder()
 
 
 class MemoryLog:
@@ -54,6 +61,8 @@ class MemoryLog:
         self._inputs: list[Input] = []
         self._services: list[Replicas] = []
         self._registered: set[int] = set()
+        self._unnumbered: dict[int, str] = {}
+        """Names by id of the services that were started without an id, or with 1."""
         self._sequences: dict[int, int] = {}
         self._known: dict[tuple[int, int], type[msgspec.Struct]] = {}
         self.readers: list[Callable[[Input], None]] = []
@@ -81,7 +90,7 @@ class MemoryLog:
     def start(
         self,
         *machines: type[StateMachine],
-        service: int = 1,
+        service: int | None = None,
         version: int = 1,
         replicas: int = 2,
         bad_input: BadInputPolicy = BadInputPolicy.STOP,
@@ -90,15 +99,19 @@ class MemoryLog:
         """Run state machines as a service, in the given order. The service handles the log from here on.
 
         Args:
-            service: Service id. If the service already exists, this call starts another version of it, which follows
-                the log from the service's beginning and answers after its promotion. `upgrade` does both.
+            service: Service id. By default it comes from the name of the first class, as on a cluster; a later version
+                with another class name belongs to the only service that was started without an id. If the service
+                already exists, this call starts another version of it, which follows the log from the service's
+                beginning and answers after its promotion. `upgrade` does both.
             replicas: Number of replicas. Each output comes from one of them, and the others must compute the same.
             bad_input: Policy for messages that cannot be decoded.
             previous: State machines of previous versions, by version, whose state this version continues.
 
         Raises:
-            MisuseError: The state machines are invalid.
+            MisuseError: The state machines are invalid, or a later version could belong to several services.
         """
+        is_unnumbered = service in (None, 1)
+        service = self._service_of(machines, service, version)
         added = Replicas(
             machines,
             service=service,
@@ -110,7 +123,9 @@ class MemoryLog:
         self._services.append(added)
         if service not in self._registered:
             self._registered.add(service)
-            name = b"service"
+            if is_unnumbered:
+                self._unnumbered[service] = added.kernels[0].name
+            name = added.kernels[0].name.encode()
             body = struct.pack("<QQQHHI", version, 0, 0, 1, len(name), 0) + name
             added.apply(self._inputs, self.end)
             self._append(FrameKind.SERVICE_REGISTRATION, body, source=service)
@@ -129,13 +144,14 @@ class MemoryLog:
 
         Raises:
             MisuseError: The class is not a message.
+            RejectedError: A field has a value of another type; nothing is appended.
             StoppedError: The message has stopped a service: a `PoisonError`, or a `DeterminismError`.
             ReplayMismatchError: Replicas computed different outputs.
         """
         schema = schema_of(type(message), "publish")
         self._known.setdefault((schema.schema_id, schema.version), type(message))
         return self.publish_raw(
-            _ENCODER.encode(message), schema=(schema.schema_id, schema.version), session=session, cause=cause
+            encode_checked(message), schema=(schema.schema_id, schema.version), session=session, cause=cause
         )
 
     def call(
@@ -196,7 +212,7 @@ class MemoryLog:
             StoppedError: As `publish`.
         """
         schema = schema_of(type(query), "ask")
-        payload = struct.pack("<II", service.id, 0) + _ENCODER.encode(query)
+        payload = struct.pack("<II", service.id, 0) + encode_checked(query)
         at = self._append(
             FrameKind.SEQUENCED_QUERY,
             payload,
@@ -233,7 +249,7 @@ class MemoryLog:
         """
         schema = schema_of(type(query), "query")
         schema_id, version, _, payload = service._replicas.answer(
-            schema.schema_id, schema.version, _ENCODER.encode(query)
+            schema.schema_id, schema.version, encode_checked(query)
         )
         value = _read_answer(service, f"the {type(query).__name__}", reply, (schema_id, version, payload))
         return QueryAnswer(value, Position(self._inputs[-1][0]), service.version, 0)
@@ -323,6 +339,25 @@ class MemoryLog:
             check_replay(replicas, self._inputs, self.end, self._skipped(replicas))
 
     # Internal methods.
+
+    def _service_of(self, machines: Sequence[type[StateMachine]], given: int | None, version: int) -> int:
+        """Return the id for `start`. Tests for earlier releases, where the default was 1, may mix 1 and the default."""
+        if given is not None and (given != 1 or given in self._registered):
+            return given
+        # The kernel refuses invalid state machines.
+        spec = getattr(next(iter(machines), None), "_spec", None)
+        name = "" if spec is None else spec.name.lower()
+        same = [number for number, known in self._unnumbered.items() if known == name]
+        if given is None and service_id(name) in self._registered:
+            return service_id(name)
+        candidates = same or (list(self._unnumbered) if version > 1 else [])
+        if len(candidates) > 1:
+            raise MisuseError(
+                f"version {version} of {name} could belong to {' or '.join(self._unnumbered.values())}; pass the `id` "
+                "of its service as `service`",
+                path="start",
+            )
+        return candidates[0] if candidates else given or service_id(name)
 
     def _append(
         self,
