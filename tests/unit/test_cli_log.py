@@ -121,7 +121,7 @@ def test_a_trimmed_log_begins_where_it_says(tmp_path: Path, capsys: pytest.Captu
     for sequence in range(10):
         log.message(sequence + 1, b"%d" % sequence)
     log.write()
-    frames = printed(capsys, "log", "dump", tmp_path)
+    frames = printed(capsys, "log", "dump", tmp_path, "--from", "8000")
     assert [frame["text"] for frame in frames] == [str(number) for number in range(10)]
     assert frames[0]["position"] == 8000
     assert run(["log", "dump", str(tmp_path), "--from", "80"]) == ExitCode.FAILED

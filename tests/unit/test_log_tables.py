@@ -82,3 +82,39 @@ def test_a_module_is_exported_in_the_order_of_the_log(log: RecordedLog, tmp_path
     assert table["type"].to_pylist() == ["Close", "Order", "Order", "Order"]
     assert table.flatten()["Order.side"].to_pylist() == [None, None, "BUY", None]
     assert run([*words, str(tmp_path / "missing" / "all.parquet")]) == 1
+
+
+def test_messages_without_a_row_or_without_fields_are_reported(log, caplog):
+    log.committed = log.to_arrow(Order)["position"][-1].as_py()
+    assert "The fields of 1 messages are null, because Order cannot decode" in caplog.text
+    assert "left out" not in caplog.text
+    assert len(log.to_arrow(Order)) == 2
+    assert "The newest 1 of these messages are left out" in caplog.text
+
+
+def test_the_type_names_the_column_also_if_classes_share_a_name(log):
+    table = log.to_arrow(message(schema=2)(msgspec.defstruct("Order", [], frozen=True, module="json")), Order)
+    assert table["type"].to_pylist() == ["Order", "Order_1", "Order_1", "Order_1"]
+    assert "Order_1" in table.column_names
+
+
+@pytest.mark.parametrize("name", ["day-18:30.parquet", "file:day", "C# 100%?.parquet", "x" * 255])
+def test_an_export_has_any_name_and_replaces_an_earlier_one(log, tmp_path, monkeypatch, name):
+    monkeypatch.chdir(tmp_path)
+    assert [log.to_parquet(name, one) for one in (Order, Close)] == [3, 1]
+    with Path(name).open("rb") as file:
+        assert len(pq.read_table(file)) == 1
+
+
+def test_an_export_destroys_no_other_file(log, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("ledger.py").write_text("my code")
+    Path("out.parquet.incomplete").write_text("my notes")
+    pq.write_table(log.to_arrow(Order).select(["side"]), "report.parquet")
+    before = {one: one.read_bytes() for one in Path().iterdir() if one.is_file()}
+    words = ["log", "export", "--types", __name__, "--log", "."]
+    for name in ("ledger.py", "report.parquet", "log", "."):
+        assert run([*words, name]) == 1
+        assert "is not an export" in capsys.readouterr().err
+    assert run([*words, "out.parquet"]) == 0
+    assert {one: one.read_bytes() for one in before} == before

@@ -7,6 +7,7 @@ runs. tests/process/test_replay_command.py compares the digests of real progress
 import json
 import struct
 from pathlib import Path
+from uuid import UUID
 
 import msgspec
 import pytest
@@ -18,11 +19,11 @@ from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_s
 from sequencer.service import load_python_machines
 from sequencer.service.snapshots import SnapshotHead, Snapshots
 from sequencer.state_machine import Context, Kernel, PoisonError, StateMachine, handles, message, on_timer
-from sequencer.testing import MemoryLog
+from sequencer.testing import Incident, MemoryLog
 from sequencer.testing._frames import LoggedFrame
-from sequencer.types import FrameKind, Position
+from sequencer.types import FrameKind, Position, service_id
 
-SERVICE = 1
+SERVICE = service_id("shop")
 COUNT = 200
 
 
@@ -342,7 +343,7 @@ def test_a_log_that_was_trimmed_is_replayed_from_a_snapshot(tmp_path: Path) -> N
 def test_what_cannot_be_replayed_is_refused(recorded: LogWriter, tmp_path: Path) -> None:
     log = RecordedLog(recorded.directory)
     replayer = Replayer([Shop], service=SERVICE)
-    with pytest.raises(ConfigError, match=r"Service 9 is not registered .* services: service \(1\)"):
+    with pytest.raises(ConfigError, match=r"Service 9 is not registered .* services: shop \(\d+\)"):
         Replayer([Shop], service=9).run(log)
     with pytest.raises(ConfigError, match="No frame ends at 1001"):
         replayer.run(log, until=Position(1001))
@@ -468,7 +469,7 @@ def test_the_command_says_whether_it_differs_by_its_exit_code(
 ) -> None:
     def command(machine: str, *options: str) -> int:
         arguments = [f"{__name__}:{machine}", "--log", str(recorded.directory.parent)]
-        return run(["replay", *arguments, "--service", "1", *options])
+        return run(["replay", *arguments, "--service", str(SERVICE), *options])
 
     assert command("Shop") == ExitCode.OK
     assert "All equal." in capsys.readouterr().out
@@ -490,36 +491,74 @@ def test_the_command_says_whether_it_differs_by_its_exit_code(
     assert "/nowhere contains no log" in capsys.readouterr().err
 
 
+class Other(Shop):
+    """The same code as another service."""
+
+
+class Third(Shop):
+    """A service that no log contains."""
+
+
 def test_the_command_finds_the_service_by_itself(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     log = MemoryLog()
-    log.start(Shop)
+    log.start(Other)
     fill(log)
     record(log.frames, tmp_path / "one")
-    log.start(Shop, service=2)
+    log.start(Shop)
     fill(log)
     record(log.frames, tmp_path / "several")
-    named = [
-        frame._replace(payload=name_service(frame.payload, b"shop" if frame.source == 2 else b"other"))
-        if frame.kind is FrameKind.SERVICE_REGISTRATION
-        else frame
-        for frame in log.frames
-    ]
-    record(named, tmp_path / "named")
 
-    def command(directory: str) -> int:
-        return run(["replay", f"{__name__}:Shop", "--log", str(tmp_path / directory)])
+    def command(machine: str, directory: str) -> int:
+        return run(["replay", f"{__name__}:{machine}", "--log", str(tmp_path / directory)])
 
-    assert command("one") == ExitCode.OK
-    assert f"Replayed {COUNT} messages of service service," in capsys.readouterr().out
-    assert command("named") == ExitCode.OK
+    # The name of a state machine seeds its random numbers.
+    assert command("Shop", "one") == ExitCode.DIFFERENT
+    assert f"Replayed {COUNT} messages of service other," in capsys.readouterr().out
+    assert command("Shop", "several") == ExitCode.OK
     assert "messages of service shop," in capsys.readouterr().out
-    assert command("several") == ExitCode.CONFIGURATION
+    assert command("Third", "several") == ExitCode.CONFIGURATION
     assert "several services" in capsys.readouterr().err
 
 
-def name_service(registration: bytes, name: bytes) -> bytes:
-    """Change the service name in a registration frame."""
-    return registration[:26] + struct.pack("<HI", len(name), 0) + name
+@pytest.mark.parametrize("has_from", [False, True])
+def test_a_test_is_written_from_the_snapshot_before_its_input(tmp_path, monkeypatch, has_from):
+    log = MemoryLog()
+    service = log.start(Shop)
+    log.publish(Order("would stop the new code", 77))
+    head = SnapshotHead(
+        cluster=str(UUID(bytes=CLUSTER)), service=service.id, name="shop", version=1, position=log.end
+    )
+    with Snapshots(tmp_path / "state") as snapshots:
+        snapshots.save(head, service.snapshot())
+        at = log.publish(Order("the incident", 77))
+        snapshots.save(msgspec.structs.replace(head, position=log.end), service.snapshot())
+    record(log.frames, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    words = ["replay", f"{__name__}:Touchy", "--log=.", "--state=state", f"--test-at={at}"]
+    assert run(words + [f"--from={at}"] * has_from) == ExitCode.OK
+    assert Incident.load(f"test_input_{at}.incident").run(Shop) == service.outputs[-1:]
+
+
+@pytest.mark.parametrize("suffix", ["py", "incident"])
+def test_a_written_test_replaces_no_file(tmp_path, monkeypatch, capsys, suffix):
+    log = MemoryLog()
+    log.start(Shop)
+    at = log.publish(Order("tea", 1))
+    record(log.frames, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    (own := Path(f"test_input_{at}.{suffix}")).write_text("mine")
+    words = ["replay", f"{__name__}:Shop", "--log=.", f"--test-at={at}"]
+    assert run(words) == ExitCode.FAILED
+    assert f"{own} exists" in capsys.readouterr().err
+    assert {one: one.read_text() for one in Path().glob("test_*")} == {own: "mine"}
+    own.unlink()
+    assert run(words) == ExitCode.OK
+
+
+def test_a_replay_does_not_end_quietly_at_a_missing_segment(recorded):
+    recorded.path(sorted(recorded.segments)[1]).unlink()
+    with pytest.raises(CorruptionError):
+        replay(Shop, recorded.directory)
 
 
 def test_a_machine_in_rust_is_not_replayed() -> None:

@@ -12,11 +12,12 @@ from rich.console import Console
 from sequencer._native import Frame
 from sequencer.cli.exits import FailedError
 from sequencer.cli.trace import parse_within
-from sequencer.cli.watching.messages import MessageTypes, load_types
+from sequencer.cli.typed_messages import load_types
 from sequencer.cli.watching.trace import CAUSES_MAX, make_trace
 from sequencer.cli.watching.tree import Ended, Hop, Trace
 from sequencer.cli.watching.tree_view import notes, to_tree
 from sequencer.errors import ConfigError
+from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
 
 RISK, MATCHING = 7, 9
@@ -155,8 +156,11 @@ def test_messages_are_decoded_by_the_classes_of_a_module(log: LogBuilder) -> Non
     assert "Answer(number=4, count=1)" in captured.get()
     with pytest.raises(ConfigError, match="no module"):
         load_types(["no_such_module_anywhere"])
-    with pytest.raises(ConfigError, match="no class"):
-        load_types(["json"])
+
+
+def test_frames_without_a_cause_are_no_effects_of_the_first_frame(log):
+    log.message()
+    assert traced(log, 0).effects == 0
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("10s", 10.0), ("500ms", 0.5), ("2m", 120.0), ("1.5", 1.5)])

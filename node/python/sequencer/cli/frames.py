@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from sequencer._native import Frame
+from sequencer._printable import printable
 from sequencer.cli.output import Output
 from sequencer.types import FrameKind
 
@@ -20,7 +21,22 @@ PAYLOAD_BYTES_SHOWN = 24
 HEADLINE = "    position  time (UTC)                   kind            source  sequence    size  payload"
 
 _NAMES = {kind.value: kind.name.lower() for kind in FrameKind}
-_OF_SESSIONS = (FrameKind.MESSAGE, FrameKind.SEQUENCED_QUERY, FrameKind.SESSION_OPEN, FrameKind.SESSION_CLOSE)
+_OF_GATEWAYS = b"seqgw"
+_OF_SERVICES = frozenset(
+    {
+        FrameKind.OUTPUT,
+        FrameKind.OUTPUT_END,
+        FrameKind.PROGRESS,
+        FrameKind.SKIP,
+        FrameKind.DIVERGENCE_REPORT,
+        FrameKind.SNAPSHOT_MARKER,
+        FrameKind.SERVICE_REGISTRATION,
+        FrameKind.PROMOTE,
+        FrameKind.CANCEL,
+        FrameKind.ROLLBACK,
+    }
+)
+WITH_MESSAGES = frozenset({FrameKind.MESSAGE, FrameKind.OUTPUT, FrameKind.SEQUENCED_QUERY})
 KINDS = {name: FrameKind(number) for number, name in _NAMES.items()}
 """Frame kinds by their names on the command line."""
 
@@ -38,13 +54,15 @@ def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes |
 
 def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as a line of text."""
-    content = (
+    content = heartbeat_text(frame) or (
         payload_text(frame.payload) if types is None or not frame.schema_id else types.show(*_content(frame))
     )
     source = _service_name(frame, types) or frame.source_id
     return (
-        f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind_name(frame.kind):<14}  {source:>6}  "
-        f"{frame.source_sequence:>8}  {len(frame.payload):>6}  {content}".rstrip()
+        printable(
+            f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind_name(frame.kind):<14}  {source:>6}  "
+            f"{frame.source_sequence:>8}  {len(frame.payload):>6}  {content}".rstrip()
+        )
         + "\n"
     )
 
@@ -68,11 +86,39 @@ def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
     text = decoded(frame.payload)
     if text is not None:
         fields["text"] = text
-    if types is not None and (message := types.decode(*_content(frame))) is not None:
-        fields |= {"type": type(message).__qualname__, "message": msgspec.structs.asdict(message)}
+    if heartbeat_text(frame):
+        fields["heartbeat"] = True
+    if (message := message_of(frame, types)) is not None:
+        from sequencer.state_machine.json_values import json_fields
+
+        fields |= {"type": type(message).__qualname__, "message": json_fields(message)}
     if name := _service_name(frame, types):
         fields["service"] = name
-    return msgspec.json.encode(fields).decode() + "\n"
+    return printable(msgspec.json.encode(fields).decode()) + "\n"
+
+
+def message_of(frame: Frame, types: "MessageTypes | None") -> msgspec.Struct | None:
+    """Return the message in a frame; None if it has none, or no known class can read it."""
+    return None if types is None or frame.kind not in WITH_MESSAGES else types.decode(*_content(frame))
+
+
+def heartbeat_text(frame: Frame) -> str | None:
+    """Describe a heartbeat of a gateway, or the announcement that accompanies some; None for any other frame."""
+    if frame.schema_id or frame.kind != FrameKind.MESSAGE or not frame.payload.startswith(_OF_GATEWAYS):
+        return None
+    # Import the SDK only here, because it loads slowly.
+    from sequencer.gateway._role import read_announcement, read_sign
+
+    if (sign := read_sign(frame.payload)) is not None:
+        return f"heartbeat {sign.number} of a gateway"
+    if (announcement := read_announcement(frame.payload)) is not None:
+        return f"heartbeat of gateway {announcement.name!r}, which relays at {announcement.relay!r}"
+    return None
+
+
+def is_from_service(frame: Frame) -> bool:
+    """Return whether the source of a frame is a service."""
+    return frame.kind in _OF_SERVICES
 
 
 def learn_names(frames: Iterable[Frame], types: "MessageTypes | None") -> None:
@@ -92,7 +138,7 @@ def _content(frame: Frame) -> tuple[int, int, bytes]:
 
 
 def _service_name(frame: Frame, types: "MessageTypes | None") -> str | None:
-    return None if types is None or frame.kind in _OF_SESSIONS else types.services.get(frame.source_id)
+    return types.services.get(frame.source_id) if types is not None and is_from_service(frame) else None
 
 
 def kind_name(kind: int) -> str:

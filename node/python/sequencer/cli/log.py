@@ -3,11 +3,11 @@
 import itertools
 import sys
 from collections import deque
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColumn, TransferSpeedColumn
 
 from sequencer._native import Frame
@@ -15,8 +15,10 @@ from sequencer.cli.exits import EPILOG, FailedError
 from sequencer.cli.frames import HEADLINE, learn_names, print_frames
 from sequencer.cli.log_directory import Health, LogDirectory, Verdict
 from sequencer.cli.log_export import export
+from sequencer.cli.log_options import FromOption, LogStoresOption
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
+from sequencer.cli.store_option import stores_of
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.types import Position
@@ -30,10 +32,6 @@ NOTE = "Read from one node's disk: other nodes may have more frames, and the las
 
 DirectoryArgument = Annotated[
     Path, typer.Argument(metavar="DIRECTORY", help="Data directory of a node, such as .sequencer/node-1.")
-]
-FromOption = Annotated[
-    int | None,
-    typer.Option("--from", metavar="POSITION", help="First position; default: start of the log.", min=0),
 ]
 
 
@@ -71,8 +69,12 @@ def tail(
             break
     _begin(output)
     print_frames(last, output, load_types(types))
+    if len(last) < count and (from_position or 0) < log.start:
+        print_note(
+            f"This disk begins at {log.start}. `sequencer log dump` reads earlier frames from the stores."
+        )
     if verdict is not None:
-        _check(directory, verdict)
+        log.check(verdict)
 
 
 @app.command(epilog=EPILOG)
@@ -83,16 +85,18 @@ def dump(
         int | None, typer.Option("--count", "-n", help="Stop after this many frames.", min=1)
     ] = None,
     types: TypesOption = None,
+    stores: LogStoresOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Print the frames on the disk, from a position or from the beginning."""
-    log = LogDirectory(directory)
-    position = None if from_position is None else Position(from_position)
-    walk = log.walk_from_segment(position)
-    start, left, known = walk.position, count, load_types(types)
+    """Print the log from a position, or from its start.
+
+    The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
+    """
+    log = LogDirectory(directory, stores_of(stores, None) or None)
+    left, known = count, load_types(types)
     end_with_reader()
     _begin(output)
-    for frames in log.frames_from(walk, position):
+    for frames in log.frames_from(Position(from_position or 0)):
         shown = frames[:left]
         learn_names(shown, known)
         print_frames(shown, output, known)
@@ -100,23 +104,33 @@ def dump(
             left -= len(shown)
             if not left:
                 return
-    _check(directory, log.judge(walk, start))
 
 
 @app.command(epilog=EPILOG)
 def verify(
-    directory: DirectoryArgument, from_position: FromOption = None, output: OutputOption = Output.TEXT
+    directory: DirectoryArgument,
+    from_position: FromOption = None,
+    stores: LogStoresOption = None,
+    output: OutputOption = Output.TEXT,
 ) -> None:
-    """Check every frame on the disk, from the segment that contains the position, or from the beginning.
+    """Check every frame, from the segment that contains the position, or from the start of the log.
 
-    The exit code is 0 if every acknowledged frame is intact, and 1 otherwise.
+    The log from before a trim or a restore is read from the stores. Without a store and without --from, the command
+    checks only the disk, and says so. The exit code is 0 if every acknowledged frame is intact, and 1 otherwise.
     """
-    log = LogDirectory(directory)
-    walk = log.walk_from_segment(None if from_position is None else Position(from_position))
+    log = LogDirectory(directory, stores_of(stores, None) or None)
+    begin = Position(from_position or 0)
+    if from_position is None and log.start > 0 and not log.earlier.stores:
+        begin = log.start
+        print_note(
+            f"The log before {begin} is not on this disk, and was not checked. Name its store with --store."
+        )
+    stored = sum(map(len, log.stored_frames(begin)))
+    walk = log.walk_from_segment(begin)
     start = walk.position
     bases = {segment.base: segment.term_before for segment in log.segments}
     wrong: str | None = None
-    console = Console(stderr=True)
+    console = make_console(stderr=True)
     columns = (BarColumn(), TaskProgressColumn(), DownloadColumn(), TransferSpeedColumn())
     with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
         bar = progress.add_task("", total=max(1, log.watermark.intent - start))
@@ -129,8 +143,10 @@ def verify(
     verdict = log.judge(walk, start)
     if wrong is not None:
         verdict = Verdict(Health.DAMAGED, start, walk.position, walk.frames, log.watermark, wrong)
-    _tell(directory, log, verdict, output)
-    _check(directory, verdict)
+    if verdict.health is Health.CLEAN and verdict.end < begin:
+        raise FailedError(f"The log in {directory} ends at {verdict.end}, before {begin}.")
+    _tell(directory, log, replace(verdict, start=min(begin, start), frames=stored + verdict.frames), output)
+    log.check(verdict)
 
 
 app.command(epilog=EPILOG)(export)
@@ -138,7 +154,7 @@ app.command(epilog=EPILOG)(export)
 
 def _begin(output: Output) -> None:
     if output is Output.TEXT:
-        sys.stderr.write(f"{NOTE}\n")
+        print_note(NOTE)
         if sys.stdout.isatty():
             sys.stdout.write(f"{HEADLINE}\n")
 
@@ -165,23 +181,9 @@ def _tell(directory: Path, log: LogDirectory, verdict: Verdict, output: Output) 
         return
     print_text(NOTE)
     files = "1 segment" if segments == 1 else f"{segments} segments"
+    if verdict.start < log.start:
+        files = f"the stores and in {files}"
     print_text(
         f"{verdict.frames} frames from position {verdict.start} to {verdict.end} in {files} are valid. The log is "
         f"committed at least up to {known.committed}."
-    )
-
-
-def _check(directory: Path, verdict: Verdict) -> None:
-    """Raise an error if acknowledged frames are damaged or missing."""
-    if verdict.health is Health.CLEAN:
-        return
-    intent = verdict.watermark.intent
-    what = (
-        f"frames up to {intent} may have been acknowledged, but are missing or invalid"
-        if verdict.health is Health.DOUBTFUL
-        else f"acknowledged frames up to {intent} are missing or invalid"
-    )
-    raise FailedError(
-        f"The log in {directory} is {verdict.health} at {verdict.end}: {what}. Reason: {verdict.reason}. After its "
-        "start, the node fetches them from other members."
     )

@@ -5,7 +5,7 @@ an error, it therefore reads the doubtful part again.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import StrEnum
@@ -13,8 +13,16 @@ from pathlib import Path
 
 from sequencer._native import Frame, decode_frames, read_log, scan_log
 from sequencer.cli.exits import FailedError
-from sequencer.errors import CorruptionError, SequencerError
-from sequencer.replay.log_records import Segment, Watermark, read_segments, read_start, read_watermark
+from sequencer.errors import ConfigError, CorruptionError, SequencerError
+from sequencer.replay._earlier_log import EarlierLog
+from sequencer.replay.log_records import (
+    Segment,
+    Watermark,
+    cluster_of,
+    read_segments,
+    read_start,
+    read_watermark,
+)
 from sequencer.types import Position, Term
 
 READ_BYTES = 1 << 20
@@ -89,12 +97,13 @@ class LogDirectory:
 
     Args:
         path: The data directory of a node, or the directory `log` in it.
+        stores: As for `EarlierLog`.
 
     Raises:
         FailedError: The directory contains no log.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, stores: Sequence[str] | None = None) -> None:
         self.path = path = path / "log" if (path / "log").is_dir() else path
         try:
             self.segments = read_segments(path)
@@ -114,19 +123,25 @@ class LogDirectory:
             raise FailedError(f"{path} contains no segment at or after {self.start}, where the log begins.")
         # A log that was never synced has no watermark.
         self.watermark = watermark or Watermark(self.start, self.start, self.start)
+        self.earlier = EarlierLog(path, cluster=cluster_of(self.segments), end=self.start, stores=stores)
 
-    def walk_from_segment(self, position: Position | None) -> Walk:
+    def stored_frames(self, position: Position) -> Iterator[list[Frame]]:
+        """Return the frames from a position up to the start of the disk, which only the stores have.
+
+        Raises:
+            FailedError: No store has them, or no frame begins at this position.
+        """
+        try:
+            yield from (part.decode() for part in self.earlier.parts(position) if part.frames)
+        except ConfigError as error:
+            raise FailedError(str(error)) from error
+
+    def walk_from_segment(self, position: Position) -> Walk:
         """Start at the segment that contains a position, or at the first one.
 
         Raises:
-            FailedError: The position is before the start of the log, or the segment's header is damaged.
+            FailedError: The segment's header is damaged.
         """
-        if position is None:
-            return Walk(self.path, self.start, self.start_term)
-        if position < self.start:
-            raise FailedError(
-                f"Position {position} was trimmed: the log in {self.path} begins at {self.start}."
-            )
         holders = [segment for segment in self.segments if segment.base <= position]
         return self.walk_segment(holders[-1]) if holders else Walk(self.path, self.start, self.start_term)
 
@@ -176,13 +191,14 @@ class LogDirectory:
         finally:
             pool.shutdown(cancel_futures=True)
 
-    def frames_from(self, walk: Walk, position: Position | None) -> Iterator[list[Frame]]:
-        """Return the remaining frames of a walk from a position on.
+    def _frames_from(self, walk: Walk, position: Position) -> Iterator[list[Frame]]:
+        """Return the frames from a position on: those in the stores, and then the remaining ones of a walk.
 
         Raises:
-            FailedError: No frame begins at this position.
+            FailedError: No frame begins at this position, or as `stored_frames`.
         """
-        wanted = walk.position if position is None else position
+        yield from self.stored_frames(position)
+        wanted = max(position, self.start)
         is_found = False
         for frames in walk:
             if is_found:
@@ -200,6 +216,33 @@ class LogDirectory:
                 yield kept
         if not is_found and walk.position < wanted:
             raise FailedError(f"The log in {self.path} ends at {walk.position}, before {wanted}.")
+
+    def check(self, verdict: Verdict) -> None:
+        """Raise a `FailedError` if acknowledged frames are damaged or missing."""
+        if verdict.health is Health.CLEAN:
+            return
+        intent = verdict.watermark.intent
+        what = (
+            f"frames up to {intent} may have been acknowledged, but are missing or invalid"
+            if verdict.health is Health.DOUBTFUL
+            else f"acknowledged frames up to {intent} are missing or invalid"
+        )
+        raise FailedError(
+            f"The log in {self.path} is {verdict.health} at {verdict.end}: {what}. Reason: {verdict.reason}. After its "
+            "start, the node fetches them from other members."
+        )
+
+    def frames_from(self, position: Position) -> Iterator[list[Frame]]:
+        """Return the frames from a position to the end of the log.
+
+        Raises:
+            FailedError: No frame begins at this position, or no store has the log from there up to the disk. After
+                the last valid frame, as `check`.
+        """
+        walk = self.walk_from_segment(position)
+        start = walk.position
+        yield from self._frames_from(walk, position)
+        self.check(self.judge(walk, start))
 
     def judge(self, walk: Walk, start: Position) -> Verdict:
         """Return the state of the log after a walk has ended."""

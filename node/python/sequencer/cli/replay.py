@@ -1,6 +1,5 @@
 """`sequencer replay`: compares the outputs of state machines with those in a recorded log."""
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,12 +12,14 @@ from sequencer.cli.exits import EPILOG, ExitCode, FailedError
 from sequencer.cli.garbage_collection import collect_rarely
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.log_export import DEV_LOG
-from sequencer.cli.output import Output, OutputOption, print_json
+from sequencer.cli.log_options import LogStoresOption
+from sequencer.cli.output import Output, OutputOption, print_json, print_note
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.replay_report import print_report, report_facts
 from sequencer.cli.service import PreviousOption, policy_of
 from sequencer.cli.service_target import name_after
+from sequencer.cli.store_option import stores_of
 from sequencer.errors import ConfigError
 from sequencer.types import Position
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from sequencer.replay import RecordedLog, ReplayReport
     from sequencer.state_machine import Kernel
 
+_ID_MAX = 2**32 - 1
 _Watcher = Callable[[str, Position], None]
 
 COMMAND_EPILOG = EPILOG.removesuffix(".") + "; 6 this code and the log differ."
@@ -63,8 +65,10 @@ def replay(
         int | None,
         typer.Option(
             "--version",
-            help="Service version whose outputs are compared. Default: 1; without --log, that of `sequencer dev`.",
+            help="Service version whose outputs are compared. Default: that of the snapshot, or 1; without "
+            "--log, that of `sequencer dev`.",
             min=1,
+            max=_ID_MAX,
         ),
     ] = None,
     from_position: Annotated[
@@ -88,7 +92,12 @@ def replay(
     ] = None,
     state: Annotated[
         Path | None,
-        typer.Option("--state", help="State directory of a replica with snapshots; opened read-only."),
+        typer.Option(
+            "--state",
+            help="State directory of a replica with snapshots; opened read-only.",
+            exists=True,
+            file_okay=False,
+        ),
     ] = None,
     shadow: Annotated[
         bool,
@@ -103,11 +112,13 @@ def replay(
     ] = True,
     bad_input: BadInputOption = "skip",
     previous: PreviousOption = None,
+    stores: LogStoresOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Run recorded traffic through state machines, and compare their outputs with the log, byte for byte.
 
     The command reads the log from a node's disk, whether the node is running or not, and changes nothing.
+    The log from before a trim or a restore is read from the stores, unless a snapshot in --state replaces it.
     """
     policy = policy_of(bad_input)
     # Import the SDK only here: it loads slowly, and other commands do not need it.
@@ -115,19 +126,32 @@ def replay(
     from sequencer.service import load_python_machines, service_id
     from sequencer.service.previous_code import load_previous
 
-    found, to_position = RecordedLog(log or DEV_LOG), inspection.position(to_position)
+    found, to_position = (
+        RecordedLog(log or DEV_LOG, stores=stores_of(stores, None) or None),
+        inspection.position(to_position),
+    )
     kernels: list[Kernel] = []
     classes = load_python_machines(machines)
     collect_rarely()
     begin = None if from_position is None else Position(from_position)
     until = None if to_position is None else Position(to_position)
+    if begin is not None and until is not None and begin > until:
+        raise typer.BadParameter(f"--from {begin} lies after the end of the replay at {until}.")
+    latest = begin
+    if inspection.is_wanted:
+        # Only the state at the end counts. But a snapshot of a diverged replica may have the difference already.
+        begin = None if begin == until else begin
+        if latest is None and inspection.diverged is None:
+            latest = found.synced if until is None else until
     with _watching(found, until) as watch:
         if service is None:
-            number, name = _choose_service(found, until, name_after(classes), watch)
+            number, name = _choose_service(found, until, name_after(classes), state, watch)
         else:
-            is_id = service.isascii() and service.isdigit()
+            is_id = service.isascii() and service.isdigit() and len(service) <= 10 and int(service) <= _ID_MAX
             number, name = int(service) if is_id else service_id(service), service
-        snapshot = None if state is None else choose_snapshot(state, found, service=number, at_most=begin)
+        snapshot = None if state is None else choose_snapshot(state, found, service=number, at_most=latest)
+        if version is None and snapshot is not None:
+            version = snapshot.head.version
         replayer = Replayer(
             classes,
             service=number,
@@ -148,11 +172,9 @@ def replay(
         )
     if inspection.is_wanted:
         if report.difference is not None:
-            sys.stderr.write(f"This code differs from the log at {report.difference.position}.\n")
+            print_note(f"This code differs from the log at {report.difference.position}.")
         elif not all(share.is_own for share in report.epochs) and not previous:
-            sys.stderr.write(
-                "Another version answered a part of this log, so it may have had another state.\n"
-            )
+            print_note("Another version answered a part of this log, so it may have had another state.")
         inspection.run(kernels[0], found, output)
         return
     if output is Output.JSON:
@@ -163,9 +185,15 @@ def replay(
 
 
 def _choose_service(
-    log: "RecordedLog", until: Position | None, expected: str, watch: _Watcher
+    log: "RecordedLog", until: Position | None, expected: str, state: Path | None, watch: _Watcher
 ) -> tuple[int, str]:
     """Return id and name of the service to replay if no option names it."""
+    from sequencer.replay._start_point import SNAPSHOT_ADVICE, read_snapshots
+
+    if log.start > 0 and state is not None and (snapshots := read_snapshots(state)):
+        # The registration may have gone with the start of the log.
+        return snapshots[0].head.service, snapshots[0].head.name
+    log.earlier.require(Position(0), SNAPSHOT_ADVICE)
     names = log.services(until=until, on_progress=lambda position: watch("services", position))
     found = [item for item in names.items() if len(names) == 1 or item[1] == expected]
     if len(found) == 1:

@@ -1,6 +1,7 @@
 """Options of `sequencer replay` that examine the state at one position, instead of comparing the whole log."""
 
 import sys
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -9,8 +10,9 @@ import msgspec
 import typer
 
 from sequencer.cli.exits import ExitCode, FailedError
-from sequencer.cli.output import Output, print_json, print_text
-from sequencer.cli.typed_messages import import_types, load_message_class, parse_message
+from sequencer.cli.json_messages import parse_message
+from sequencer.cli.output import Output, print_json, print_note, print_text
+from sequencer.cli.typed_messages import load_message_class, machine_types
 
 if TYPE_CHECKING:
     from sequencer.replay import RecordedLog
@@ -46,7 +48,10 @@ class Inspection:
     break_at: Annotated[
         int | None,
         typer.Option(
-            "--break-at", metavar="POSITION", help="Start the debugger in the handler of this input.", min=0
+            "--break-at",
+            metavar="POSITION",
+            help="Start the debugger in the handler of this input.",
+            min=0,
         ),
     ] = None
     test_at: Annotated[
@@ -97,20 +102,19 @@ class Inspection:
 
 def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:
     from sequencer.client.messages import encode_message
+    from sequencer.state_machine.json_values import json_fields, json_value
     from sequencer.state_machine.log_time import to_datetime
 
     query = encode_message(parse_message(load_message_class(message), fields))
     schema_id, version, position, payload = kernel.answer(*query)
-    types = import_types([message.partition(":")[0], *(type(one).__module__ for one in kernel.machines)])
+    types = machine_types([message.partition(":")[0], *(type(one).__module__ for one in kernel.machines)])
     if output is Output.JSON:
         known = types.decode(schema_id, version, payload)
-        value = msgspec.msgpack.decode(payload) if known is None else msgspec.structs.asdict(known)
+        value = json_value(msgspec.Raw(payload)) if known is None else json_fields(known)
         print_json({"answer": value, "position": position, "time_ns": kernel.time_ns})
     else:
         print_text(types.show(schema_id, version, payload))
-        sys.stderr.write(
-            f"State before position {position}, as of {to_datetime(kernel.time_ns).isoformat()}.\n"
-        )
+        print_note(f"State before position {position}, as of {to_datetime(kernel.time_ns).isoformat()}.")
 
 
 def _debug(kernel: "Kernel", frame: bytes) -> None:
@@ -166,15 +170,24 @@ def _write_test(kernel: "Kernel", frame: bytes) -> None:
         check=check,
     )
     test = Path(f"test_input_{kernel.position}.py")
-    try:
-        with test.open("x", encoding="utf-8") as file:
-            file.write(text)
-        test.with_suffix(".incident").write_bytes(msgspec.msgpack.encode(incident))
-    except OSError as error:
-        raise FailedError(f"{error.filename} cannot be written: {error.strerror}.") from error
-    print_text(
-        f"Wrote {test} and {test.with_suffix('.incident')}, which contains the whole state of the service."
-    )
+    data = test.with_suffix(".incident")
+    _create_all({test: text.encode(), data: msgspec.msgpack.encode(incident)})
+    print_text(f"Wrote {test} and {data}, which contains the whole state of the service.")
+
+
+def _create_all(files: dict[Path, bytes]) -> None:
+    """Create all of these files or none, and replace no file."""
+    with ExitStack() as undo:
+        for path, content in files.items():
+            try:
+                with path.open("xb") as file:
+                    undo.callback(path.unlink)
+                    file.write(content)
+            except FileExistsError as error:
+                raise FailedError(f"{path} exists. Rename or remove it, and repeat the command.") from error
+            except OSError as error:
+                raise FailedError(f"{path} cannot be written: {error.strerror}.") from error
+        undo.pop_all()
 
 
 def _compare(kernel: "Kernel", path: Path, output: Output) -> None:
@@ -186,6 +199,8 @@ def _compare(kernel: "Kernel", path: Path, output: Output) -> None:
         print_json({"position": kernel.position, "differences": found})
     else:
         verdict = "differs from the replay:" if found else "equals the replay."
-        print_text("\n  ".join([f"At {kernel.position}, the state of the replica {verdict}", *found]))
+        print_text(
+            f"At {kernel.position}, the state of the replica {verdict}", *(f"  {one}" for one in found)
+        )
     if found:
         raise typer.Exit(ExitCode.DIFFERENT)

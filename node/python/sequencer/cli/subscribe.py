@@ -6,23 +6,11 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.frames import HEADLINE, KINDS, learn_names, print_frames
+from sequencer.cli.frame_filter import HEARTBEAT, FrameFilter
+from sequencer.cli.frames import HEADLINE, learn_names, print_frames
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
-from sequencer.types import FrameKind
-
-
-def parse_kind(name: str | FrameKind) -> FrameKind:
-    """Return the frame kind with this name.
-
-    Raises:
-        typer.BadParameter: No kind has this name.
-    """
-    try:
-        return name if isinstance(name, FrameKind) else KINDS[name]
-    except KeyError:
-        raise typer.BadParameter(f"{name!r} is not a frame kind. Valid kinds: {', '.join(KINDS)}.") from None
 
 
 def subscribe(
@@ -50,13 +38,25 @@ def subscribe(
         ),
     ] = True,
     kind: Annotated[
-        list[FrameKind] | None,
+        list[str] | None,
         typer.Option(
             "--kind",
-            parser=parse_kind,
             metavar="KIND",
-            help="Print only frames of this kind, such as `message`; may be repeated.",
+            help="Print only frames of this kind, such as `message`; may be repeated. The heartbeats of gateways count "
+            f"as `{HEARTBEAT}`.",
         ),
+    ] = None,
+    classes: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--class",
+            metavar="CLASS|SCHEMA",
+            help="Print only messages of this class of --types, or with this schema id; may be repeated.",
+        ),
+    ] = None,
+    services: Annotated[
+        list[str] | None,
+        typer.Option("--service", metavar="NAME", help="Print only frames of this service; may be repeated."),
     ] = None,
     types: TypesOption = None,
     output: OutputOption = Output.TEXT,
@@ -68,8 +68,8 @@ def subscribe(
     if from_end and from_position is not None:
         raise typer.BadParameter("--from and --from-end cannot be combined.")
     start = None if from_end else from_position or 0
-    kinds = frozenset(kind) if kind else None
     left, known = count, load_types(types)
+    wanted = FrameFilter(kind or (), classes or (), services or (), known)
     end_with_reader()
     if output is Output.TEXT and sys.stdout.isatty():
         sys.stdout.write(f"{HEADLINE}\n")
@@ -80,7 +80,7 @@ def subscribe(
         ):
             for batch in batches:
                 learn_names(frames := batch.frames(), known)
-                frames = [frame for frame in frames if kinds is None or frame.kind in kinds][:left]
+                frames = list(filter(wanted.matches, frames))[:left]
                 print_frames(frames, output, known)
                 if left is not None:
                     left -= len(frames)

@@ -5,15 +5,17 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.console import Console
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.log_options import LogStoresOption
+from sequencer.cli.output import Output, OutputOption, print_json, print_table, print_text
+from sequencer.cli.store_option import stores_of
 from sequencer.cli.target import AdminAccess, ask_all
+from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.errors import ConfigError
 from sequencer.types import Position
 
 _UNITS_S = {"ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_WIDE = 10_000
 
 
 def parse_within(text: str | float) -> float:
@@ -22,7 +24,7 @@ def parse_within(text: str | float) -> float:
     Raises:
         typer.BadParameter: The text is not a duration.
     """
-    found = re.fullmatch(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h)?", str(text))
+    found = re.fullmatch(r"(\d{1,12}(?:\.\d+)?)\s*(ms|s|m|h)?", str(text))
     if found is None:
         raise typer.BadParameter(f"{text!r} is not a duration. Write 500ms, 10s, 5m or 1h.")
     return float(found[1]) * _UNITS_S[found[2] or "s"]
@@ -31,7 +33,11 @@ def parse_within(text: str | float) -> float:
 def trace(
     position: Annotated[
         int,
-        typer.Argument(metavar="POSITION", help="Position of the frame, as other commands print it.", min=0),
+        typer.Argument(
+            metavar="POSITION",
+            help="Position of the frame, as other commands print it.",
+            min=0,
+        ),
     ],
     admin: AdminAccess,
     access: ClusterAccess,
@@ -54,14 +60,8 @@ def trace(
         ),
     ] = 10.0,
     effects: Annotated[int, typer.Option("--effects", help="Limit for the number of effects.", min=1)] = 1000,
-    types: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--types",
-            metavar="MODULE",
-            help="Module with message classes for decoding payloads; may be repeated.",
-        ),
-    ] = None,
+    types: TypesOption = None,
+    stores: LogStoresOption = None,
     name: Annotated[
         list[str] | None,
         typer.Option(
@@ -77,18 +77,26 @@ def trace(
     effect.
     """
     # Import the SDK only here: it loads slowly, and other commands do not need it.
-    from sequencer.cli.watching.messages import MessageTypes, load_types
-    from sequencer.cli.watching.sources import ClusterSource, DirectorySource
+    from sequencer.cli.log_directory import LogDirectory
+    from sequencer.cli.watching.sources import ClusterSource
     from sequencer.cli.watching.trace import make_trace
     from sequencer.cli.watching.tree_view import notes, to_tree
     from sequencer.service import service_id
+    from sequencer.state_machine.message_types import MessageTypes
 
-    known = load_types(types) if types else MessageTypes()
-    names = {service_id(one): one for one in name or ()}
+    known = load_types(types) or MessageTypes()
+    if types and not known.classes:
+        raise ConfigError(f"{', '.join(types)} contains no class with @message.", path="types")
+    names = known.services | {service_id(one): one for one in name or ()}
     wanted, within_ns = Position(position), round(within * 1e9)
     if log is not None:
         found = make_trace(
-            DirectorySource(log), wanted, known, names, within_ns=within_ns, effects_max=effects
+            LogDirectory(log, stores_of(stores, None) or None),
+            wanted,
+            known,
+            names,
+            within_ns=within_ns,
+            effects_max=effects,
         )
     else:
         if admin.node or not access.connect:
@@ -100,10 +108,7 @@ def trace(
     if output is Output.JSON:
         print_json(found)
         return
-    console = Console(highlight=False)
-    if not console.is_terminal:
-        console = Console(highlight=False, width=_WIDE)
-    console.print(to_tree(found))
+    print_table(to_tree(found))
     for line in notes(found, within):
         print_text(line)
 

@@ -1,9 +1,8 @@
-"""Message classes on the command line: `--types` for output, and `MODULE:CLASS` with JSON for input.
+"""Message classes on the command line: `--types` for output, and `MODULE:CLASS` for input.
 
 The functions import the SDK when they need it, because it loads slowly.
 """
 
-import sys
 import tomllib
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -13,6 +12,7 @@ import typer
 
 from sequencer._text_files import EncodingError, read_text_file
 from sequencer.cli.exits import FailedError
+from sequencer.cli.output import print_note
 from sequencer.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def load_types(names: list[str] | None) -> "MessageTypes | None":
     except ConfigError as error:
         if names:
             raise
-        sys.stderr.write(f"Messages are not decoded. {error}\n")
+        print_note(f"Messages are not decoded. {error}")
         return None
 
 
@@ -59,6 +59,16 @@ def import_types(names: list[str]) -> "MessageTypes":
     return types
 
 
+def machine_types(modules: list[str]) -> "MessageTypes":
+    """Return the message classes in the modules of state machines, and those of the project."""
+    types = import_types(modules)
+    if (project := load_types(None)) is not None:
+        for struct in project.classes.values():
+            types.add(struct)
+        types.services |= project.services
+    return types
+
+
 def load_message_class(name: str) -> type[msgspec.Struct]:
     """Import a class that is named as `module:Class`."""
     from sequencer.service import load_class
@@ -67,28 +77,6 @@ def load_message_class(name: str) -> type[msgspec.Struct]:
     if not issubclass(found, msgspec.Struct):
         raise FailedError(f"{name} is not a message class, because it is not a msgspec.Struct.")
     return found
-
-
-def parse_message(struct: type[msgspec.Struct], text: str | bytes) -> msgspec.Struct:
-    """Create a message from a JSON object. Fields are given by name, even if the struct is encoded as an array.
-
-    Raises:
-        typer.BadParameter: The text does not match the class.
-    """
-    fields, values, where = {one.encode_name: one for one in msgspec.structs.fields(struct)}, {}, ""
-    try:
-        for name, raw in msgspec.json.decode(text, type=dict[str, msgspec.Raw]).items():
-            if name not in fields:
-                raise msgspec.ValidationError(f"the class has no field {name!r}")
-            where = f"{name}: "
-            values[fields[name].name] = msgspec.json.decode(raw, type=fields[name].type)
-            where = ""
-        message = struct(**values)
-        # An int that exceeds 64 bits fails only here.
-        msgspec.msgpack.encode(message)
-    except (msgspec.MsgspecError, TypeError, ValueError, OverflowError) as error:
-        raise typer.BadParameter(f"the fields do not match {struct.__qualname__}: {where}{error}.") from None
-    return message
 
 
 def _project_types() -> list[str]:

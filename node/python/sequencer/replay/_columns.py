@@ -1,18 +1,21 @@
 """Arrow columns for the fields of a message class.
 
-Numbers, text, bytes, times, lists and structs keep their types. Decimals, UUIDs and enums become text, so that no digit
-is lost. Any other type becomes JSON text.
+Numbers, text, bytes, dates, lists and structs keep their types. Decimals, UUIDs, enums and times of day become text, so
+that no digit and no offset is lost. Any other type becomes JSON text.
+Invariant: a value keeps its meaning in its column, or the conversion fails and names the field.
 """
 
 from collections.abc import Callable
+from datetime import datetime, time
 from operator import attrgetter
 from typing import Any
 
 import msgspec
 import pyarrow as pa
-from msgspec import inspect
+from msgspec import UNSET, inspect
 
-from sequencer.errors import RejectedError
+from sequencer.errors import ConfigError, RejectedError
+from sequencer.state_machine.json_values import json_value
 
 Convert = Callable[[Any], object]
 
@@ -22,27 +25,38 @@ _PLAIN = {
     inspect.FloatType: pa.float64(),
     inspect.StrType: pa.string(),
     inspect.BytesType: pa.binary(),
-    inspect.DateTimeType: pa.timestamp("us", "UTC"),
+    inspect.ByteArrayType: pa.binary(),
+    inspect.MemoryViewType: pa.binary(),
     inspect.DateType: pa.date32(),
     inspect.TimeDeltaType: pa.duration("us"),
 }
+_TOO_LARGE = (
+    "it has an int of 2**63 or more; declare it as Annotated[int, msgspec.Meta(ge=0)] for an unsigned column"
+)
 
 
 class Columns:
-    """Converter for one message class."""
+    """Converter for one message class.
+
+    Raises:
+        ConfigError: The type of a field cannot be resolved.
+    """
 
     def __init__(self, struct: type[msgspec.Struct]) -> None:
         self.struct = struct
-        self._fields = {
-            one.name: _column(inspect.type_info(one.type), (struct,))
-            for one in msgspec.structs.fields(struct)
-        }
+        try:
+            infos = {one.name: inspect.type_info(one.type) for one in msgspec.structs.fields(struct)}
+        except (NameError, TypeError) as error:
+            raise ConfigError(
+                f"The fields of {struct.__qualname__} have no valid types: {error}.", path="types"
+            ) from error
+        self._fields = {name: _column(info, (struct,)) for name, info in infos.items()}
 
     def of(self, messages: list[msgspec.Struct | None]) -> dict[str, pa.Array]:
         """Return one array for each field.
 
         Raises:
-            RejectedError: An int does not fit its column.
+            RejectedError: A value does not fit its column.
         """
         arrays = {}
         for name, (kind, convert) in self._fields.items():
@@ -50,14 +64,17 @@ class Columns:
                 values = list(map(attrgetter(name), messages))
             except AttributeError:
                 values = [getattr(one, name, None) for one in messages]
+            if convert is None:
+                values = [None if one is UNSET else one for one in values]
             try:
                 arrays[name] = pa.array(
                     values if convert is None else [_apply(convert, one) for one in values], kind
                 )
-            except OverflowError as error:
+            except (pa.ArrowException, OverflowError, ValueError, TypeError, AttributeError) as error:
+                why = _TOO_LARGE if isinstance(error, OverflowError) and "int64" in str(kind) else error
                 raise RejectedError(
-                    f"{self.struct.__qualname__}.{name} contains an int of 2**63 or more. Declare it as "
-                    "Annotated[int, msgspec.Meta(ge=0)] for an unsigned column."
+                    f"{self.struct.__qualname__}.{name} does not fit a column of {kind}: {why}. A field of the type "
+                    "`typing.Any` becomes JSON text, which holds every value."
                 ) from error
         return arrays
 
@@ -67,14 +84,23 @@ def _column(info: inspect.Type, outer: tuple[type, ...]) -> tuple[pa.DataType, C
     match info:
         case inspect.Metadata():
             return _column(info.type, outer)
-        case inspect.IntType(ge=int(least)) if least >= 0:
+        case inspect.IntType(ge=int(least)) | inspect.IntType(gt=int(least)) if least >= 0:
             return pa.uint64(), None
         case _ if type(info) in _PLAIN:
             return _PLAIN[type(info)], None
-        case inspect.DecimalType() | inspect.UUIDType() | inspect.LiteralType():
+        case inspect.DateTimeType(tz=False):
+            return pa.timestamp("us"), None
+        case inspect.DateTimeType():
+            return pa.timestamp("us", "UTC"), _with_zone
+        case inspect.TimeType():
+            return pa.string(), time.isoformat
+        case inspect.DecimalType() | inspect.UUIDType():
             return pa.string(), str
+        case inspect.LiteralType() if len(kinds := set(map(type, info.values))) == 1:
+            return _column(inspect.type_info(kinds.pop()), outer)
         case inspect.EnumType():
-            return pa.string(), attrgetter("name")
+            # A flag without a member has no name.
+            return pa.string(), lambda member: member.name or str(member.value)
         case inspect.UnionType(types=(one, inspect.NoneType()) | (inspect.NoneType(), one)):
             return _column(one, outer)
         case inspect.ListType() | inspect.VarTupleType():
@@ -86,8 +112,19 @@ def _column(info: inspect.Type, outer: tuple[type, ...]) -> tuple[pa.DataType, C
                 name: _apply(convert, getattr(value, name)) for name, (_, convert) in fields.items()
             }
         case _:
-            return pa.string(), lambda value: msgspec.json.encode(value).decode()
+            return pa.string(), lambda value: msgspec.json.encode(json_value(value)).decode()
+
+
+def _with_zone(moment: datetime) -> datetime:
+    if moment.tzinfo is None:
+        raise ValueError(
+            f"{moment} has no time zone; declare it as Annotated[datetime, msgspec.Meta(tz=False)] for a column "
+            "without one"
+        )
+    return moment
 
 
 def _apply(convert: Convert | None, value: object) -> object:
-    return value if convert is None or value is None else convert(value)
+    if value is None or value is UNSET:
+        return None
+    return value if convert is None else convert(value)

@@ -3,25 +3,30 @@
 A replay reads the log twice. The first pass, the survey, runs in native code: it verifies every frame and extracts
 frames of a few kinds. It finds the end of the log, its terms, and the frames about one service. The second pass returns
 the frames. It verifies them again only above the commit position, where the node may still replace them.
+The log before the start of the disk comes from object stores; see `_earlier_log`.
 """
 
+import logging
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
-from uuid import UUID
 
 import msgspec
 
 from sequencer._native import Frame, read_log, scan_log
 from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.replay._earlier_log import EarlierLog, Part
 from sequencer.replay._segment_files import SegmentFiles
-from sequencer.replay.log_records import read_segments, read_start, read_watermark
+from sequencer.replay.log_records import cluster_of, read_segments, read_start, read_watermark
 from sequencer.types import FrameKind, Position, Term
 
 if TYPE_CHECKING:
     import pyarrow
+
+_LOG = logging.getLogger(__name__)
 
 PART_BYTES = 1 << 18
 """Approximate size of a part.
@@ -41,13 +46,15 @@ _KINDS = (
 )
 
 
-class Part(NamedTuple):
-    """Complete, consecutive frames of the log."""
+class _Scanned(NamedTuple):
+    """One step of a survey."""
 
-    at: Position
     previous_term: Term
-    """Term of the frame before the first one."""
-    frames: bytes
+    frames: list[Frame]
+    """Only those of `_KINDS`."""
+    frame_count: int
+    part_ends: list[Position]
+    end: Position
 
 
 class Survey(NamedTuple):
@@ -65,7 +72,7 @@ class Survey(NamedTuple):
     names: dict[int, str]
     """Names by id of all services that are registered in this part of the log."""
     part_ends: list[Position]
-    """End positions of the parts in which the log is read. Each part lies within one segment."""
+    """End positions of the parts in which the disk is read. Each part lies within one segment."""
 
     def of(self, kind: FrameKind) -> list[Frame]:
         """Return the frames of one kind."""
@@ -73,14 +80,17 @@ class Survey(NamedTuple):
 
 
 class RecordedLog:
-    """The log in a node's data directory.
+    """The log in a node's data directory, and in object stores before the start of that directory.
 
     Args:
         path: The data directory, or the directory `log` in it.
+        stores: URLs of the stores with the log from before a trim or a restore. The default is those of
+            `sequencer dev` for one of its nodes, and none otherwise.
 
     Attributes:
         path: The directory `log`.
-        start: First position of the log; above 0 after it was trimmed.
+        start: First position on the disk; above 0 after a trim or a restore.
+        earlier: The log before `start`.
         synced: Position up to which the log was on disk when the node last recorded it.
         committed: Last recorded commit position. More of the log may be committed.
         cluster: UUID of the cluster; None if no valid header contains it.
@@ -90,7 +100,7 @@ class RecordedLog:
         CorruptionError: The record of the log's first position is damaged.
     """
 
-    def __init__(self, path: str | Path) -> None:
+    def __init__(self, path: str | Path, *, stores: Sequence[str] | None = None) -> None:
         path = Path(path)
         self.path = path = path / "log" if (path / "log").is_dir() else path
         try:
@@ -111,13 +121,13 @@ class RecordedLog:
         self.start, self._start_term = start
         self.synced = watermark.synced if watermark else self.start
         self.committed = watermark.committed if watermark else self.start
-        clusters = {segment.cluster for segment in self._segments if segment.cluster is not None}
-        self.cluster = str(UUID(bytes=clusters.pop())) if len(clusters) == 1 else None
+        self.cluster = cluster_of(self._segments)
+        self.earlier = EarlierLog(path, cluster=self.cluster, end=self.start, stores=stores)
 
     def services(
         self, *, until: Position | None = None, on_progress: Callable[[Position], None] = lambda _: None
     ) -> dict[int, str]:
-        """Return the services that are registered in the log: their names by id.
+        """Return the services that are registered in the whole log: their names by id.
 
         Args:
             until: As in `survey`.
@@ -127,7 +137,7 @@ class RecordedLog:
             ConfigError: As `survey`.
             CorruptionError: As `survey`.
         """
-        return self.survey(0, begin=self.start, until=until, on_progress=on_progress).names
+        return self.survey(0, begin=Position(0), until=until, on_progress=on_progress).names
 
     def survey(
         self,
@@ -145,14 +155,38 @@ class RecordedLog:
             on_progress: Called with the position up to which the log was scanned.
 
         Raises:
-            ConfigError: No frame begins at `begin`, or none ends at `until`.
+            ConfigError: No frame begins at `begin`, or none ends at `until`, or `begin` lies before the disk and no
+                store has the log from there on.
             CorruptionError: Frames that the node has acknowledged are damaged.
         """
         terms: list[tuple[Position, Term]] = []
         frames: list[Frame] = []
         names: dict[int, str] = {}
         part_ends: list[Position] = []
-        count = 0
+        count, end = 0, begin
+        for step in chain(self._scan_stores(begin, until), self._scan_disk(max(begin, self.start), until)):
+            terms = terms or [(begin, step.previous_term)]
+            part_ends += step.part_ends
+            count, end = count + step.frame_count, step.end
+            for frame in step.frames:
+                if frame.kind == FrameKind.NEW_TERM:
+                    terms.append((frame.at, frame.term))
+                elif frame.source_id == service:
+                    frames.append(frame)
+                if frame.kind == FrameKind.SERVICE_REGISTRATION:
+                    names[frame.source_id] = frame.payload[32:].decode()
+            on_progress(end)
+        return Survey(begin, end, count, terms, frames, names, part_ends)
+
+    def _scan_stores(self, begin: Position, until: Position | None) -> Iterator[_Scanned]:
+        for part in self.earlier.parts(begin, until):
+            frames = part.decode()
+            found = [frame for frame in frames if _KINDS >> frame.kind & 1]
+            yield _Scanned(part.previous_term, found, len(frames), [], part.end)
+
+    def _scan_disk(self, begin: Position, until: Position | None) -> Iterator[_Scanned]:
+        if until is not None and until < self.start:
+            return
         position, term = self._before(begin)
         while until is None or position < until:
             limit = _SCAN_BYTES
@@ -162,34 +196,22 @@ class RecordedLog:
                 # check below fails.
                 limit = min(limit, bound - position)
             try:
-                found, scanned, ends, term_after = scan_log(
+                found, count, ends, term_after = scan_log(
                     self.path, position, term, limit, PART_BYTES, _KINDS
                 )
             except CorruptionError as error:
-                self._check_end(position, error)
+                self._check_end(position, str(error))
                 break
             if not ends:
+                self._check_end(position, "a segment is missing.")
                 break
-            position_after = ends[-1]
             if position < begin:
-                self._check_boundary(begin, position_after, "begins")
-                position, term = position_after, term_after
-                continue
-            if not terms:
-                terms.append((position, term))
-            position, term = position_after, term_after
-            part_ends += ends
-            count += scanned
-            for frame in found:
-                if frame.kind == FrameKind.NEW_TERM:
-                    terms.append((frame.at, frame.term))
-                elif frame.source_id == service:
-                    frames.append(frame)
-                if frame.kind == FrameKind.SERVICE_REGISTRATION:
-                    names[frame.source_id] = frame.payload[32:].decode()
-            if until is not None:
-                self._check_boundary(until, position, "ends")
-            on_progress(position)
+                self._check_boundary(begin, ends[-1], "begins")
+            else:
+                if until is not None:
+                    self._check_boundary(until, ends[-1], "ends")
+                yield _Scanned(term, found, count, ends, ends[-1])
+            position, term = ends[-1], term_after
         if position < begin:
             raise ConfigError(
                 f"The log in {self.path} ends at {position}, before {begin}. Use the data of a node with a longer log, "
@@ -201,15 +223,16 @@ class RecordedLog:
                 f"The log in {self.path} ends at {position}, before {until}. Use the data of a node with a longer log.",
                 path="to",
             )
-        return Survey(begin, position, count, terms or [(begin, term)], frames, names, part_ends)
+        yield _Scanned(term, [], 0, [], position)
 
     def parts(self, survey: Survey) -> Iterator[Part]:
-        """Read the surveyed part of the log in parts, each within one segment.
+        """Read the surveyed part of the log in parts, each within one segment or one stored object.
 
         Raises:
             StorageError: The node has truncated or trimmed the log meanwhile, or the log cannot be read.
         """
-        position = survey.begin
+        yield from self.earlier.parts(survey.begin, survey.end)
+        position = max(survey.begin, self.start)
         starts = [at for at, _ in survey.terms]
         with SegmentFiles(self.path, [segment.base for segment in self._segments]) as files:
             for end in survey.part_ends:
@@ -228,23 +251,35 @@ class RecordedLog:
                 yield Part(position, term, frames)
                 position = end
 
-    def to_arrow(self, *messages: type[msgspec.Struct]) -> "pyarrow.Table":
+    def to_arrow(self, *messages: type[msgspec.Struct], begin: int = 0) -> "pyarrow.Table":
         """Return the committed messages and outputs of these classes, one row each, in the order of the log.
 
         The columns are `position`, `time`, `cause` and `source_id`, and then the fields of the class. With several
-        classes, each one is a column of structs, and `type` names the filled one. Older versions are upcast. The fields
-        of a message that cannot be decoded are null.
+        classes, each one is a column of structs, and `type` names the filled one. Older versions are upcast.
+
+        Two cases log a warning: a message cannot be decoded, so that its fields are null; or the disk has such messages
+        after `committed`, which are left out.
+
+        Args:
+            begin: Position of the first frame to read.
 
         Raises:
-            ConfigError: pyarrow is not installed, or no message class is given.
+            ConfigError: pyarrow is not installed, no message class is given, or as `survey`.
+            RejectedError: A value would lose its meaning in its column.
             CorruptionError, StorageError: As `survey` and `parts`.
         """
-        return self._batches(messages).read_all()
+        return self._batches(messages, Position(begin)).read_all()
 
-    def to_parquet(self, path: str | Path, *messages: type[msgspec.Struct]) -> int:
-        """Write the table of `to_arrow` to a file, with bounded memory. Return the number of rows."""
-        batches = self._batches(messages)
-        from sequencer.replay._tables import write_parquet
+    def to_parquet(self, path: str | Path, *messages: type[msgspec.Struct], begin: int = 0) -> int:
+        """Write the table of `to_arrow` to a file, with bounded memory. Return the number of rows.
+
+        Raises:
+            StorageError: The file exists, and is neither empty nor an earlier export.
+            OSError: The file cannot be written.
+            As `to_arrow`.
+        """
+        batches = self._batches(messages, Position(begin))
+        from sequencer.replay._parquet_file import write_parquet
 
         return write_parquet(Path(path), batches)
 
@@ -254,32 +289,41 @@ class RecordedLog:
         Raises:
             ConfigError: No frame begins there.
         """
-        base, _ = self._before(position)
-        term = self.survey(0, begin=base, until=position).terms[-1][1]
-        try:
-            return read_log(self.path, position, term, 1)
-        except CorruptionError as error:
-            raise ConfigError(
-                f"The log in {self.path} has no frame at {position}.", path="position"
-            ) from error
+        if position < self.start:
+            part = next(self.earlier.parts(position))
+            frame = part.frames and part.frames[: part.decode()[0].end - position]
+        else:
+            term = self.survey(0, begin=position, until=position).terms[-1][1]
+            try:
+                frame = read_log(self.path, position, term, 1)
+            except CorruptionError:
+                frame = b""
+        if not frame:
+            raise ConfigError(f"The log in {self.path} has no frame at {position}.", path="position")
+        return frame
 
-    def _batches(self, messages: tuple[type[msgspec.Struct], ...]) -> "pyarrow.RecordBatchReader":
+    def _batches(
+        self, messages: tuple[type[msgspec.Struct], ...], begin: Position
+    ) -> "pyarrow.RecordBatchReader":
         if find_spec("pyarrow") is None:
             raise ConfigError("Tables need pyarrow. Install it: `pip install pyarrow`.", path="pyarrow")
         if not messages:
             raise ConfigError("Name at least one message class.", path="messages")
-        from sequencer.replay._tables import read_batches
+        from sequencer.replay._tables import count_rows, read_batches
 
-        survey = self.survey(0, begin=self.start, until=max(self.start, self.committed))
-        return read_batches(self.parts(survey), messages)
+        stored, first = self.earlier.parts(begin), max(begin, self.start)
+        survey = self.survey(0, begin=first, until=max(first, self.committed))
+        if newer := count_rows(self.parts(self.survey(0, begin=survey.end)), messages):
+            _LOG.warning(
+                "The newest %d of these messages are left out, because the node has recorded its commit position only "
+                "up to %d. It does so with its next write, and when it stops.",
+                newer,
+                self.committed,
+            )
+        return read_batches(chain(stored, self.parts(survey)), messages)
 
     def _before(self, position: Position) -> tuple[Position, Term]:
-        """Return the nearest known frame start at or before a position, and the term before it."""
-        if position < self.start:
-            raise ConfigError(
-                f"Position {position} was trimmed: the log in {self.path} begins at {self.start}.",
-                path="from",
-            )
+        """Return the nearest known frame start at or before a position on the disk, and the term before it."""
         found = (self.start, self._start_term)
         for segment in self._segments:
             if self.start <= segment.base <= position and segment.term_before is not None:
@@ -294,15 +338,15 @@ class RecordedLog:
                 path=path,
             )
 
-    def _check_end(self, position: Position, error: CorruptionError) -> None:
+    def _check_end(self, position: Position, why: str) -> None:
         """Raise an error if the invalid frame was acknowledged. Otherwise the log ends there."""
         if position >= self.synced:
             return
         raise CorruptionError(
             f"The log in {self.path} is damaged at {position}, although this node had acknowledged it up to "
-            f"{self.synced}. Use the data directory of another node. Details: {error}",
+            f"{self.synced}. Use the data directory of another node. Details: {why}",
             position=position,
-        ) from error
+        )
 
     def _changed(self, position: Position) -> StorageError:
         return StorageError(

@@ -9,6 +9,7 @@ from sequencer.replay._recorded_log import RecordedLog
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._run import Run, Watcher
 from sequencer.replay._shadow import ShadowKernel
+from sequencer.replay._start_point import SNAPSHOT_ADVICE
 from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
 from sequencer.types import FrameKind, Position
 
@@ -88,20 +89,15 @@ class Replayer:
             Result of the replay. A difference is not an error.
 
         Raises:
-            ConfigError: The log does not contain the service, begins after the start of the replay, ends before
-                `compare_from`, or has no frame that ends at `until`.
+            ConfigError: The log does not contain the service, begins after the start of the replay in spite of its
+                stores, ends before `compare_from`, or has no frame that ends at `until`.
             CorruptionError: The log or the snapshot is damaged.
             StorageError: The log cannot be read, or its node has changed it meanwhile.
             RejectedError: The snapshot belongs to another service, or is not compatible with this version.
             MisuseError: The snapshot does not fit the state machines.
         """
-        begin = log.start if snapshot is None else self._make_kernel(snapshot, frozenset()).position
-        if snapshot is None and log.start > 0:
-            raise ConfigError(
-                f"The log in {log.path} begins at {log.start}, because the part before it was trimmed. Pass the state "
-                "directory of a replica, so that the replay can start from a snapshot.",
-                path="state",
-            )
+        begin = Position(0) if snapshot is None else self._make_kernel(snapshot, frozenset()).position
+        log.earlier.require(begin, SNAPSHOT_ADVICE)
         survey = log.survey(
             self._service,
             begin=begin,

@@ -159,6 +159,9 @@ class Run:
 
     def _apply(self, frames: bytes, at: Position) -> None:
         kernel, upto = self.kernel, Position(at + len(frames))
+        if not frames:
+            # The cluster was restored here.
+            kernel.pass_over(at)
         kernel.apply_frames(frames, at)
         self._note_epoch()
         if at < self._compare_from:

@@ -1,5 +1,6 @@
 """Chooses the start of a replay: a snapshot of a replica, or empty state at the start of the log."""
 
+from contextlib import suppress
 from pathlib import Path
 
 from sequencer.errors import ConfigError, CorruptionError
@@ -8,10 +9,13 @@ from sequencer.service.snapshots import (
     Snapshot,
     check_belongs,
     list_snapshots,
-    position_of,
     read_snapshot,
 )
 from sequencer.types import Position
+
+SNAPSHOT_ADVICE = (
+    "pass the state directory of a replica with --state, which needs a snapshot at {first} or later"
+)
 
 
 def choose_snapshot(
@@ -22,38 +26,41 @@ def choose_snapshot(
     Args:
         state: State directory of the replica. It is only read, and the replica may be running.
         at_most: Latest position of the snapshot; the newest suitable one is chosen. With None, the oldest one that the
-            log reaches back to is chosen, so that the replay covers as much as possible. An untrimmed log then needs no
-            snapshot.
+            disk reaches back to is chosen, so that the replay covers as much as possible. An untrimmed log then needs
+            no snapshot. If the disk reaches back to none, the same holds for the log in the stores.
 
     Returns:
         The snapshot; None if the replay can begin with empty state at the start of the log.
 
     Raises:
-        ConfigError: The snapshots belong to another service or cluster; or the log was trimmed and no snapshot is
-            suitable.
+        ConfigError: The snapshots belong to another service or cluster; or the start of the log is missing, and no
+            snapshot is suitable.
     """
-    paths = list_snapshots(state)
-    fitting = []
-    for path in paths:
-        try:
-            snapshot = read_snapshot(path)
-        except (CorruptionError, OSError):
-            # The replica would skip this snapshot too, or has just replaced it.
-            continue
-        if log.cluster is not None:
+    snapshots = read_snapshots(state)
+    if log.cluster is not None:
+        for snapshot in snapshots:
             check_belongs(snapshot, cluster=log.cluster, service=service)
-        if snapshot.head.position >= log.start and (at_most is None or snapshot.head.position <= at_most):
-            fitting.append(snapshot)
-    if at_most is None and log.start == 0:
+    early = [one for one in snapshots if at_most is None or one.head.position <= at_most]
+    first = log.start if any(one.head.position >= log.start for one in early) else log.earlier.first()
+    fitting = [one for one in early if one.head.position >= first]
+    if first == 0 and (at_most is None or not fitting):
         return None
     if fitting:
         return fitting[0] if at_most is not None else fitting[-1]
-    if log.start == 0:
-        return None
-    found = ", ".join(str(position_of(path)) for path in paths) or "none"
+    found = ", ".join(str(one.head.position) for one in snapshots) or "none"
     bound = "" if at_most is None else f" and at or before {at_most}"
     raise ConfigError(
-        f"The log in {log.path} begins at {log.start}, so the replay needs a snapshot at or after that "
-        f"position{bound}. Snapshots in {state}: {found}.",
+        f"The log in {log.path} and its stores begins at {first}, so the replay needs a snapshot at or after that "
+        f"position{bound}, or a store with the earlier log (--store). Snapshots in {state}: {found}.",
         path="state",
     )
+
+
+def read_snapshots(state: Path) -> list[Snapshot]:
+    """Return the intact snapshots in a state directory, newest first."""
+    found = []
+    for path in list_snapshots(state):
+        # The replica would skip a damaged snapshot too, or has just replaced it.
+        with suppress(CorruptionError, OSError):
+            found.append(read_snapshot(path))
+    return found

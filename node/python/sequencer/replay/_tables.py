@@ -1,13 +1,14 @@
 """Converts parts of the log to Arrow. Each step handles a whole column in native code, without a loop in Python."""
 
+import logging
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from operator import itemgetter
-from pathlib import Path
 
 import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.parquet as pq
 
 from sequencer._native import decode_inputs
 from sequencer.replay._columns import Columns
@@ -25,7 +26,9 @@ from sequencer.state_machine.inputs import (
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position, Term
 
-_HEAD = {
+_LOG = logging.getLogger(__name__)
+
+HEAD = {
     "position": (AT, pa.int64()),
     "time": (TIMESTAMP_NS, pa.timestamp("ns", "UTC")),
     "cause": (CAUSE, pa.int64()),
@@ -33,7 +36,8 @@ _HEAD = {
 }
 _KINDS = frozenset({int(FrameKind.MESSAGE), int(FrameKind.OUTPUT)})
 _NO_SERVICE = 2**32 - 1
-_GROUP_BYTES = 32 << 20
+_Undecoded = Counter[tuple[type[msgspec.Struct], int]]
+"""Numbers of messages that could not be decoded, by class and version."""
 
 
 def read_batches(
@@ -43,69 +47,78 @@ def read_batches(
     columns = {number: Columns(struct) for number, struct in MessageTypes(messages).classes.items()}
 
     def batches() -> Iterator[pa.RecordBatch]:
-        for at, term, frames in parts:
-            inputs, _ = decode_inputs(
-                frames,
-                at=at,
-                previous_term=term,
-                kinds=1 << FrameKind.MESSAGE,
-                schemas=frozenset(columns),
-                service=_NO_SERVICE,
+        undecoded = _Undecoded()
+        for rows in _rows(parts, frozenset(columns)):
+            yield _batch(rows, columns, undecoded)
+        for (struct, version), count in undecoded.items():
+            _LOG.warning(
+                "The fields of %d messages are null, because %s cannot decode them as version %d.",
+                count,
+                struct.__qualname__,
+                version,
             )
-            if rows := [one for one in inputs if one[KIND] in _KINDS and one[SCHEMA_ID] in columns]:
-                yield _batch(rows, columns)
 
-    return pa.RecordBatchReader.from_batches(_batch([], columns).schema, batches())
+    return pa.RecordBatchReader.from_batches(_batch([], columns, _Undecoded()).schema, batches())
 
 
-def write_parquet(path: Path, batches: pa.RecordBatchReader) -> int:
-    """Write all batches, and return the number of rows. An existing file stays until the new one is complete."""
-    incomplete, group, rows, size = path.with_name(f"{path.name}.incomplete"), [], 0, 0
-    try:
-        with pq.ParquetWriter(incomplete, batches.schema) as writer:
-            for batch in batches:
-                group.append(batch)
-                rows, size = rows + len(batch), size + batch.nbytes
-                if size >= _GROUP_BYTES:
-                    writer.write_table(pa.Table.from_batches(group))
-                    group, size = [], 0
-            writer.write_table(pa.Table.from_batches(group, batches.schema))
-        incomplete.replace(path)
-    finally:
-        incomplete.unlink(missing_ok=True)
-    return rows
+def count_rows(
+    parts: Iterable[tuple[Position, Term, bytes]], messages: Sequence[type[msgspec.Struct]]
+) -> int:
+    """Return the number of rows that `read_batches` would return."""
+    return sum(map(len, _rows(parts, frozenset(MessageTypes(messages).classes))))
 
 
-def _batch(rows: list[Input], columns: dict[int, Columns]) -> pa.RecordBatch:
+def _rows(parts: Iterable[tuple[Position, Term, bytes]], schemas: frozenset[int]) -> Iterator[list[Input]]:
+    for at, term, frames in parts:
+        inputs, _ = decode_inputs(
+            frames,
+            at=at,
+            previous_term=term,
+            kinds=1 << FrameKind.MESSAGE,
+            schemas=schemas,
+            service=_NO_SERVICE,
+        )
+        if rows := [one for one in inputs if one[KIND] in _KINDS and one[SCHEMA_ID] in schemas]:
+            yield rows
+
+
+def _batch(rows: list[Input], columns: dict[int, Columns], undecoded: _Undecoded) -> pa.RecordBatch:
     arrays = {
-        name: pa.array(list(map(itemgetter(place), rows)), kind) for name, (place, kind) in _HEAD.items()
+        name: pa.array(list(map(itemgetter(place), rows)), kind) for name, (place, kind) in HEAD.items()
     }
     if len(columns) == 1:
         (only,) = columns.values()
-        fields = only.of(_decode(only.struct, rows))
+        fields = only.of(_decode(only.struct, rows, undecoded))
         return pa.record_batch(
-            arrays | {f"message.{name}" if name in _HEAD else name: one for name, one in fields.items()}
+            arrays | {f"message.{name}" if name in HEAD else name: one for name, one in fields.items()}
         )
-    schemas = pa.array(list(map(itemgetter(SCHEMA_ID), rows)), pa.int64())
-    names = pa.array([one.struct.__name__ for one in columns.values()])
-    arrays["type"] = names.take(pc.index_in(schemas, pa.array(columns)))
+    names: list[str] = []
     for number, one in columns.items():
+        name = one.struct.__name__
+        names.append(f"{name}_{number}" if name in (*HEAD, "type", *names) else name)
+    schemas = pa.array(list(map(itemgetter(SCHEMA_ID), rows)), pa.int64())
+    arrays["type"] = pa.array(names).take(pc.index_in(schemas, pa.array(columns)))
+    for name, (number, one) in zip(names, columns.items(), strict=True):
         # Parquet has no struct without fields.
-        if fields := one.of(_decode(one.struct, [row for row in rows if row[SCHEMA_ID] == number])):
+        if fields := one.of(
+            _decode(one.struct, [row for row in rows if row[SCHEMA_ID] == number], undecoded)
+        ):
             is_own = pc.equal(schemas, number)
             places = pc.if_else(is_own, pc.cumulative_sum(is_own.cast(pa.int64()), start=-1), None)
-            name = one.struct.__name__
-            structs = pa.StructArray.from_arrays(list(fields.values()), list(fields))
-            arrays[f"{name}_{number}" if name in arrays else name] = structs.take(places)
+            arrays[name] = pa.StructArray.from_arrays(list(fields.values()), list(fields)).take(places)
     return pa.record_batch(arrays)
 
 
-def _decode(struct: type[msgspec.Struct], rows: list[Input]) -> list[msgspec.Struct | None]:
+def _decode(
+    struct: type[msgspec.Struct], rows: list[Input], undecoded: _Undecoded
+) -> list[msgspec.Struct | None]:
     if set(map(itemgetter(SCHEMA_VERSION), rows)) == {schema_of(struct, "messages").version}:
-        try:
+        # A class's own checks may raise any exception. The loop below keeps the valid messages.
+        with suppress(Exception):
             return list(map(msgspec.msgpack.Decoder(struct).decode, map(itemgetter(PAYLOAD), rows)))
-        except (msgspec.MsgspecError, UnicodeDecodeError):
-            # The loop below keeps the valid ones.
-            pass
     types = MessageTypes([struct])
-    return [types.decode(row[SCHEMA_ID], row[SCHEMA_VERSION], row[PAYLOAD]) for row in rows]
+    found = [types.decode(row[SCHEMA_ID], row[SCHEMA_VERSION], row[PAYLOAD]) for row in rows]
+    undecoded.update(
+        (struct, row[SCHEMA_VERSION]) for row, one in zip(rows, found, strict=True) if one is None
+    )
+    return found

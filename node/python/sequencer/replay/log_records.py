@@ -6,6 +6,7 @@ The native reader reads the frames. This module finds their start position and t
 import struct
 from dataclasses import dataclass
 from pathlib import Path
+from uuid import UUID
 
 from sequencer.types import Position, Term
 
@@ -72,6 +73,12 @@ def read_segments(directory: Path) -> list[Segment]:
                     term, cluster = Term(term_before), said_cluster
             found.append(Segment(base, room_end, term, cluster))
     return found
+
+
+def cluster_of(segments: list[Segment]) -> str | None:
+    """Return the UUID of the cluster; None if no valid header contains it, or the headers disagree."""
+    clusters = {segment.cluster for segment in segments if segment.cluster is not None}
+    return str(UUID(bytes=clusters.pop())) if len(clusters) == 1 else None
 
 
 def read_start(directory: Path) -> tuple[Position, Term] | None:

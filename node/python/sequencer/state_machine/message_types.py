@@ -21,12 +21,14 @@ class MessageTypes:
     def __init__(self, classes: Iterable[type[msgspec.Struct]] = ()) -> None:
         self.classes: dict[int, type[msgspec.Struct]] = {}
         self.services: dict[int, str] = {}
+        self._versions: dict[tuple[int, int], type[msgspec.Struct]] = {}
         for struct in classes:
             self.add(struct)
 
     def add(self, struct: type[msgspec.Struct]) -> None:
-        """Add a message class, unless a class of this or a newer version is known."""
+        """Add a message class, unless a class of this version is known."""
         schema = schema_of(struct, "types")
+        self._versions.setdefault((schema.schema_id, schema.version), struct)
         known = self.classes.get(schema.schema_id)
         if known is None or schema_of(known, "types").version < schema.version:
             self.classes[schema.schema_id] = struct
@@ -43,7 +45,7 @@ class MessageTypes:
                     self.add(struct)
 
     def decode(self, schema_id: int, version: int, payload: bytes) -> msgspec.Struct | None:
-        """Decode a payload, and convert an older version; None if no known class can read it."""
+        """Decode a payload, and upcast an older version if possible; None if no known class can read it."""
         if (struct := self.classes.get(schema_id)) is None:
             return None
         schema = schema_of(struct, "types")
@@ -51,8 +53,9 @@ class MessageTypes:
             if version in schema.upcasters:
                 old, upcast = schema.upcasters[version]
                 return upcast(msgspec.msgpack.decode(payload, type=old))
-            return msgspec.msgpack.decode(payload, type=struct) if version == schema.version else None
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+            own = self._versions.get((schema_id, version))
+            return None if own is None else msgspec.msgpack.decode(payload, type=own)
+        except Exception:  # noqa: BLE001  # upcasters and the checks of a class are the user's code
             return None
 
     def show(self, schema_id: int, version: int, payload: bytes) -> str:

@@ -1,12 +1,10 @@
-"""Sources of frames for a trace: a running cluster, or the data directory of a node."""
+"""Sources of frames for a trace: a running cluster, or a `LogDirectory`."""
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Protocol
 
 from sequencer._native import Frame
 from sequencer.cli.exits import FailedError
-from sequencer.cli.log_directory import LogDirectory
 from sequencer.client.blocking import Client
 from sequencer.errors import SubscriptionEndedError
 from sequencer.types import Position
@@ -48,21 +46,3 @@ class ClusterSource:
                     f"No frame begins at {position}. Use a position that `sequencer subscribe` prints."
                 ) from error
             raise FailedError(str(error)) from error
-
-
-class DirectorySource:
-    """The log in a node's data directory, committed or not.
-
-    Args:
-        path: The data directory.
-
-    Raises:
-        FailedError: The directory contains no log.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self._log = LogDirectory(path)
-
-    def frames_from(self, position: Position) -> Iterator[list[Frame]]:
-        """See `FrameSource`."""
-        return self._log.frames_from(self._log.walk_from_segment(position), position)

@@ -5,9 +5,9 @@ from itertools import chain
 
 from sequencer._native import Frame
 from sequencer.cli.exits import FailedError
-from sequencer.cli.watching.messages import MessageTypes
 from sequencer.cli.watching.sources import FrameSource
 from sequencer.cli.watching.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
+from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
 
 CAUSES_MAX = 32

@@ -11,8 +11,9 @@ from enum import StrEnum
 import msgspec
 
 from sequencer._native import Frame
-from sequencer.cli.frames import kind_name
-from sequencer.cli.watching.messages import MessageTypes
+from sequencer.cli.frames import heartbeat_text, is_from_service, kind_name, message_of
+from sequencer.state_machine.json_values import json_fields
+from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
 
 EFFECT_KINDS = frozenset(
@@ -28,22 +29,6 @@ EFFECT_KINDS = frozenset(
 
 In other kinds it has another meaning.
 """
-
-_OF_SERVICES = frozenset(
-    {
-        FrameKind.OUTPUT,
-        FrameKind.OUTPUT_END,
-        FrameKind.PROGRESS,
-        FrameKind.SKIP,
-        FrameKind.DIVERGENCE_REPORT,
-        FrameKind.SNAPSHOT_MARKER,
-        FrameKind.SERVICE_REGISTRATION,
-        FrameKind.PROMOTE,
-        FrameKind.CANCEL,
-        FrameKind.ROLLBACK,
-    }
-)
-"""Kinds whose source is a service."""
 
 
 class Ended(StrEnum):
@@ -68,6 +53,7 @@ class Hop(msgspec.Struct, kw_only=True):
         after_root_ns: Time since the requested frame; negative for earlier frames.
         message: Decoded payload; None if its class is unknown.
         message_type: Name of the message class.
+        is_heartbeat: Whether the frame is a heartbeat of a gateway.
         effects: Direct effects of the frame, in the order of the log.
     """
 
@@ -87,6 +73,7 @@ class Hop(msgspec.Struct, kw_only=True):
     after_root_ns: int = 0
     message: object = None
     message_type: str | None = None
+    is_heartbeat: bool = False
     effects: list["Hop"] = []
 
 
@@ -117,13 +104,13 @@ def cause_of(frame: Frame) -> Position | None:
 
 def to_hop(frame: Frame, types: MessageTypes, root_ns: int, cause_ns: int | None) -> Hop:
     """Convert a frame to a hop. Names of services are added at the end."""
-    name, message = types.decode(frame)
+    message = message_of(frame, types)
     return Hop(
         position=frame.at,
         kind=kind_name(frame.kind),
         source=frame.source_id,
         source_name=None,
-        is_from_service=frame.kind in _OF_SERVICES,
+        is_from_service=is_from_service(frame),
         epoch=frame.epoch,
         sequence=frame.source_sequence,
         schema_id=frame.schema_id,
@@ -133,8 +120,9 @@ def to_hop(frame: Frame, types: MessageTypes, root_ns: int, cause_ns: int | None
         cause=frame.cause,
         after_cause_ns=None if cause_ns is None else frame.timestamp_ns - cause_ns,
         after_root_ns=frame.timestamp_ns - root_ns,
-        message=message,
-        message_type=name,
+        message=None if message is None else json_fields(message),
+        message_type=None if message is None else type(message).__qualname__,
+        is_heartbeat=heartbeat_text(frame) is not None,
         effects=[],
     )
 
@@ -173,8 +161,9 @@ class Tracer:
             if frame.timestamp_ns > self._until_ns:
                 self.ended = Ended.WITHIN
                 return False
-            cause = self._hops.get(frame.cause)
-            if cause is not None and frame.kind in EFFECT_KINDS and frame.at > frame.cause:
+            # A cause of 0 means that there is none, so the first frame of the log has no effects.
+            cause = self._hops.get(frame.cause) if cause_of(frame) else None
+            if cause is not None and frame.at > frame.cause:
                 if self.effects >= self._effects_max:
                     self.ended = Ended.EFFECTS
                     return False

@@ -1,0 +1,179 @@
+"""Reads the log before the start of a node's disk from object stores. A trim or a restore leaves it only there.
+
+Invariant: a reader gets every frame from the position that it asks for, or an error. It never begins later.
+"""
+
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from sequencer._native import Frame, decode_frames
+from sequencer.errors import ConfigError, SequencerError, StorageError
+from sequencer.types import Position, Term
+
+if TYPE_CHECKING:
+    from sequencer.backup import LogArchive, LogPart
+
+
+class Part(NamedTuple):
+    """Complete, consecutive frames of the log.
+
+    A part without frames marks a restore: the log continues at its position, and has no frames in between.
+    """
+
+    at: Position
+    previous_term: Term
+    """Term of the frame before the first one."""
+    frames: bytes
+
+    @property
+    def end(self) -> Position:
+        """Position of the next part."""
+        return Position(self.at + len(self.frames))
+
+    def decode(self) -> list[Frame]:
+        """Verify and decode the frames."""
+        return decode_frames(self.frames, at=self.at, previous_term=self.previous_term)
+
+
+class _Listing(NamedTuple):
+    """The objects of one store that lead to the start of the disk without a gap, the last one first."""
+
+    archive: "LogArchive"
+    parts: "list[LogPart]"
+
+
+class EarlierLog:
+    """See the module's description. No store is asked until a reader needs a position before `end`.
+
+    Args:
+        directory: The directory `log` of a node.
+        cluster: UUID of its cluster; None if the disk does not tell.
+        end: First position on the disk.
+        stores: URLs of the stores. None stands for those of `sequencer dev`, if the node belongs to such a cluster.
+    """
+
+    def __init__(
+        self, directory: Path, *, cluster: str | None, end: Position, stores: Sequence[str] | None
+    ) -> None:
+        self._directory, self._cluster, self._end = directory, cluster, end
+        self._given = [stores] if isinstance(stores, str) else stores
+        self._failure: SequencerError | None = None
+
+    @cached_property
+    def stores(self) -> Sequence[str]:
+        """URLs of the stores."""
+        return _dev_stores(self._directory.absolute().parent.parent) if self._given is None else self._given
+
+    def first(self) -> Position:
+        """Return the position from which a store has the log up to `end`; `end` itself if none has any of it."""
+        return min((one.parts[-1].first for one in self._listings), default=self._end)
+
+    def require(self, begin: Position, advice: str = "begin later with --from {first}") -> None:
+        """Check that the log can be read from a position on.
+
+        Args:
+            advice: What the user can do without another store. `{first}` is the first position that can be read.
+
+        Raises:
+            ConfigError: No store has the log from there.
+            SequencerError: A store that may have it cannot be listed.
+        """
+        if begin >= self._end or begin >= (first := self.first()):
+            return
+        if self._failure is not None:
+            raise self._failure
+        if not self.stores:
+            lack = "no store is named"
+        elif first == self._end:
+            lack = "no store has the log up to there"
+        else:
+            lack = f"the stores have it only from {first} on"
+        raise ConfigError(
+            f"The log in {self._directory} begins at {self._end}, after a trim or a restore, and {lack}. Name a store "
+            f"with the log from {begin} on with --store, or {advice.format(first=first)}.",
+            path="from",
+        )
+
+    def parts(self, begin: Position, until: Position | None = None) -> Iterator[Part]:
+        """Return the log from one position to another, and at most to `end`.
+
+        Raises:
+            ConfigError: As `require`; or no frame begins at `begin`, or none ends at `until`.
+            SequencerError: No store has an intact copy.
+        """
+        self.require(begin)
+        until = self._end if until is None else min(until, self._end)
+        return self._read(begin, until) if begin < until else iter(())
+
+    def _read(self, begin: Position, until: Position) -> Iterator[Part]:
+        from sequencer.backup import ArchivedLog
+
+        # `begin` may lie inside of a frame, so the read starts with its object.
+        at = max(part.first for one in self._listings for part in one.parts if part.first <= begin)
+        log = ArchivedLog([one.archive for one in self._listings])
+        log.open(at, until)
+        while at < until:
+            if (piece := log.read()) is None:
+                raise StorageError(f"The stores no longer return the log at {at}. Try again.")
+            part = Part(piece.at if piece.frames else piece.end, piece.term_before, piece.frames)
+            if at < begin < piece.end:
+                part = _split(part, begin, "from")[1]
+            if until < piece.end:
+                part = _split(part, until, "to")[0]
+            at = piece.end
+            if begin < at:
+                yield part
+
+    @cached_property
+    def _listings(self) -> list[_Listing]:
+        if self._end == 0 or self._cluster is None or not self.stores:
+            return []
+        # The libraries for stores load slowly.
+        from sequencer.backup import LogArchive
+        from sequencer.object_store import ObjectStore
+
+        found = []
+        for url in self.stores:
+            try:
+                archive = LogArchive(ObjectStore(url), cluster=self._cluster)
+                parts = sorted(archive.parts(), key=lambda part: part.end, reverse=True)
+            except SequencerError as error:
+                self._failure = error
+                continue
+            chain, first = [], self._end
+            for part in parts:
+                if part.first < first <= part.end:
+                    chain.append(part)
+                    first = part.first
+            if chain:
+                found.append(_Listing(archive, chain))
+        return found
+
+
+def _split(part: Part, position: Position, option: str) -> tuple[Part, Part]:
+    """Return the frames of a part before a position, and those from it on."""
+    if position == part.at:
+        return part._replace(frames=b""), part
+    before = next((frame for frame in part.decode() if frame.end == position), None)
+    if before is None:
+        raise ConfigError(
+            f"No frame begins at {position}. `sequencer log dump` prints the positions of all frames.",
+            path=option,
+        )
+    size = position - part.at
+    return part._replace(frames=part.frames[:size]), Part(position, before.term, part.frames[size:])
+
+
+def _dev_stores(directory: Path) -> Sequence[str]:
+    """Return the stores of the cluster that `sequencer dev` runs in a directory; none for other directories."""
+    from sequencer.client._cluster_file import read_cluster_file
+
+    try:
+        stores = read_cluster_file(directory).stores
+    except ConfigError:
+        return ()
+    # The cluster's own store exists only if a backup or a service has used it.
+    own = directory / "store"
+    return [url for url in stores if url != own.as_uri() or own.is_dir()]
