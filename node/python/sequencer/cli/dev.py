@@ -19,7 +19,15 @@ from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, LocalCluster, config_path, log_path
 from sequencer.cli.local_setup import Wishes, prepare
 from sequencer.cli.new import EXAMPLE, write_project
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_note,
+    print_table,
+    print_text,
+)
 from sequencer.cli.processes import NodeProcess, stop_all
 from sequencer.cli.target import ask_all, leader_of
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
@@ -55,6 +63,14 @@ def dev(
             "--reload", help="After each change of the code, show which answers would differ, and promote it."
         ),
     ] = False,
+    client_schemas: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--client-schema",
+            help="Schema id of a message that clients send; may be repeated. No service can emit it afterwards.",
+            show_default="the handled messages that no state machine in the project emits",
+        ),
+    ] = None,
     nodes: Annotated[
         int | None,
         typer.Option("--nodes", "-n", help="Number of nodes.", show_default="3", min=1, max=VOTERS_MAX),
@@ -107,6 +123,8 @@ def dev(
         raise typer.BadParameter("name either an example or state machines.")
     if reload and not machines and example != EXAMPLE:
         raise typer.BadParameter("--reload needs state machines: `sequencer dev MODULE:CLASS --reload`.")
+    if client_schemas and not machines:
+        raise typer.BadParameter("--client-schema needs state machines: `sequencer dev MODULE:CLASS`.")
     if example == EXAMPLE:
         directory = directory if directory == DEFAULT_DIRECTORY else directory.absolute()
         machines, reload = [_enter_example()], True
@@ -130,7 +148,14 @@ def dev(
                     # Import the SDK only here, because it loads slowly.
                     from sequencer.cli.dev_service import DevService
 
-                    runner = DevService(directory, machines, replicas=replicas, reload=reload, output=output)
+                    runner = DevService(
+                        directory,
+                        machines,
+                        replicas=replicas,
+                        reload=reload,
+                        client_schemas=client_schemas or [],
+                        output=output,
+                    )
                     service = pool.submit(runner.run, stopping)
                 try:
                     Keeper(cluster, processes, teller, restart=restart).keep(stopping)
@@ -148,9 +173,7 @@ def _enter_example() -> str:
     if not Path(EXAMPLE, f"{EXAMPLE}.py").exists():
         write_project(Path(EXAMPLE))
     os.chdir(EXAMPLE)
-    typer.echo(
-        f"The project is in ./{EXAMPLE}. In a second terminal: cd {EXAMPLE} && python pay.py 250", err=True
-    )
+    print_note(f"The project is in ./{EXAMPLE}. In a second terminal: cd {EXAMPLE} && python pay.py 250")
     return f"{EXAMPLE}:{EXAMPLE.title()}"
 
 
@@ -259,7 +282,8 @@ class Teller:
         )
         if one.has_given_up():
             print_text(
-                f"It has exited soon after its start {one.quick_ends} times. Last log lines:\n{one.log_tail()}"
+                f"It has exited soon after its start {one.quick_ends} times. Last log lines:",
+                *one.log_tail().splitlines(),
             )
 
     def restarted(self, one: NodeProcess) -> None:
@@ -292,7 +316,7 @@ def _sole(directory: Path) -> Iterator[None]:
     """
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        with (directory / "dev.lock").open("w") as lock:
+        with (directory / "dev.lock").open("a") as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:

@@ -15,16 +15,19 @@ class CodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         version: 0 if there is none yet.
         files: Python files of the project that the state machines import.
         digest: Digest of their content.
+        inputs: Class names, by schema id, of the messages that the code handles and does not emit itself. None in a
+            record of an earlier release.
     """
 
     name: str = ""
     version: int = 0
     files: tuple[str, ...] = ()
     digest: str = ""
+    inputs: dict[int, str] | None = None
 
     def is_current(self) -> bool:
-        """Return whether the files still have this content."""
-        return self.digest == digest_of(self.files)
+        """Return whether the files still have this content, and the record is complete."""
+        return self.inputs is not None and self.digest == digest_of(self.files)
 
 
 def digest_of(files: Iterable[str]) -> str:

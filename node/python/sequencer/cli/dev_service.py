@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from sequencer.cli.dev_code import CodeRecord, read_code_record, record_path
+from sequencer.cli.dev_project import emitters, project_files
 from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.output import Output, print_json, print_text
 from sequencer.cli.processes import NodeProcess, stop_all
@@ -35,16 +36,24 @@ class DevService:
     """See the module's description."""
 
     def __init__(
-        self, directory: Path, machines: list[str], *, replicas: int, reload: bool, output: Output
+        self,
+        directory: Path,
+        machines: list[str],
+        *,
+        replicas: int,
+        reload: bool,
+        client_schemas: list[int],
+        output: Output,
     ) -> None:
         self._directory, self._machines, self._count = directory, machines, replicas
         self._reload, self._output = reload, output
+        self._named_schemas = client_schemas
         self._admin = AdminAccess(directory)
         self._code = read_code_record(directory, machines)
         self._replicas: list[NodeProcess] = []
         self._retiring: list[NodeProcess] = []
         self._view: subprocess.Popen[bytes] | None = None
-        self._tried: object = None
+        self._tried: dict[Path, object] | None = None
         self._reported: object = None
 
     def run(self, stopping: threading.Event) -> None:
@@ -81,10 +90,12 @@ class DevService:
 
     def _try_code(self, leader: NodeStatus, stopping: threading.Event) -> None:
         """Check the code once after each edit, and record it as the next version if it can run."""
-        if (times := self._file_times()) == self._tried:
+        # Broken code may import files that are not recorded yet, so an edit of any file of the project counts.
+        if (stamps := project_files(self._code.files)) == self._tried:
             return
-        self._tried = times
-        for file in times:
+        edited = [file for file, stamp in stamps.items() if self._tried and self._tried.get(file) != stamp]
+        self._tried = stamps
+        for file in (*map(Path, self._code.files), *edited):
             # Python takes bytecode for current if size and second of the source are unchanged.
             with contextlib.suppress(OSError):
                 Path(cache_from_source(file)).unlink()
@@ -104,21 +115,35 @@ class DevService:
             if report:
                 self._say("replayed", report)
 
-    def _file_times(self) -> dict[Path, int]:
-        """Return when the files near the code were changed. Broken code may import files that are not recorded yet."""
-        named = (machine.partition(":")[0].replace(".", "/") for machine in self._machines)
-        times: dict[Path, int] = {}
-        for folder in {Path(one).absolute().parent for one in (*named, *self._code.files)} | {Path.cwd()}:
-            with contextlib.suppress(OSError):
-                times |= {file: file.lstat().st_mtime_ns for file in folder.glob("*.py")}
-        return times
+    def _client_schemas(self) -> list[int]:
+        """Return the schemas to register for clients. Nothing releases a schema, so a doubtful one is left out."""
+        inputs = self._code.inputs or {}
+        for schema in self._named_schemas:
+            if schema not in inputs:
+                self._say(
+                    "not_handled", f"--client-schema {schema} has no effect: the code has no such input."
+                )
+        if self._named_schemas:
+            return [schema for schema in inputs if schema in self._named_schemas]
+        others = emitters(project_files(self._code.files))
+        chosen = [schema for schema, name in inputs.items() if name not in others]
+        for schema, name in inputs.items():
+            if schema not in chosen:
+                options = " ".join(f"--client-schema {one}" for one in (*chosen, schema))
+                self._say(
+                    "left_to_service",
+                    f"{name} is not registered for clients, because {others[name]} seems to emit it. If clients send "
+                    f"it, restart with {options}.",
+                )
+        return chosen
 
     def _start(self, leader: NodeStatus) -> None:
         name, version = self._code.name, self._code.version
         first = (version - 1) * (REPLICAS_MAX + 1) + 1
+        schemas = [f"--client-schema={schema}" for schema in self._client_schemas()]
         for replica in range(first, first + self._count):
             words = [
-                *("service", "run", *self._machines, "--from-clients", f"--dir={self._directory}"),
+                *("service", "run", *self._machines, *schemas, f"--dir={self._directory}"),
                 *(f"--version={version}", f"--replica={replica}", f"--replicas={self._count}"),
             ]
             self._replicas.append(NodeProcess.run(replica, words, self._directory / f"{name}-{replica}.log"))
@@ -174,7 +199,7 @@ class DevService:
                 {"event": event, "service": self._code.name, "version": self._code.version, "text": text}
             )
         else:
-            print_text(text)
+            print_text(*text.split("\n"))
 
 
 def _check_code(

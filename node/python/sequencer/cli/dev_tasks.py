@@ -10,19 +10,20 @@ import sys
 import threading
 from pathlib import Path
 
-import sequencer
 from sequencer.cli.dev_code import CodeRecord, digest_of
+from sequencer.cli.dev_project import is_own
 from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import data_path
 from sequencer.cli.output import print_json, print_text
 from sequencer.cli.replay_report import print_difference
 from sequencer.cli.service_target import name_after
-from sequencer.cli.typed_messages import import_types
+from sequencer.cli.typed_messages import machine_types
 from sequencer.client.blocking import Client
 from sequencer.errors import SequencerError
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.service import load_python_machines
-from sequencer.state_machine import Kernel
+from sequencer.service.machine_loader import client_schemas_of
+from sequencer.state_machine import Kernel, schema_of
 from sequencer.testing._incident import UNKNOWN_VERSION
 from sequencer.types import FrameKind, service_id
 
@@ -36,14 +37,23 @@ def check(directory: Path, node: int, machines: list[str]) -> None:
     with contextlib.redirect_stdout(io.StringIO()):
         classes = load_python_machines(machines)
         files = _project_files()
-        record = CodeRecord(name=name_after(classes), files=files, digest=digest_of(files))
+        handled = [one for machine in classes for one in (*machine._spec.handlers, *machine._spec.answers)]
+        names = {schema_of(one, "machines").schema_id: one.__name__ for one in handled}
+        inputs = {schema: names[schema] for schema in client_schemas_of(classes)}
+        record = CodeRecord(name=name_after(classes), files=files, digest=digest_of(files), inputs=inputs)
         service, log = service_id(record.name), RecordedLog(data_path(directory, node))
         kernels: list[Kernel] = []
         replayer = Replayer(classes, service=service, version=UNKNOWN_VERSION, shadow=True, name=record.name)
-        shadow = replayer.run(log, on_end=kernels.append).shadow if service in log.services() else None
+        is_whole = log.earlier.first() == 0
+        is_known = is_whole and service in log.services()
+        shadow = replayer.run(log, on_end=kernels.append).shadow if is_known else None
     if kernels and kernels[0].stopped is not None:
         raise FailedError(f"In a replay, {kernels[0].stopped}.")
     with contextlib.redirect_stdout(io.StringIO()) as report:
+        if not is_whole:
+            print_text(
+                f"The code was not replayed, because no store has the log before {log.earlier.first()}."
+            )
         if shadow is not None:
             print_text(f"Replayed the log: {shadow.differing} of {shadow.causes} answers would differ.")
             for difference in shadow.differences[:_DIFFERENCES_SHOWN]:
@@ -59,7 +69,7 @@ def view(directory: Path, position: int, machines: list[str]) -> None:
         os._exit(0)
 
     threading.Thread(target=end_with_parent, daemon=True).start()
-    types = import_types([machine.partition(":")[0] for machine in machines])
+    types = machine_types([machine.partition(":")[0] for machine in machines])
     with Client.from_directory(directory) as client:
         for batch in client.subscribe_batches(position):
             frames = [one for one in batch.frames() if one.kind in (FrameKind.MESSAGE, FrameKind.OUTPUT)]
@@ -80,16 +90,10 @@ def view(directory: Path, position: int, machines: list[str]) -> None:
 
 def _project_files() -> tuple[str, ...]:
     """Return the files of all imported modules, except those of Python and of installed packages."""
-    foreign = (Path(os.__file__).parent, Path(sequencer.__file__).parent)
     paths = {
         Path(file) for module in list(sys.modules.values()) if (file := getattr(module, "__file__", None))
     }
-    own = (
-        one
-        for one in paths
-        if one.suffix == ".py" and not {"site-packages", "dist-packages"} & set(one.parts)
-    )
-    return tuple(sorted(str(one) for one in own if not any(map(one.is_relative_to, foreign))))
+    return tuple(sorted(str(one) for one in paths if one.suffix == ".py" and is_own(one)))
 
 
 if __name__ == "__main__":

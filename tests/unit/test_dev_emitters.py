@@ -1,0 +1,35 @@
+"""Which messages `sequencer dev` leaves to other services, judged by the source files of the project."""
+
+from pathlib import Path
+
+import pytest
+from sequencer.cli.dev_project import emitters, project_files
+
+
+@pytest.mark.parametrize(
+    ("name", "source", "is_emitted"),
+    [
+        ("book.py", "class Book:\n def on(s, ctx): ctx.emit(msgs.Filled(1))", True),
+        ("a/b/book.py", "class Book:\n def on(s): raise Reject(Filled(1))", True),
+        ("book.py", "from msgs import Filled as F\ndef fill(ctx): ctx.emit(F(1))", True),
+        ("book.py", "class Book:\n def make(s): return Filled(1)\n def on(s, c): c.emit(s.make())", True),
+        (
+            "cash.py",
+            "class Cash:\n @handles(Filled)\n def on(s, c): s.last = Filled(0); c.emit(Held())",
+            False,
+        ),
+        ("door.py", "class Door:\n def on(s): s.publish(Filled(1))  # emit", False),
+        ("test_book.py", "def fake(ctx): ctx.emit(Filled(1))", False),
+        ("venv/book.py", "def fill(ctx): ctx.emit(Filled(1))", False),
+        ("broken.py", "def fill(ctx): ctx.emit(Filled(1)", False),
+    ],
+)
+def test_an_emitter_is_found_without_an_import(tmp_path, monkeypatch, name, source, is_emitted):
+    monkeypatch.chdir(tmp_path)
+    for file, text in {name: source, "venv/pyvenv.cfg": ""}.items():
+        Path(file).parent.mkdir(parents=True, exist_ok=True)
+        Path(file).write_text(text)
+    Path("loop").symlink_to(".")
+    Path("dangling.py").symlink_to("nowhere")
+    files = [one for one in project_files(()) if one.is_relative_to(Path.cwd())]
+    assert ("Filled" in emitters(files)) == is_emitted
