@@ -14,7 +14,7 @@ from sequencer.types import Position
 class CopyProcess:
     """A process that copies the log of a cluster to a store."""
 
-    def __init__(self, cluster: Cluster, s3: S3Server, *, url: str = "") -> None:
+    def __init__(self, cluster: Cluster, s3: S3Server | None, *options: str, url: str = "") -> None:
         command = [
             sys.executable,
             "-m",
@@ -26,7 +26,8 @@ class CopyProcess:
             "--report-mib",
             "0.05",
             "--store",
-            url or s3.url,
+            url or (s3.url if s3 else ""),
+            *options,
         ]
         command += ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
         command += ["--node", ",".join(config.admin for config in cluster.configs.values())]

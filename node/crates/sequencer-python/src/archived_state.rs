@@ -43,6 +43,14 @@ impl CoreState {
         self.with(|state| state.last_timestamp_ns)
     }
 
+    /// Return id, name and position of the registration of each service that is not deleted.
+    fn services(&self) -> Vec<(u32, String, u64)> {
+        self.with(|state| {
+            let live = state.ledger.services().filter(|(_, service)| !service.is_deleted());
+            live.map(|(id, service)| (id, service.name.to_string(), service.verified.0)).collect()
+        })
+    }
+
     #[pyo3(signature = (frames, until_ns=None))]
     fn follow(&self, py: Python<'_>, frames: &[u8], until_ns: Option<u64>) -> Result<bool, Error> {
         Ok(py.detach(|| self.with(|state| state.follow(frames, until_ns.unwrap_or(u64::MAX))))?)

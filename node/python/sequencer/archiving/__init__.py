@@ -5,6 +5,7 @@ stored, and under which names.
 """
 
 from sequencer.archiving._archiver import Archiver
+from sequencer.archiving._commit_watch import CommitWatch
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports, activating_bodies, archived_body
 
-__all__ = ["REPORT_BYTES", "ArchiveReports", "Archiver", "activating_bodies", "archived_body"]
+__all__ = ["REPORT_BYTES", "ArchiveReports", "Archiver", "CommitWatch", "activating_bodies", "archived_body"]

@@ -9,12 +9,14 @@ such a state.
 """
 
 import logging
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final, NamedTuple
 
 from sequencer import _native
+from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.backup import CoreStates, LogArchive, LogPoint, core_state_at
 from sequencer.client.refusals import Troubles
 from sequencer.errors import CorruptionError, RetryableError, StorageError, SubscriptionEndedError
@@ -54,7 +56,7 @@ class Archiver:
 
     Attributes:
         position: The store has the log up to here.
-        commit: Newest known commit position of the log.
+        commit: Commit position of the log when the archiver last read. It stands still while the store is down.
         trouble: Why the store takes nothing at the moment; otherwise empty.
     """
 
@@ -82,6 +84,7 @@ class Archiver:
         self._states = CoreStates(archive.store, cluster=archive.cluster)
         self._state: _native.CoreState | None = None
         self._state_saved = Position(0)
+        self._check = RestoreCheck(archive, lambda: self._state)
         self._worker = ThreadPoolExecutor(1, "store")
         self._pending: _Part | None = None
         self._storing: Future[bool] | None = None
@@ -90,6 +93,7 @@ class Archiver:
         self._bytes = 0
         self._term_before = Term(0)
         self._began_s = 0.0
+        self._has_begun = False
         self.position = Position(0)
         self.commit = Position(0)
         self.trouble = ""
@@ -101,8 +105,13 @@ class Archiver:
 
     @property
     def is_restorable(self) -> bool:
-        """Whether a cluster can be restored from the end of the copy."""
-        return self._state is not None
+        """Whether the last check found that a cluster can be restored from the end of the copy."""
+        return not self.obstacle
+
+    @property
+    def obstacle(self) -> str:
+        """Why no cluster can be restored from the end of the copy; empty if one can."""
+        return self._check.obstacle if self._has_begun else "The store has not been read yet."
 
     @property
     def waiting_s(self) -> float:
@@ -122,7 +131,8 @@ class Archiver:
         self._began_s = self._clock()
         if not self._repeat(self._find_end, "a store cannot be read", is_stopping):
             return
-        self._first = self.position
+        self._first, self._has_begun = self.position, True
+        threading.Thread(target=self._check.run, args=(is_stopping,), name="check", daemon=True).start()
         self._client.subscribe(self.position)
         facts = {"store": self.store, "position": self.position}
         _LOG.info("copying the log", extra={"facts": facts})
@@ -132,29 +142,46 @@ class Archiver:
 
     def _find_end(self) -> None:
         """Find the end of the copy, and compute the state of the core there."""
+        if empty := self._archive.empty_objects():
+            # Readers of earlier releases would fail at them.
+            self._archive.store.delete(empty)
+            _LOG.warning("empty parts of the log are stored again", extra={"facts": {"objects": empty}})
         self.position = max((part.end for part in self._archive.parts()), default=Position(0))
         self._compute_state()
 
     def _compute_state(self) -> None:
         self._state_saved = max((state.position for state in self._states.all()), default=Position(0))
-        state = core_state_at([self._archive.store], self._archive.cluster, LogPoint())
-        self._state = state if state.position == self.position else None
+        try:
+            state = core_state_at(
+                [self._archive.store], self._archive.cluster, LogPoint(position=self.position)
+            )
+        except (CorruptionError, StorageError) as error:
+            # A damaged part is like a gap: it must not keep newer log from being stored.
+            _LOG.error("the stored log is damaged", extra={"facts": {"store": self.store, "why": str(error)}})
+            return
+        if state.position == self.position:
+            self._state = state
+            self._check.wake()
 
     def _seek_state(self) -> None:
-        """Take the state of the core from a node, because the copy lacks an earlier part of the log."""
-        self._sought_s = self._clock()
+        """Take the state of the core from a node if that is due, because the copy lacks an earlier part of the log.
+
+        `position` must not change meanwhile. So this runs behind a stored part, or while none is being stored.
+        """
+        if self._state is not None or self._clock() - self._sought_s < _SEEK_EVERY_S:
+            return
         try:
             snapshot = self._saved_state()
             if snapshot is not None:
+                # It may lie ahead of the copy, and serves a later attempt then.
                 self._states.save(snapshot, _native.CoreState(snapshot).position)
                 self._compute_state()
         except (RetryableError, StorageError, CorruptionError) as error:
             _LOG.warning("no state of the core was found", extra={"facts": {"why": str(error)}})
-        facts = {"store": self.store, "position": self.position}
+        self._sought_s = self._clock()
         if self._state is None:
+            facts = {"store": self.store, "position": self.position}
             _LOG.warning("the copy has a gap, so no cluster can be restored yet", extra={"facts": facts})
-        else:
-            _LOG.info("clusters can be restored from here on", extra={"facts": facts})
 
     def turn(self, is_stopping: Callable[[], bool]) -> None:
         """Read for at most a tenth of a second, and store a part if it is due."""
@@ -179,8 +206,7 @@ class Archiver:
             self._save(is_stopping)
         if self._storing is not None and self._storing.done():
             self._finish(is_stopping)
-        is_idle = self._pending is None and not self._frames
-        if self._state is None and is_idle and self._clock() - self._sought_s >= _SEEK_EVERY_S:
+        if self._pending is None and not self._frames:
             self._seek_state()
 
     def _take(self, at: Position, term: Term, frames: bytes) -> None:
@@ -249,6 +275,7 @@ class Archiver:
         if not self._repeat(save, "a part of the log could not be stored", is_stopping):
             return False
         self._follow(frames)
+        self._seek_state()
         return True
 
     def _repeat(self, action: Callable[[], None], failure: str, is_stopping: Callable[[], bool]) -> bool:

@@ -31,7 +31,7 @@ def _pin_body(what: str, pin: int) -> bytes:
 
 
 def activating_bodies() -> tuple[bytes, ...]:
-    """Encode the changes that open a replaced cluster again, and that turn on the gateways of a copy."""
+    """Encode the change that opens a replaced cluster again, and the one that turns on the gateways of a copy."""
     return tuple(_pin_body("unpin", pin) for pin in (_REPLACED, _GATEWAYS_OFF))
 
 
@@ -48,7 +48,9 @@ class ArchiveReports:
         self._report_bytes = report_bytes
         self._due = Position(0)
         self._asked: tuple[int, Position | None] | None = None
-        self._is_replaced = False
+        self._closing_for = ""
+        self._closed_for = set[str]()
+        """Replacements for which the cluster was closed. It may have been opened since, and replaced by another."""
         self._pause = 0
         self._has_warned = False
 
@@ -60,10 +62,12 @@ class ArchiveReports:
             wait_s: Longest time.
             replaced_by: Cluster that replaces this one, so that this one must refuse all messages.
         """
-        self._is_replaced = self._is_replaced and replaced_by is not None
+        if replaced_by is None:
+            self._closed_for.clear()
         if self._pause > 0:
             self._pause -= 1
-        elif self._asked is None and replaced_by is not None and not self._is_replaced:
+        elif self._asked is None and replaced_by is not None and replaced_by not in self._closed_for:
+            self._closing_for = replaced_by
             self._asked = (self._client.command(FrameKind.RETENTION, _pin_body("pin", _REPLACED)), None)
         elif self._asked is None and position >= self._due:
             self._asked = (self._client.command(FrameKind.RETENTION, archived_body(position)), position)
@@ -85,7 +89,7 @@ class ArchiveReports:
             if not reply.get("is_retryable"):
                 self._warn(str(reply.get("message")))
         elif position is None:
-            self._is_replaced = True
+            self._closed_for.add(self._closing_for)
             _LOG.error("another cluster replaces this one, which refuses all messages from now on")
         else:
             self._due = Position(position + self._report_bytes)

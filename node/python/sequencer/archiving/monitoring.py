@@ -3,7 +3,7 @@
 | path | answers 200 |
 | --- | --- |
 | `/healthz` | while the process runs |
-| `/readyz` | while all stores take the log |
+| `/readyz` | while a leader answers, and all stores take the log |
 | `/v1/backup` | always, with `BackupStatus` as JSON |
 | any other | always, with the metrics |
 """
@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
+from functools import partial
 from typing import Final
 from wsgiref.simple_server import WSGIServer
 
@@ -23,6 +24,7 @@ from prometheus_client.registry import Collector
 
 from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.archiving._archiver import Archiver
+from sequencer.archiving._commit_watch import SILENT_S, Commit, CommitWatch
 from sequencer.backup import StoredSnapshot, replacement_of, snapshot_stores
 from sequencer.errors import SequencerError
 from sequencer.object_store import ObjectStore
@@ -31,6 +33,7 @@ _LOG = logging.getLogger(__name__)
 LATE_S: Final = 60.0
 """A store that has taken nothing for this long, although there is log to store, counts as failed."""
 _LIST_EVERY_S: Final = 20.0
+_ASK_EVERY_S: Final = 1.0
 _LOOK_EVERY_S: Final = 2.0
 """Time between two looks for a cluster that replaces this one."""
 
@@ -42,11 +45,13 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     position: int
     """The store has the log up to here."""
     waiting_s: float
-    """Time for which the oldest missing log has been waiting."""
+    """Time for which the oldest missing log has been waiting, or for which no leader has answered."""
     is_restorable: bool
-    """Whether a cluster can be restored from the end of the copy."""
+    """Whether the last check found that the core, the services and the gateways can be restored to `position`."""
+    obstacle: str
+    """Why they cannot; otherwise empty."""
     trouble: str
-    """Why the store takes nothing; otherwise empty."""
+    """Why the store takes nothing, or gets nothing; otherwise empty."""
 
 
 class ServiceBackup(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,6 +67,8 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     commit: int
     """Newest known commit position of the log."""
+    commit_age_s: float | None
+    """Everything that was acknowledged longer ago than this lies before `commit`; None until a leader has answered."""
     stores: tuple[StoreStatus, ...]
     services: tuple[ServiceBackup, ...]
 
@@ -72,43 +79,78 @@ class BackupMonitor(Collector):
     Args:
         cluster: UUID of the cluster.
         stores: Stores whose snapshots are listed regularly, in a separate thread.
+        watch: Source of the commit position.
         keep: Number of snapshots to keep of each version of a service; 0 keeps all.
-
-    Attributes:
-        replaced_by: UUID of the cluster that replaces this one; None without one.
     """
 
     def __init__(
-        self, archivers: Sequence[Archiver], stores: Sequence[ObjectStore], *, cluster: str, keep: int = 0
+        self,
+        archivers: Sequence[Archiver],
+        stores: Sequence[ObjectStore],
+        *,
+        cluster: str,
+        watch: CommitWatch,
+        keep: int = 0,
     ) -> None:
         self._archivers = archivers
         self._keep = keep
         self._stores = stores
         self._cluster = cluster
+        self._watch = watch
         self._services: dict[str, ServiceBackup] = {}
-        self.replaced_by: str | None = None
+        self._awaited: dict[Archiver, Commit] = {}
+        """For each archiver, the commit position that it has to reach next."""
+        self._replacements: dict[ObjectStore, str | None] = dict.fromkeys(stores)
+
+    @property
+    def replaced_by(self) -> str | None:
+        """UUID of the cluster that replaces this one. One store is enough: a restore may have reached only this one."""
+        return next((by for by in self._replacements.values() if by is not None), None)
 
     def status(self) -> BackupStatus:
         """Return the current status."""
+        newest = self._watch.newest
         return BackupStatus(
-            commit=max(archiver.commit for archiver in self._archivers),
-            stores=tuple(
-                StoreStatus(
-                    store=archiver.store,
-                    position=archiver.position,
-                    waiting_s=round(archiver.waiting_s, 1),
-                    is_restorable=archiver.is_restorable,
-                    trouble=archiver.trouble,
-                )
-                for archiver in self._archivers
+            commit=max(
+                0 if newest is None else newest.position,
+                *(max(archiver.commit, archiver.position) for archiver in self._archivers),
             ),
+            commit_age_s=None if newest is None else self._watch.clock() - newest.asked_s,
+            stores=tuple(map(self._store_status, self._archivers)),
             services=tuple(one for _, one in sorted(self._services.items())),
         )
+
+    def _store_status(self, archiver: Archiver) -> StoreStatus:
+        position, waiting_s, trouble = archiver.position, archiver.waiting_s, archiver.trouble
+        if (awaited := self._awaited.get(archiver)) is not None and position < awaited.position:
+            waiting_s = max(waiting_s, self._watch.clock() - awaited.asked_s)
+        if (silent_s := self._watch.silent_s) > SILENT_S:
+            waiting_s = max(waiting_s, silent_s)
+            trouble = (
+                trouble or f"no leader answers, so the end of the log is unknown ({self._watch.why_silent})"
+            )
+        obstacle = archiver.obstacle
+        return StoreStatus(
+            store=archiver.store,
+            position=position,
+            waiting_s=round(waiting_s, 1),
+            is_restorable=not obstacle,
+            obstacle=obstacle,
+            trouble=trouble,
+        )
+
+    def ask_leader(self) -> None:
+        """Find out how far the stores are behind the log."""
+        self._watch.ask()
+        if (newest := self._watch.newest) is not None:
+            for archiver in self._archivers:
+                if archiver.position >= self._awaited.setdefault(archiver, newest).position:
+                    self._awaited[archiver] = newest
 
     def list_snapshots(self) -> None:
         """Find the newest snapshot of each service, and delete those that are no longer needed.
 
-        A snapshot counts once all stores contain it.
+        A snapshot counts once all stores contain it. Of a service and a gateway group of one name, the service counts.
         """
         found: list[dict[str, ServiceBackup]] = []
         for store in self._stores:
@@ -117,7 +159,12 @@ class BackupMonitor(Collector):
                 if self._keep > 0 and (deleted := snapshots.thin(self._keep)):
                     facts = {"store": str(store.location), "positions": deleted}
                     _LOG.info("old snapshots deleted", extra={"facts": facts})
-                first = next((one for one in snapshots.newest() if isinstance(one, StoredSnapshot)), None)
+                first = None
+                for one in snapshots.newest():
+                    if isinstance(one, StoredSnapshot) and (first is None or not one.is_gateway):
+                        first = one
+                        if not one.is_gateway:
+                            break
                 if first is not None:
                     newest[first.name] = ServiceBackup(
                         name=first.name, position=first.position, stored_at=first.stored_at
@@ -131,17 +178,20 @@ class BackupMonitor(Collector):
         }
 
     def start(self) -> None:
-        """List the snapshots regularly in separate threads, and look for a replacement, until the process ends."""
+        """Ask the leader and the stores regularly, until the process ends. A store that is down delays no other."""
         for name, work, every_s in (
+            ("commit", self.ask_leader, _ASK_EVERY_S),
             ("snapshots", self.list_snapshots, _LIST_EVERY_S),
-            ("replacement", self.look_for_replacement, _LOOK_EVERY_S),
+            *(
+                ("replacement", partial(self.look_for_replacement, one), _LOOK_EVERY_S)
+                for one in self._stores
+            ),
         ):
             threading.Thread(target=_repeat, args=(work, every_s), name=name, daemon=True).start()
 
-    def look_for_replacement(self) -> None:
-        """Set `replaced_by`. One store is enough: a restore may have reached only this one."""
-        found = (replacement_of(store, self._cluster) for store in self._stores)
-        self.replaced_by = next((by for by in found if by is not None), None)
+    def look_for_replacement(self, store: ObjectStore) -> None:
+        """Read whether one store names a replacement."""
+        self._replacements[store] = replacement_of(store, self._cluster)
 
     def is_ready(self) -> ProbeAnswer:
         """Return whether all stores take the log."""
@@ -156,7 +206,10 @@ class BackupMonitor(Collector):
         for name, text in (
             ("position_bytes", "Position up to which the store has the log."),
             ("lag_bytes", "Committed log that the store does not have yet."),
-            ("waiting_seconds", "Time for which the oldest missing log has been waiting."),
+            (
+                "waiting_seconds",
+                "Time for which the oldest missing log has been waiting, or no leader has answered.",
+            ),
         ):
             family = GaugeMetricFamily(f"sequencer_backup_{name}", text, labels=["store"])
             for one in status.stores:

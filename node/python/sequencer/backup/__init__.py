@@ -5,12 +5,27 @@
 """
 
 from sequencer.backup._archived_log import ArchivedLog
-from sequencer.backup._core_log import LogPoint, core_state_at
+from sequencer.backup._core_log import core_state_at
 from sequencer.backup._core_states import CoreStates
-from sequencer.backup._fetching import FetchedLog, fetch_log, fetch_older_snapshot, fetch_snapshots
-from sequencer.backup._log_archive import LogArchive, LogPart, LogPiece, chain_from, log_archives
+from sequencer.backup._fetching import (
+    FetchedLog,
+    fetch_log,
+    fetch_older_snapshot,
+    fetch_snapshots,
+    snapshot_folder,
+)
+from sequencer.backup._log_archive import (
+    LogArchive,
+    LogPart,
+    LogPiece,
+    chain_from,
+    log_archives,
+    unbroken_runs,
+)
 from sequencer.backup._origin import Origin, read_origin
+from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._replacement import forget_replacement, replacement_of
+from sequencer.backup._restorable import RestorableRange, StoredCluster
 from sequencer.backup._restoring import Restored, only_cluster, restore_cluster
 from sequencer.backup._snapshots import SnapshotFacts, SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.backup._summary import Summary, summarize
@@ -24,9 +39,11 @@ __all__ = [
     "LogPiece",
     "LogPoint",
     "Origin",
+    "RestorableRange",
     "Restored",
     "SnapshotFacts",
     "SnapshotStore",
+    "StoredCluster",
     "StoredSnapshot",
     "Summary",
     "chain_from",
@@ -40,6 +57,10 @@ __all__ = [
     "read_origin",
     "replacement_of",
     "restore_cluster",
+    "snapshot_folder",
     "snapshot_stores",
     "summarize",
+    "time_of",
+    "unbroken_runs",
+    "write_time",
 ]

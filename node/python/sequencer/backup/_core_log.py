@@ -1,62 +1,41 @@
-"""Computes the state of the core of a cluster at a point of its stored log."""
+"""Computes the state of the core of a cluster from its stored log. `_restorable` judges whether that is enough."""
 
-import logging
 from collections.abc import Callable, Sequence
-from datetime import datetime
-from typing import NamedTuple, Self
+from typing import Final, NamedTuple, TypeAlias
 
 from sequencer._native import CoreState
 from sequencer.backup._archived_log import ArchivedLog
-from sequencer.backup._core_states import CoreStates
+from sequencer.backup._core_states import CoreStates, StoredState
 from sequencer.backup._log_archive import LogArchive, chain_from
-from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
+from sequencer.backup._origin import line_of, read_origin
+from sequencer.backup._points import LogPoint
+from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
-_LOG = logging.getLogger(__name__)
+OnProgress: TypeAlias = Callable[[int, int], None]
+"""Called with the bytes of log that were read, and with all bytes."""
+_TIME_NS_MAX: Final = 2**64 - 1
 
 
-class LogPoint(NamedTuple):
-    """Point of a stored log; its end without limits."""
+def no_progress(_done: int, _all: int) -> None:
+    """Show nothing."""
 
-    position: Position | None = None
-    """First position behind the point."""
-    time_ns: int | None = None
-    """Time of the newest frame before the point."""
 
-    @classmethod
-    def parse(cls, text: str) -> Self:
-        """Return the point that a text names: `latest`, a position, or a time with its time zone, as in ISO 8601.
+class Followed(NamedTuple):
+    """How far a state has followed the log."""
 
-        Raises:
-            ConfigError: The text names no point.
-        """
-        if text == "latest":
-            return cls()
-        if text.isascii() and text.isdigit():
-            return cls(position=Position(int(text)))
-        try:
-            time = datetime.fromisoformat(text)
-        except ValueError:
-            raise ConfigError(
-                f"{text!r} is no point of a log. Write `latest`, a position, or a time such as 2026-05-31T14:30:00Z.",
-                path="point",
-            ) from None
-        if time.tzinfo is None:
-            raise ConfigError(f"{text!r} has no time zone. For UTC, write {text}Z.", path="point")
-        return cls(time_ns=round(time.timestamp() * 1e6) * 1000)
+    state: CoreState
+    is_at_time: bool = False
+    """Whether the next frame is newer than the wanted time."""
+    damage: CorruptionError | StorageError | None = None
+    """Why the next part cannot be read from any store."""
 
 
 def core_state_at(
-    stores: Sequence[ObjectStore],
-    cluster: str,
-    point: LogPoint,
-    on_progress: Callable[[int, int], None] = lambda _done, _all: None,
+    stores: Sequence[ObjectStore], cluster: str, point: LogPoint, on_progress: OnProgress = no_progress
 ) -> CoreState:
     """Return the state of the core at a point, or where the log before it has a gap.
-
-    Args:
-        on_progress: Called with the bytes of log that were applied, and with all bytes.
 
     Raises:
         ConfigError: No frame begins at the position.
@@ -64,45 +43,91 @@ def core_state_at(
         UnsupportedError: A newer release wrote the log.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    state = _newest(stores, cluster, point)
+    state = newest_state(stores, cluster, point)
     archives = [LogArchive(store, cluster=cluster) for store in stores]
     chains = [chain_from(state.position, archive.parts()) for archive in archives]
     end = max((chain[-1].end for chain in chains if chain), default=state.position)
     if point.position is not None:
         end = min(end, point.position)
-    log = ArchivedLog(archives)
-    if end <= state.position or not log.open(state.position, end):
-        return state
-    begin = state.position
-    while (piece := log.read()) is not None:
+    state, _, damage = follow_log(state, archives, end, point.time_ns, on_progress)
+    if damage is not None:
+        raise damage
+    return state
+
+
+def follow_log(
+    state: CoreState,
+    archives: Sequence[LogArchive],
+    end: Position,
+    time_ns: int | None,
+    on_progress: OnProgress = no_progress,
+) -> Followed:
+    """Apply the log up to a position to a state, but no frame that is newer than `time_ns`.
+
+    Raises:
+        ConfigError: No frame begins at the position.
+        CorruptionError: Intact parts do not continue the state.
+        UnsupportedError, UnavailableError, NotAuthorizedError: As for `core_state_at`.
+    """
+    log, begin = ArchivedLog(archives), state.position
+    until_ns = None if time_ns is None else min(max(time_ns, 0), _TIME_NS_MAX)
+    if end <= begin or not log.open(begin, end):
+        return Followed(state)
+    while True:
+        try:
+            piece = log.read()
+        except (CorruptionError, StorageError) as error:
+            return Followed(state, damage=error)
+        if piece is None:
+            return Followed(state)
         on_progress(piece.at - begin, end - begin)
-        if not piece.frames:
+        if not piece.frames and piece.end <= end:
             # The log of an ancestor ends here. The restored cluster began with this state. The pin of a copy may be
             # missing, because a cluster that is restored from this state begins without pins.
             state = CoreState(state.restored_at(piece.end, is_copy=False))
             continue
         try:
-            if not state.follow(piece.frames[: end - piece.at], point.time_ns):
-                break
-        except CorruptionError as error:
+            if not state.follow(piece.frames[: end - piece.at], until_ns):
+                return Followed(state, is_at_time=True)
+        except CorruptionError:
             if piece.end <= end:
                 raise
-            raise ConfigError(f"No frame begins at {end}: {error}", path="point") from error
-    return state
+        if state.position < min(end, piece.end):
+            raise ConfigError(
+                f"No frame begins at {end}. The nearest position before it is {state.position}.", path="point"
+            )
 
 
-def _newest(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -> CoreState:
-    """Return the newest intact snapshot up to a point; the state of an empty log if there is none."""
-    places = [CoreStates(store, cluster=cluster) for store in stores]
-    found = [(stored, states) for states in places for stored in states.all()]
-    for stored, states in sorted(found, key=lambda one: one[0], reverse=True):
-        if point.position is not None and stored.position > point.position:
-            continue
-        try:
-            state = states.load(stored)
-        except (CorruptionError, StorageError, UnsupportedError) as error:
-            _LOG.error("a snapshot of the core is skipped", extra={"facts": {"why": str(error)}})
-            continue
-        if point.time_ns is None or state.time_ns <= point.time_ns:
-            return state
+def stored_states(stores: Sequence[ObjectStore], cluster: str) -> list[tuple[StoredState, CoreStates]]:
+    """Return the snapshots of the core that belong to the log of a cluster, newest first, with those of its ancestors.
+
+    Raises:
+        CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
+        UnavailableError, NotAuthorizedError: A store does not answer.
+    """
+    found = []
+    for store in stores:
+        for owner, end in line_of(store, cluster):
+            states, origin = CoreStates(store, cluster=owner), read_origin(store, owner)
+            for stored in states.all():
+                # A founder that came second has stored a state, too, with which the cluster did not begin.
+                is_unused = (
+                    origin is not None and stored.position == origin.start and stored.name != origin.state
+                )
+                if not is_unused and (end is None or stored.position <= end):
+                    found.append((stored, states))
+    return sorted(found, key=lambda one: one[0], reverse=True)
+
+
+def newest_state(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -> CoreState:
+    """Return the newest intact snapshot up to a point; the state of an empty log if there is none.
+
+    Raises:
+        CorruptionError, UnsupportedError, UnavailableError, NotAuthorizedError: As for `stored_states`.
+    """
+    for stored, states in stored_states(stores, cluster):
+        if point.position is None or stored.position <= point.position:
+            state = states.load_intact(stored)
+            if state is not None and (point.time_ns is None or state.time_ns <= point.time_ns):
+                return state
     return CoreState()

@@ -7,15 +7,17 @@ The process that copies the log computes them from exactly the frames that it st
 behind it always fit together, and the nodes have no part in it. Objects are created once; readers verify the hash.
 """
 
+import logging
 import re
 from typing import Final, NamedTuple, Self
 
 from sequencer._native import CoreState
-from sequencer.backup._manifests import short_hash
-from sequencer.errors import CorruptionError, StorageError
+from sequencer.backup._manifests import create_hashed, short_hash
+from sequencer.errors import CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
+_LOG = logging.getLogger(__name__)
 _NAME: Final = re.compile(r"(\d{20})-([0-9a-f]{32})\.state")
 
 
@@ -60,7 +62,7 @@ class CoreStates:
             UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
         """
         state = StoredState(position, short_hash(snapshot))
-        self.store.create(f"{self._folder}/{state.name}", snapshot)
+        create_hashed(self.store, f"{self._folder}/{state.name}", snapshot)
         return state
 
     def fetch(self, state: StoredState) -> bytes:
@@ -90,3 +92,15 @@ class CoreStates:
             CorruptionError, StorageError, UnavailableError, NotAuthorizedError: As for `fetch`.
         """
         return CoreState(self.fetch(state))
+
+    def load_intact(self, state: StoredState) -> CoreState | None:
+        """Return the state in a snapshot; log the reason and return None if this release cannot use it.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not return it.
+        """
+        try:
+            return self.load(state)
+        except (CorruptionError, StorageError, UnsupportedError) as error:
+            _LOG.error("a snapshot of the core is skipped", extra={"facts": {"why": str(error)}})
+            return None

@@ -1,17 +1,23 @@
 """Writes a stored log to a directory, in the format of a node, for replays and audits."""
 
-from collections.abc import Callable, Sequence
+import logging
+import shutil
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import quote
 
 from sequencer._native import LogWriter
 from sequencer.backup._archived_log import ArchivedLog
-from sequencer.backup._log_archive import LogArchive, LogPart, chain_from
+from sequencer.backup._core_log import OnProgress, no_progress
+from sequencer.backup._log_archive import LogArchive, LogPart, unbroken_runs
 from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
-from sequencer.errors import ConfigError, CorruptionError
+from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
 
 
 class FetchedLog(NamedTuple):
@@ -25,7 +31,7 @@ def fetch_log(
     stores: Sequence[ObjectStore],
     cluster: str,
     into: Path,
-    on_progress: Callable[[int, int], None] = lambda _done, _all: None,
+    on_progress: OnProgress = no_progress,
     *,
     since: Position | None = None,
 ) -> FetchedLog:
@@ -41,52 +47,70 @@ def fetch_log(
         StorageError: The directory is not empty, or cannot be written.
         CorruptionError, UnavailableError, NotAuthorizedError: No store has an intact copy.
     """
-    archives = [LogArchive(store, cluster=cluster) for store in stores]
-    newest = max((_newest_range(archive.own_parts()) for archive in archives), key=lambda one: one[-1:])
+    newest = _newest_run(stores, cluster)
     if not newest:
         raise ConfigError(f"The stores have no log of cluster {cluster}.", path="source")
     first = next((part for part in newest if since is not None and since < part.end), newest[0])
     start, end = first.first, newest[-1].end
-    writer = LogWriter(into / "log", cluster, start, first.term_before)
-    log = ArchivedLog(archives)
-    assert log.open(start, end), "it was just listed"  # noqa: S101  # a bug of ours
-    while (piece := log.read()) is not None:
-        writer.append(piece.frames[: end - piece.at])
-        on_progress(min(piece.end, end) - start, end - start)
-    writer.finish()
+    log = ArchivedLog([LogArchive(store, cluster=cluster) for store in stores])
+    if not log.open(start, end):
+        raise StorageError(f"The stores no longer list the log from {start} to {end}.")
+    _make_empty(into / "log")
+    try:
+        writer = LogWriter(into / "log", cluster, start, first.term_before)
+        while (piece := log.read()) is not None:
+            writer.append(piece.frames[: end - piece.at])
+            on_progress(min(piece.end, end) - start, end - start)
+        writer.finish()
+    except BaseException:
+        # Readers would take a part of the log for the whole.
+        shutil.rmtree(into / "log", ignore_errors=True)
+        raise
     return FetchedLog(start, end)
+
+
+def snapshot_folder(into: Path, name: str) -> Path:
+    """Return where `fetch_snapshots` writes the snapshot of a service: directly below `into`, whatever its name."""
+    return into / (name if "/" not in name and name.strip(".") else quote(name, safe="").replace(".", "%2E"))
 
 
 def fetch_snapshots(stores: Sequence[ObjectStore], cluster: str, into: Path) -> dict[str, Position]:
     """Fetch the newest intact snapshot of each service to a directory named after it; return their positions.
 
+    That of a gateway group is fetched too, unless a service has its name.
+
     Raises:
-        StorageError: A directory cannot be written.
+        StorageError: The directory is not empty, or cannot be written.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
+    _make_empty(into)
+    stored = [
+        (snapshot, place)
+        for store in stores
+        for place in snapshot_stores(store, cluster=cluster)
+        for snapshot in place.newest()
+        if isinstance(snapshot, StoredSnapshot)
+    ]
+    services = {one.name for one, _ in stored if not one.is_gateway}
     found: dict[str, Position] = {}
-    for store in stores:
-        for snapshots in snapshot_stores(store, cluster=cluster):
-            for snapshot in snapshots.newest():
-                if not isinstance(snapshot, StoredSnapshot):
-                    continue
-                if snapshot.position <= found.get(snapshot.name, -1):
-                    break
-                folder = into / snapshot.name
-                folder.mkdir(parents=True, exist_ok=True)
-                try:
-                    snapshots.fetch(snapshot, folder / f"snapshot-{snapshot.position:020d}")
-                except CorruptionError:
-                    continue
-                found[snapshot.name] = Position(snapshot.position)
-                break
+    for snapshot, place in sorted(stored, key=lambda one: one[0].position, reverse=True):
+        if snapshot.name in found or (snapshot.is_gateway and snapshot.name in services):
+            continue
+        folder = snapshot_folder(into, snapshot.name)
+        _make_empty(folder)
+        try:
+            place.fetch(snapshot, folder / f"snapshot-{snapshot.position:020d}")
+        except CorruptionError as error:
+            _LOG.error("a stored snapshot is skipped", extra={"facts": {"why": str(error)}})
+        else:
+            found[snapshot.name] = Position(snapshot.position)
     return found
 
 
 def fetch_older_snapshot(
     stores: Sequence[ObjectStore], cluster: str, into: Path, *, service: int, version: int
 ) -> Position | None:
-    """Fetch the newest intact snapshot of a service but one, and return its position.
+    """Fetch the newest intact snapshot of a service but one that `fetch_log` continues, and return its position.
 
     Returns None if there is none, and the log is complete: its start is an older state. If it is not, the newest
     snapshot is fetched.
@@ -95,20 +119,21 @@ def fetch_older_snapshot(
         StorageError: The directory cannot be written.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
+    run = _newest_run(stores, cluster)
     places = [SnapshotStore(store, cluster=cluster, service=service) for store in stores]
     found = [
         (snapshot, place)
-        for place in places
-        for snapshot in place.newest()
-        if isinstance(snapshot, StoredSnapshot) and snapshot.version == version
+        for place in (places if run else ())
+        for snapshot in place.newest(at_most=run[-1].end)
+        if isinstance(snapshot, StoredSnapshot)
+        and snapshot.version == version
+        and snapshot.position >= run[0].first
     ]
     found.sort(key=lambda one: one[0].position, reverse=True)
     newest = [one for one in found if one[0].position == found[0][0].position]
     older = found[len(newest) :]
     into.mkdir(parents=True, exist_ok=True)
-    is_complete = any(
-        part.first == 0 for store in stores for part in LogArchive(store, cluster=cluster).own_parts()[:1]
-    )
+    is_complete = bool(run) and run[0].first == 0
     for snapshot, place in older if is_complete else [*older, *newest]:
         with suppress(CorruptionError):
             place.fetch(snapshot, into / f"snapshot-{snapshot.position:020d}")
@@ -116,10 +141,18 @@ def fetch_older_snapshot(
     return None
 
 
-def _newest_range(parts: list[LogPart]) -> list[LogPart]:
-    """Return the last parts that follow each other without a gap."""
-    chain: list[LogPart] = []
-    while parts:
-        chain = chain_from(parts[0].first, parts)
-        parts = [part for part in parts if part.first > chain[-1].end]
-    return chain
+def _newest_run(stores: Sequence[ObjectStore], cluster: str) -> list[LogPart]:
+    """Return the last parts that follow each other without a gap, from the store that has the most."""
+    runs = [run for store in stores for run in unbroken_runs(LogArchive(store, cluster=cluster).own_parts())]
+    return max(runs, key=lambda run: (run[-1].end, -run[0].first), default=[])
+
+
+def _make_empty(directory: Path) -> None:
+    """Create a directory, unless it exists and is empty."""
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        is_used = any(directory.iterdir())
+    except OSError as error:
+        raise StorageError(f"{directory} cannot be created: {error.strerror}.") from error
+    if is_used:
+        raise StorageError(f"{directory} is not empty. Choose another directory.")

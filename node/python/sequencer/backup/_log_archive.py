@@ -10,6 +10,8 @@ before the first frame, and HASH the start of the data's BLAKE2b hash. Positions
    different positions, and a reader may combine any of them.
 2. An object is created once and never changed. A writer that repeats a request finds its own object.
 3. Readers verify size and hash, because stores do not detect every damage.
+4. An empty object is no part. Earlier releases named a file before they synced it, so a power loss could leave one. Its
+   log was not reported as stored, and the nodes still have it.
 
 The log of a restored cluster begins with the log of its ancestor, which stays in the folder of the ancestor.
 """
@@ -19,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Self
 
 from sequencer._native import decode_frames
-from sequencer.backup._manifests import short_hash
+from sequencer.backup._manifests import create_hashed, short_hash
 from sequencer.backup._origin import read_origin
 from sequencer.errors import CorruptionError
 from sequencer.object_store import ObjectStore
@@ -105,8 +107,17 @@ class LogArchive:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not list them.
         """
-        names = (one.name.rpartition("/")[2] for one in self.store.list(self._folder))
+        names = (one.name.rpartition("/")[2] for one in self.store.list(self._folder) if one.bytes > 0)
         return sorted(part for name in names if (part := LogPart.parse(name, self.cluster)) is not None)
+
+    def empty_objects(self) -> list[str]:
+        """Return the names of the parts whose data was never written.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not list them.
+        """
+        names = (one.name for one in self.store.list(self._folder) if one.bytes == 0)
+        return [name for name in names if LogPart.parse(name.rpartition("/")[2]) is not None]
 
     def save(self, frames: bytes, at: Position, term_before: Term) -> LogPart:
         """Store committed frames that begin at a position.
@@ -115,7 +126,7 @@ class LogArchive:
             UnavailableError, NotAuthorizedError, ConfigError: The store does not take them.
         """
         part = LogPart(at, Position(at + len(frames)), term_before, short_hash(frames), self.cluster)
-        self.store.create(f"{self._folder}/{part.name}", frames)
+        create_hashed(self.store, f"{self._folder}/{part.name}", frames)
         return part
 
     def fetch(self, part: LogPart) -> bytes:
@@ -162,7 +173,7 @@ def log_archives(store: ObjectStore) -> list[LogArchive]:
     Raises:
         UnavailableError, NotAuthorizedError: The store does not list them.
     """
-    names = (_FOLDER.match(one.name) for one in store.list("clusters"))
+    names = (_FOLDER.match(one.name) for one in store.list("clusters") if one.bytes > 0)
     return [LogArchive(store, cluster=cluster) for cluster in sorted({name[1] for name in names if name})]
 
 
@@ -181,3 +192,15 @@ def chain_from(position: Position, parts: Sequence[LogPart]) -> list[LogPart]:
     if best is not None and position < best.end:
         chain.append(best)
     return chain
+
+
+def unbroken_runs(parts: Sequence[LogPart]) -> list[list[LogPart]]:
+    """Return the ranges of the log that have no gap, oldest first, each as parts that cover it."""
+    runs: list[list[LogPart]] = []
+    end = -1
+    for part in sorted(parts):
+        if part.first > end:
+            runs.append([])
+        runs[-1].append(part)
+        end = max(end, part.end)
+    return [chain for run in runs if (chain := chain_from(run[0].first, run))]

@@ -1,11 +1,13 @@
-"""Decodes the JSON objects that describe what is stored, and hashes the content of small objects for their names."""
+"""Decodes the JSON objects that describe what is stored, and stores objects whose names contain their hash."""
 
 import hashlib
+from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
 
-from sequencer.errors import CorruptionError, UnsupportedError
+from sequencer.errors import CorruptionError, StorageError, UnsupportedError
+from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 T = TypeVar("T")
@@ -41,3 +43,18 @@ def decode_manifest(data: bytes, wanted: type[T], what: str, *, newest_format: i
 def short_hash(data: bytes) -> str:
     """Return the hash that the name of an object contains."""
     return hashlib.blake2b(data, digest_size=16).hexdigest()
+
+
+def create_hashed(store: ObjectStore, name: str, data: bytes) -> None:
+    """Store an object whose name contains the hash of `data`. Other content under that name is damage, and is replaced.
+
+    Raises:
+        StorageError: The damaged object stays.
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
+    """
+    with suppress(CorruptionError):
+        if store.create(name, data) == data:
+            return
+    store.delete([name])
+    if store.create(name, data) != data:
+        raise StorageError(f"{name} in {store.location} is damaged, and could not be replaced.")

@@ -5,15 +5,20 @@ clusters/CLUSTER/origin.json
 ```
 The object is created once, before the restored cluster starts. So all founders begin with the same state, even if each
 of them restores it by itself, and readers find the older log and the older snapshots in the folder of the ancestor.
+
+A restore that takes over from an unfinished one creates the object in its place, with `superseded_by`. The conditional
+write decides between the two, so the unfinished one can never begin afterwards.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import datetime
 from typing import Final, NamedTuple
 
 import msgspec
 
 from sequencer.backup._manifests import decode_manifest
+from sequencer.errors import ConfigError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -39,6 +44,13 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     restored_at: datetime
 
 
+class _Superseded(msgspec.Struct, frozen=True, kw_only=True):
+    """Origin of a cluster that must never begin. Earlier releases refuse it, too, because it lacks their fields."""
+
+    format: int = _FORMAT
+    superseded_by: str
+
+
 class Ancestor(NamedTuple):
     """Cluster in the line of a restored one."""
 
@@ -55,6 +67,7 @@ def read_origin(store: ObjectStore, cluster: str) -> Origin | None:
     """Return the origin of a cluster; None if it was not restored from this store.
 
     Raises:
+        ConfigError: Another restore has superseded that of this cluster.
         CorruptionError, UnsupportedError: The object cannot be used.
         UnavailableError, NotAuthorizedError: The store does not return it.
     """
@@ -72,6 +85,24 @@ def create_origin(store: ObjectStore, cluster: str, origin: Origin) -> Origin:
     return _decode(store.create(_name(cluster), msgspec.json.encode(origin)), store, cluster)
 
 
+def supersede(store: ObjectStore, cluster: str, *, by: str) -> str | None:
+    """Keep a cluster whose restore is unfinished from ever beginning.
+
+    Returns:
+        The cluster that takes its place: `by`, or one that came earlier. None if its restore has finished.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not take the object.
+    """
+    return _successor(store.create(_name(cluster), msgspec.json.encode(_Superseded(superseded_by=by))))
+
+
+def _successor(data: bytes) -> str | None:
+    with suppress(msgspec.DecodeError):
+        return msgspec.json.decode(data, type=_Superseded).superseded_by
+    return None
+
+
 def line_of(store: ObjectStore, cluster: str) -> Iterator[Ancestor]:
     """Yield a cluster and its ancestors, newest first.
 
@@ -84,9 +115,16 @@ def line_of(store: ObjectStore, cluster: str) -> Iterator[Ancestor]:
         origin = read_origin(store, cluster)
         if origin is None:
             return
-        cluster, end = origin.cluster, Position(origin.position)
+        # A cluster may have been restored to a point in the log of its ancestor's ancestor.
+        cluster, end = origin.cluster, Position(origin.position if end is None else min(end, origin.position))
 
 
 def _decode(data: bytes, store: ObjectStore, cluster: str) -> Origin:
+    if (successor := _successor(data)) is not None:
+        raise ConfigError(
+            f"The restore of cluster {cluster} did not finish, and cluster {successor} has taken its place. Use that "
+            "one, or restore under a new UUID.",
+            path="cluster",
+        )
     what = f"{_name(cluster)} in {store.location}"
     return decode_manifest(data, Origin, what, newest_format=_FORMAT)

@@ -6,6 +6,9 @@ clusters/CLUSTER/replaced.json
 The restored cluster creates the object in the folder of its ancestor, before it decides where the log ends. The process
 that copies the ancestor's log looks for it, and tells the ancestor, which then refuses all messages and grants its
 gateways no role. So an ancestor that still runs, or comes back, does not act beside its replacement for long.
+
+Invariant: of all clusters that replace one ancestor in a store, at most one gets an origin there. The object names the
+first that tried. If its restore is unfinished, the next one supersedes it (see `_origin`), and so on.
 """
 
 from datetime import UTC, datetime
@@ -13,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer.backup._origin import supersede
 from sequencer.errors import ConfigError, CorruptionError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -42,12 +46,18 @@ def replace_cluster(store: ObjectStore, cluster: str, *, by: str) -> None:
         UnavailableError, NotAuthorizedError: The store does not take it.
     """
     wanted = msgspec.json.encode(_Replacement(by=by, at=datetime.now(UTC)))
-    found = _decode(store.create(_name(cluster), wanted), store, cluster)
-    if found.by != by:
-        raise ConfigError(
-            f"Cluster {found.by} has already replaced cluster {cluster}. Restore that one, or restore a copy.",
-            path="replace",
-        )
+    holder = _decode(store.create(_name(cluster), wanted), store, cluster).by
+    seen = set[str]()
+    while holder != by:
+        seen.add(holder)
+        successor = supersede(store, holder, by=by)
+        if successor is None or successor in seen:
+            raise ConfigError(
+                f"Cluster {holder} has already replaced cluster {cluster}. Restore that one. If it has never run, "
+                "restore a copy instead, and turn on its gateways with `sequencer backup activate`.",
+                path="replace",
+            )
+        holder = successor
 
 
 def replacement_of(store: ObjectStore, cluster: str) -> str | None:

@@ -9,20 +9,31 @@ Rules:
 4. A restored cluster is a copy or a replacement. The gateways of a copy stay inactive, because those of the old cluster
    may still act on the same outside world. A replacement ends the old cluster (see `_replacement`), but only if the
    restore is possible: a wrong position must not stop a cluster that works.
+5. Every given store must answer. One that does not may have more log, or a record of another replacement; only a person
+   can decide to do without it, by leaving it out.
 """
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from sequencer._native import CoreState
-from sequencer.backup._core_log import LogPoint, core_state_at
+from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._core_states import CoreStates, StoredState
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._origin import Origin, create_origin, read_origin
+from sequencer.backup._points import LogPoint
 from sequencer.backup._replacement import replace_cluster
-from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
+from sequencer.backup._restorable import StoredCluster
+from sequencer.errors import (
+    ConfigError,
+    CorruptionError,
+    NotAuthorizedError,
+    SequencerError,
+    UnavailableError,
+)
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -44,7 +55,10 @@ def restore_cluster(
     source: str | None = None,
     point: LogPoint | None = None,
     is_replacement: bool = False,
-    on_progress: Callable[[int, int], None] = lambda _done, _all: None,
+    on_progress: OnProgress = no_progress,
+    ignored: Collection[str] = (),
+    reads_all: bool = True,
+    on_checked: Callable[[], None] = lambda: None,
 ) -> Restored:
     """Return the state with which the founders of a new cluster begin, and store its origin.
 
@@ -55,39 +69,41 @@ def restore_cluster(
         point: End of the restored log.
         is_replacement: End the old cluster, and let gateways of the new one become active.
         on_progress: Called with the bytes of log that were read, and with all bytes.
+        ignored: Names of the services and gateway groups that need not be restorable.
+        reads_all: See `StoredCluster.state_at`.
+        on_checked: Called when all checks have passed, before anything is written.
 
     Raises:
-        ConfigError: The stores contain no such cluster, or no frame begins at the wanted position, or another cluster
-            has replaced it.
-        StorageError, CorruptionError, UnsupportedError: The stored log cannot be used up to that point.
-        UnavailableError, NotAuthorizedError: A store does not answer.
+        ConfigError: The stores contain no such cluster, or the point is not in its log, or another cluster has replaced
+            it.
+        StorageError, CorruptionError, UnsupportedError: The cluster cannot be restored to that point.
+        UnavailableError, NotAuthorizedError: A store does not answer, or cannot be written.
     """
-    origin = read_origin(stores[0], cluster)
+    with _reading(stores):
+        origin = [read_origin(store, cluster) for store in stores][0]  # noqa: RUF015  # all stores must answer
     if origin is None:
-        source = source or only_cluster(stores, but=cluster)
-        state, newest = _compute(stores, source, point or LogPoint(), on_progress)
-        if is_replacement:
-            for store in stores:
-                replace_cluster(store, source, by=cluster)
-            # The old cluster may have stored more before it was ended.
-            state, newest = _compute(stores, source, point or LogPoint(), on_progress)
-        start = CoreState.restored_start(newest)
-        snapshot = state.restored_at(start, is_copy=not is_replacement)
-        stored = [CoreStates(store, cluster=cluster).save(snapshot, start) for store in stores]
-        wanted = Origin(
-            cluster=source,
-            position=state.position,
-            term=state.term,
-            time_ns=state.time_ns,
-            start=start,
-            state=stored[0].name,
-            restored_at=datetime.now(UTC),
-        )
-        origin = create_origin(stores[0], cluster, wanted)
+        point = point or LogPoint()
+        with _reading(stores):
+            source = source or only_cluster(stores, but=cluster)
+            stored = StoredCluster(stores, source, is_ignored=ignored.__contains__)
+            state = stored.state_at(point, on_progress, reads_all=reads_all)
+            _warn_of_empty_parts(stores, source)
+        on_checked()
+        with _writing():
+            if is_replacement:
+                _close(stores, source, by=cluster)
+                # The old cluster may have stored more during the checks.
+                stored = StoredCluster(stores, source, is_ignored=ignored.__contains__)
+                if point == LogPoint():
+                    state = stored.state_at(point, on_progress, reads_all=False, known=state)
+            origin = _decide(stores, cluster, source, state, stored.end, is_copy=not is_replacement)
         facts = {"cluster": source, "position": origin.position, "start": origin.start}
         _LOG.info("restoring a cluster", extra={"facts": facts})
-    for store in stores[1:]:
-        create_origin(store, cluster, origin)
+    else:
+        on_checked()
+    with _writing():
+        for store in stores[1:]:
+            create_origin(store, cluster, origin)
     return Restored(origin, _fetch(stores, cluster, origin))
 
 
@@ -110,22 +126,70 @@ def only_cluster(stores: Sequence[ObjectStore], *, but: str = "") -> str:
     )
 
 
-def _compute(
-    stores: Sequence[ObjectStore], source: str, point: LogPoint, on_progress: Callable[[int, int], None]
-) -> tuple[CoreState, Position]:
-    """Return the state of the core at the wanted point, and the newest position of the log."""
-    ends = [part.end for store in stores for part in LogArchive(store, cluster=source).parts()]
-    if not ends:
-        places = ", ".join(str(store.location) for store in stores)
-        raise ConfigError(f"There is no log of cluster {source} in {places}.", path="source")
-    if point.position is not None and point.position > max(ends):
-        raise ConfigError(f"The stored log ends at {max(ends)}, before {point.position}.", path="point")
-    state = core_state_at(stores, source, point, on_progress)
-    if point.position is not None and state.position < point.position:
-        raise StorageError(
-            f"The stored log has a gap at {state.position}, so it cannot be restored up to {point.position}."
-        )
-    return state, max(ends)
+@contextmanager
+def _reading(stores: Sequence[ObjectStore]) -> Iterator[None]:
+    try:
+        yield
+    except UnavailableError as error:
+        if len(stores) == 1:
+            raise
+        raise UnavailableError(
+            f"{error} That store may have more log than the others. To restore without it, name only the others.",
+            retry_after_s=error.retry_after_s,
+        ) from error
+
+
+@contextmanager
+def _writing() -> Iterator[None]:
+    try:
+        yield
+    except NotAuthorizedError as error:
+        raise NotAuthorizedError(
+            f"{error} A restore must write the origin of the new cluster to each store. Allow that, or copy the store "
+            "to a place that can be written, and restore from there."
+        ) from error
+
+
+def _warn_of_empty_parts(stores: Sequence[ObjectStore], source: str) -> None:
+    for store in stores:
+        for name in LogArchive(store, cluster=source).empty_objects():
+            facts = {"store": str(store.location), "object": name}
+            _LOG.warning(
+                "a part of the log was never written completely, and is left out", extra={"facts": facts}
+            )
+
+
+def _close(stores: Sequence[ObjectStore], source: str, *, by: str) -> None:
+    """Record the replacement, once all stores have shown that they can be written."""
+    for store in stores:
+        store.create(f"clusters/{by}/restoring", source.encode())
+    for store in stores:
+        replace_cluster(store, source, by=by)
+
+
+def _decide(
+    stores: Sequence[ObjectStore],
+    cluster: str,
+    source: str,
+    state: CoreState,
+    newest: Position,
+    *,
+    is_copy: bool,
+) -> Origin:
+    """Store the first state of the new cluster, and return its origin, which another founder may have created."""
+    start = CoreState.restored_start(newest)
+    snapshot = state.restored_at(start, is_copy=is_copy)
+    stored = [CoreStates(store, cluster=cluster).save(snapshot, start) for store in stores]
+    wanted = Origin(
+        cluster=source,
+        position=state.position,
+        term=state.term,
+        time_ns=state.time_ns,
+        start=start,
+        state=stored[0].name,
+        restored_at=datetime.now(UTC),
+    )
+    return create_origin(stores[0], cluster, wanted)
 
 
 def _fetch(stores: Sequence[ObjectStore], cluster: str, origin: Origin) -> bytes:

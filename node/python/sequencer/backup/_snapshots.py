@@ -12,21 +12,25 @@ POSITION has 20 digits, and HASH is the start of the data's BLAKE2b hash. Invari
    manifest of the first. If the two differ in their digest, their states differ, and the second one reports it.
 3. Readers verify size and hash, because stores do not detect every damage.
 4. A restored cluster also uses the snapshots of its ancestor, up to the end of the restored log.
+5. A gateway group has the same folder as a service of its name. The manifests tell them apart, and neither ever loads,
+   counts or displaces a snapshot of the other.
 """
 
 import hashlib
 import os
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
 from sequencer.backup._manifests import decode_manifest
 from sequencer.backup._origin import line_of
-from sequencer.errors import CorruptionError, StorageError, UnsupportedError
+from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -62,7 +66,7 @@ class StoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     version: int
     position: int
-    digest: str
+    digest: Annotated[str, msgspec.Meta(pattern="^0x[0-9a-f]+$")]
     """Digest of the state, in hexadecimal."""
     bytes: int
     hash: str
@@ -71,19 +75,32 @@ class StoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """Replica that stored the snapshot."""
     stored_at: datetime
 
+    @property
+    def is_gateway(self) -> bool:
+        """Whether a gateway stored it. Gateways of all releases name neither a digest nor a replica."""
+        return _is_gateway(int(self.digest, 16), self.replica)
+
+
+def _is_gateway(digest: int, replica: int) -> bool:
+    return digest == replica == 0
+
 
 class SnapshotStore:
     """Snapshots of one service in one store. All methods block.
 
     Args:
         cluster: UUID of the cluster.
-        service: Id of the service.
+        service: Id of the service or gateway group.
+        is_gateway: Whether these are the snapshots of a gateway group or those of a service; None for both.
     """
 
-    def __init__(self, store: ObjectStore, *, cluster: str, service: int) -> None:
+    def __init__(
+        self, store: ObjectStore, *, cluster: str, service: int, is_gateway: bool | None = False
+    ) -> None:
         self.store = store
-        self._cluster = cluster
-        self._service = service
+        self.cluster = cluster
+        self.service = service
+        self._is_gateway = is_gateway
         self._folder = f"clusters/{cluster}/services/{service}/snapshots"
 
     def save(self, path: Path, facts: SnapshotFacts) -> StoredSnapshot:
@@ -93,11 +110,19 @@ class SnapshotStore:
             The manifest in the store; another replica may have created it.
 
         Raises:
-            StorageError: The file cannot be read, or the store returned other bytes than it received.
+            StorageError: The file cannot be read, or the store returned other bytes than it received, or a service
+                and a gateway group of one name have a snapshot of the same position and version.
             UnavailableError, NotAuthorizedError, ConfigError: The store does not take the snapshot.
         """
-        if (existing := self.find(facts.position, facts.version)) is not None:
-            return existing
+        stored = self._read(facts.position, facts.version) or self._create(path, facts)
+        if stored.is_gateway != _is_gateway(facts.digest, facts.replica):
+            raise StorageError(
+                f"The service and the gateway group {facts.name} both have a snapshot at {facts.position}, and "
+                f"{self.store.location} can keep only the first. The next snapshot is stored again."
+            )
+        return stored
+
+    def _create(self, path: Path, facts: SnapshotFacts) -> StoredSnapshot:
         found = _hash(_parts(path))
         name = self._data_name(facts.position, facts.version, found.hash)
         self.store.upload(name, path)
@@ -107,8 +132,8 @@ class SnapshotStore:
                 "received."
             )
         manifest = StoredSnapshot(
-            cluster=self._cluster,
-            service=self._service,
+            cluster=self.cluster,
+            service=self.service,
             name=facts.name,
             version=facts.version,
             position=facts.position,
@@ -128,6 +153,10 @@ class SnapshotStore:
             CorruptionError, UnsupportedError: The manifest cannot be used.
             UnavailableError, NotAuthorizedError: The store does not return it.
         """
+        found = self._read(position, version)
+        return found if found is not None and self._is_gateway in {None, found.is_gateway} else None
+
+    def _read(self, position: Position, version: int) -> StoredSnapshot | None:
         data = self.store.read(f"{self._key(position, version)}.json")
         return None if data is None else self._decode(data, position)
 
@@ -137,7 +166,8 @@ class SnapshotStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not list them.
         """
-        return position in {found for found, _ in self._places()}
+        newest = next((one for one in self.newest(at_most=position) if isinstance(one, StoredSnapshot)), None)
+        return newest is not None and newest.position == position
 
     def newest(
         self, *, at_most: Position | None = None
@@ -170,11 +200,12 @@ class SnapshotStore:
             CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
             UnavailableError, NotAuthorizedError: The store does not return them.
         """
-        for cluster, end in line_of(self.store, self._cluster):
+        for cluster, end in line_of(self.store, self.cluster):
             limits = [limit for limit in (at_most, end) if limit is not None]
-            yield from SnapshotStore(self.store, cluster=cluster, service=self._service).newest(
-                at_most=min(limits, default=None)
+            owner = SnapshotStore(
+                self.store, cluster=cluster, service=self.service, is_gateway=self._is_gateway
             )
+            yield from owner.newest(at_most=min(limits, default=None))
 
     def _places(self) -> set[tuple[Position, int]]:
         """Return position and version of all manifests."""
@@ -219,15 +250,32 @@ class SnapshotStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not delete them.
         """
-        versions: dict[int, list[Position]] = {}
-        for position, version in sorted(self._places()):
-            versions.setdefault(version, []).append(position)
+        places = sorted(self._places())
+        if max(Counter(version for _, version in places).values(), default=0) <= max(keep, KEPT_MIN):
+            return []
+        series: dict[tuple[int, bool], list[Position]] = {}
+        for position, version in places:
+            # A manifest that cannot be used stays, and must not displace one that can.
+            with suppress(CorruptionError, UnsupportedError, ConfigError):
+                if (found := self.find(position, version)) is not None:
+                    series.setdefault((version, found.is_gateway), []).append(position)
         deleted = []
-        for version, positions in versions.items():
+        for (version, _), positions in series.items():
             for position in superfluous(positions, keep):
                 self._delete(position, version)
                 deleted.append(position)
         return sorted(deleted)
+
+    def delete_at(self, position: Position) -> bool:
+        """Delete the snapshots of a position without reading their manifests; return whether there was one.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not delete them.
+        """
+        versions = [version for found, version in self._places() if found == position]
+        for version in versions:
+            self._delete(position, version)
+        return bool(versions)
 
     def delete(self, snapshot: StoredSnapshot) -> None:
         """Delete a snapshot: first its manifest, then its data.
@@ -262,9 +310,11 @@ class SnapshotStore:
             )
 
     def _decode(self, data: bytes, position: Position) -> StoredSnapshot:
-        what = f"The manifest of the snapshot at {position} in {self.store.location}"
+        what = (
+            f"The manifest of the snapshot at {position} of service {self.service} in {self.store.location}"
+        )
         found = decode_manifest(data, StoredSnapshot, what, newest_format=_FORMAT, position=position)
-        if (found.cluster, found.service, found.position) != (self._cluster, self._service, position):
+        if (found.cluster, found.service, found.position) != (self.cluster, self.service, position):
             raise CorruptionError(f"{what} belongs to another service or position.", position=position)
         return found
 
@@ -284,7 +334,7 @@ def superfluous(positions: list[Position], keep: int) -> list[Position]:
 
 
 def snapshot_stores(store: ObjectStore, *, cluster: str | None = None) -> list[SnapshotStore]:
-    """Return the snapshots in a store, for each service of one cluster, or of all clusters.
+    """Return the snapshots in a store, for each name of a service or gateway group, of one cluster or of all.
 
     Raises:
         UnavailableError, NotAuthorizedError: The store does not list them.
@@ -292,7 +342,7 @@ def snapshot_stores(store: ObjectStore, *, cluster: str | None = None) -> list[S
     folder = "clusters" if cluster is None else f"clusters/{cluster}/services"
     names = (_SERVICE.match(one.name) for one in store.list(folder))
     found = sorted({(name[1], int(name[2])) for name in names if name is not None})
-    return [SnapshotStore(store, cluster=uuid, service=service) for uuid, service in found]
+    return [SnapshotStore(store, cluster=uuid, service=service, is_gateway=None) for uuid, service in found]
 
 
 class _Hash(NamedTuple):

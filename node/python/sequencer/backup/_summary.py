@@ -1,18 +1,16 @@
-"""Finds out to which positions and times a stored cluster can be restored."""
+"""Summary of the positions and times to which a stored cluster can be restored."""
 
-from datetime import UTC, datetime
+from datetime import datetime
 
 import msgspec
 
-from sequencer._native import decode_frames
-from sequencer.backup._core_states import CoreStates
-from sequencer.backup._log_archive import LogArchive, LogPart, chain_from
+from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import read_origin
-from sequencer.types import Position
+from sequencer.backup._restorable import RestorableRange, StoredCluster
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
-    """Range to which a cluster can be restored."""
+    """Ranges to which a cluster can be restored. `start`, `end`, `first` and `last` describe the newest one."""
 
     cluster: str
     store: str
@@ -25,36 +23,33 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """Cluster whose log this one continues."""
     restored_at: int | None
     """End of the part that belongs to that cluster."""
+    ranges: tuple[RestorableRange, ...] = ()
+    """All ranges, oldest first."""
+    log_end: int = 0
+    """End of the stored log. `latest` can be restored only if the newest range ends here."""
 
 
 def summarize(archive: LogArchive) -> Summary:
     """Summarize the copy of one cluster in one store.
 
     Raises:
-        CorruptionError, StorageError, UnavailableError, NotAuthorizedError: The first or the last part of the log
-            cannot be read.
+        ConfigError: The store has no log of this cluster, or a key is missing.
+        CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
+        UnavailableError, NotAuthorizedError: The store does not answer.
     """
-    parts = archive.own_parts()
-    states = CoreStates(archive.store, cluster=archive.cluster).all()
-    begin = min((state.position for state in states), default=Position(0))
-    if parts and parts[0].first == 0:
-        begin = Position(0)
-    chain = chain_from(begin, parts)
+    stored = StoredCluster([archive.store], archive.cluster)
+    ranges = stored.ranges()
+    newest = ranges[-1] if ranges else None
     origin = read_origin(archive.store, archive.cluster)
     return Summary(
         cluster=archive.cluster,
         store=str(archive.store.location),
-        start=begin,
-        end=chain[-1].end if chain else begin,
-        first=_time(archive, chain[0], begin) if chain else None,
-        last=_time(archive, chain[-1], None) if chain else None,
+        start=0 if newest is None else newest.start,
+        end=0 if newest is None else newest.end,
+        first=None if newest is None else newest.first,
+        last=None if newest is None else newest.last,
         restored_from=None if origin is None else origin.cluster,
         restored_at=None if origin is None else origin.position,
+        ranges=tuple(ranges),
+        log_end=stored.end,
     )
-
-
-def _time(archive: LogArchive, part: LogPart, position: Position | None) -> datetime:
-    """Return the time of the frame at a position, or of the last one."""
-    frames = decode_frames(archive.fetch(part), at=part.first, previous_term=part.term_before)
-    frame = frames[-1] if position is None else next(one for one in frames if one.at >= position)
-    return datetime.fromtimestamp(frame.timestamp_ns / 1e9, UTC)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer.cli.backup_stores import existing_stores
 from sequencer.cli.connection import DirOption
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption
@@ -13,7 +14,7 @@ from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay import BadInputOption, MachinesArgument, replay
 from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.service import PreviousOption
-from sequencer.cli.store_option import StoresOption, stores_of
+from sequencer.cli.store_option import StoresOption
 from sequencer.errors import ConfigError
 
 
@@ -48,17 +49,21 @@ def drill(
     """Test the backup of a service: start from a stored snapshot, and replay the stored log behind it.
 
     All outputs and state digests must equal those in the log. The replay begins with the newest snapshot but one, so it
-    covers at least the log between the last two, or at the start of the log. It does not involve the cluster.
+    covers at least the log between the last two, or at the start of the log. Before that, it checks that the core and
+    this service can be restored to the end of the stored log. It does not involve the cluster.
     """
-    from sequencer.backup import fetch_log, fetch_older_snapshot, only_cluster
-    from sequencer.object_store import ObjectStore
+    from sequencer.backup import LogPoint, StoredCluster, fetch_log, fetch_older_snapshot, only_cluster
     from sequencer.service import service_id
 
-    places = [ObjectStore(url) for url in stores_of(stores, directory)]
+    places = existing_stores(stores, directory)
+    if scratch is not None and not scratch.is_dir():
+        raise ConfigError(f"{scratch} is not a directory.", path="--scratch")
     with tempfile.TemporaryDirectory(prefix="sequencer-drill-", dir=scratch) as folder:
         state, log = Path(folder) / "state", Path(folder) / "fetched"
-        with byte_progress(log="fetching the log") as show:
+        with byte_progress(core="reading the log", log="fetching the log") as show:
             cluster = source or only_cluster(places)
+            stored = StoredCluster(places, cluster, is_ignored=lambda other: other != name)
+            stored.state_at(LogPoint(), lambda done, whole: show("core", done, whole), reads_all=False)
             begin = fetch_older_snapshot(places, cluster, state, service=service_id(name), version=version)
             found = fetch_log(places, cluster, log, lambda done, whole: show("log", done, whole), since=begin)
         if begin is None and found.start > 0:

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
+from sequencer.cli.backup_stores import places_text
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.log_level import LogLevelOption
@@ -65,7 +66,7 @@ def copy_log(
 
     from sequencer import _native
     from sequencer._stop_requests import Stopping
-    from sequencer.archiving import Archiver, ArchiveReports
+    from sequencer.archiving import Archiver, ArchiveReports, CommitWatch
     from sequencer.archiving.monitoring import BackupMonitor, serve_backup
     from sequencer.backup import LogArchive
     from sequencer.object_store import ObjectStore
@@ -86,7 +87,10 @@ def copy_log(
         )
         for place in places
     ]
-    monitor = BackupMonitor(archivers, places, cluster=cluster, keep=keep_snapshots)
+    watch = CommitWatch(
+        _native.Client(cluster, addresses, identity=access.identity, secret=secret), addresses
+    )
+    monitor = BackupMonitor(archivers, places, cluster=cluster, watch=watch, keep=keep_snapshots)
     monitor.start()
     if metrics is not None:
         serve_backup(monitor, metrics)
@@ -139,7 +143,8 @@ def make_key() -> None:
 def end(access: ClusterAccess, output: OutputOption = Output.TEXT) -> None:
     """Tell the cluster that its log is no longer copied, so that trims need not wait for the copy.
 
-    Stop `sequencer backup log` first; its next start begins again. What is stored stays in the stores.
+    Stop `sequencer backup log` first; its next start begins again. What is stored stays in the stores. Each service
+    holds the log from its registration on again, so this frees no space that lies behind a registration.
     """
     from sequencer.archiving import archived_body
 
@@ -147,27 +152,55 @@ def end(access: ClusterAccess, output: OutputOption = Output.TEXT) -> None:
     if output is Output.JSON:
         print_json(done)
     else:
-        print_text("Trims of the log no longer wait for a copy.")
+        print_text(
+            "Trims of the log no longer wait for a copy. But each service now holds the log from its registration on, "
+            "so this may free no space: `sequencer status` names the holder."
+        )
 
 
 def activate(access: ClusterAccess, stores: StoresOption = None, output: OutputOption = Output.TEXT) -> None:
     """Let the gateways of a restored copy become active, or open a replaced cluster again.
 
-    Before that, make sure that no gateway of the other cluster is connected to the same counterparties.
+    Before that, make sure that no gateway of the other cluster is connected to the same counterparties. To open a
+    replaced cluster, name all stores of its `sequencer backup log`: the record of the replacement is deleted there.
     """
     from sequencer.archiving import activating_bodies
-    from sequencer.backup import forget_replacement
+    from sequencer.backup import LogArchive, forget_replacement, replacement_of
     from sequencer.object_store import ObjectStore
 
     cluster, _ = access.members()
-    # Otherwise `sequencer backup log` would close the cluster again.
-    for url in stores_of(stores, None if access.connect else access.directory):
-        forget_replacement(ObjectStore(url), cluster)
-    done = [_change(access, body) for body in activating_bodies()]
+    opening, gateways_on = activating_bodies()
+    places = [ObjectStore(url) for url in stores_of(stores, None if access.connect else access.directory)]
+    # Invariant: a cluster is opened only after the record is gone, or `sequencer backup log` would close it again.
+    known = [
+        place
+        for place in places
+        if replacement_of(place, cluster) is not None or LogArchive(place, cluster=cluster).own_parts()
+    ]
+    need = "To open a replaced cluster, name the stores of its `sequencer backup log` with --store."
+    if known:
+        if unknown := [place for place in places if place not in known]:
+            raise ConfigError(
+                f"There is no log of cluster {cluster} in {places_text(unknown)}. {need}", path="store"
+            )
+        for place in places:
+            forget_replacement(place, cluster)
+        _change(access, opening)
+    done = _change(access, gateways_on)
+    if not known and done["outcome"] != "admitted":
+        where = f"no log of it is in {places_text(places)}" if places else "no store is given"
+        raise ConfigError(
+            f"Nothing was changed: this cluster is no copy with inactive gateways, and {where}. {need}",
+            path="store",
+        )
     if output is Output.JSON:
-        print_json(done[-1])
-    else:
+        print_json(done)
+    elif known:
         print_text("The cluster takes messages, and its gateways may become active.")
+    else:
+        print_text(
+            "The cluster is no longer a copy: its gateways may become active, unless it has been replaced."
+        )
 
 
 def _change(access: ClusterAccess, body: bytes) -> dict[str, Any]:

@@ -1,18 +1,21 @@
 """`sequencer backup restore` and `fetch`: turn a stored log into a cluster, or into files for readers."""
 
-from datetime import UTC, datetime
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
+from uuid import uuid4
 
 import typer
 
+from sequencer.cli.backup_stores import IgnoreOption, existing_stores
 from sequencer.cli.connection import DirOption
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
-from sequencer.cli.local_setup import Beginning, Wishes, prepare_restored
+from sequencer.cli.local_setup import Beginning, NewCluster, Wishes
 from sequencer.cli.log_level import LogLevelOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.store_option import ReplaceOption, StoresOption, stores_of
+from sequencer.errors import ConfigError
 from sequencer.node.config import VOTERS_MAX
 from sequencer.node.logs import LogLevel, start_logging
 
@@ -37,6 +40,7 @@ def restore(
         ),
     ] = None,
     replace: ReplaceOption = False,
+    ignored: IgnoreOption = None,
     nodes: Annotated[int, typer.Option("--nodes", "-n", help="Number of nodes.", min=1, max=VOTERS_MAX)] = 3,
     stores: StoresOption = None,
     directory: DirOption = DEFAULT_DIRECTORY,
@@ -47,29 +51,35 @@ def restore(
 
     Sessions, services and schemas continue. The new cluster has another UUID, and continues at higher positions.
     On other hosts and on Kubernetes, each founder restores itself: see `sequencer node --restore`.
+
+    The command refuses a point that the core or a service cannot reach, before it changes anything. If it is
+    interrupted, repeat it.
     """
-    from sequencer.backup import LogPoint, Origin, restore_cluster
-    from sequencer.object_store import ObjectStore
+    from sequencer.backup import LogPoint, read_origin, replacement_of, restore_cluster, time_of, write_time
 
     start_logging({}, level=log_level)
-    urls, origins = stores_of(stores, directory), list[Origin]()
-
-    def begin(cluster: str) -> Beginning:
-        places = [ObjectStore(url) for url in urls]
-        with byte_progress(log="reading the log") as show:
-            found = restore_cluster(
-                places,
-                cluster=cluster,
-                source=source,
-                point=LogPoint.parse(point),
-                is_replacement=replace,
-                on_progress=lambda done, whole: show("log", done, whole),
-            )
-        origins.append(found.origin)
-        return Beginning(found.snapshot, urls)
-
-    made = prepare_restored(into, Wishes(nodes=nodes), begin)
-    (origin,) = origins
+    wanted, urls = LogPoint.parse(point), stores_of(stores, directory)
+    places = existing_stores(list(urls), None)
+    new = NewCluster(into, Wishes(nodes=nodes), option="--into")
+    cluster, request = uuid4(), f"{source} {wanted}" if replace else ""
+    if replace and new.unfinished is not None and new.unfinished.request == request:
+        # Only this UUID can replace the old cluster once it has an origin, unless the old one was opened again.
+        with suppress(ConfigError):
+            begun = read_origin(places[0], str(new.unfinished.cluster))
+            if begun is not None and replacement_of(places[0], begun.cluster) is not None:
+                cluster = new.unfinished.cluster
+    with byte_progress(log="reading the log") as show:
+        origin, snapshot = restore_cluster(
+            places,
+            cluster=str(cluster),
+            source=source,
+            point=wanted,
+            is_replacement=replace,
+            on_progress=lambda done, whole: show("log", done, whole),
+            ignored=ignored or (),
+            on_checked=lambda: new.begin(cluster, request),
+        )
+    made = new.finish(Beginning(snapshot, urls))
     if output is Output.JSON:
         print_json(
             {
@@ -81,11 +91,11 @@ def restore(
             }
         )
         return
-    newest = datetime.fromtimestamp(origin.time_ns / 1e9, UTC).isoformat(timespec="milliseconds")
+    newest = write_time(time_of(origin.time_ns))
     print_text(
-        f"Restored {origin.cluster} up to position {origin.position}, written at {newest}.\n"
+        f"Restored {origin.cluster} up to position {origin.position}, written at {newest}.",
         f"The new cluster {made.cluster} continues at position {origin.start}. Start it with `sequencer dev --dir "
-        f"{into}`."
+        f"{into}`.",
     )
 
 
@@ -117,17 +127,27 @@ def fetch(
     The directory has the format of a node's data. The log of a restored cluster begins where it was restored; the older
     part is that of its ancestor. To test a backup, fetch it with its snapshots and replay it.
     """
-    from sequencer.backup import fetch_log, fetch_snapshots, only_cluster
-    from sequencer.object_store import ObjectStore
+    from sequencer.backup import LogArchive, fetch_log, fetch_snapshots, only_cluster, snapshot_folder
 
-    places = [ObjectStore(url) for url in stores_of(stores, directory)]
+    places = existing_stores(stores, directory)
+    if snapshots and (into / "services").exists():
+        raise ConfigError(f"{into / 'services'} exists already. Choose another directory.", path="--into")
     with byte_progress(log="fetching the log") as show:
         cluster = source or only_cluster(places)
         found = fetch_log(places, cluster, into, lambda done, whole: show("log", done, whole))
     fetched = fetch_snapshots(places, cluster, into / "services") if snapshots else {}
+    oldest = min(
+        part.first for place in places for part in LogArchive(place, cluster=cluster).own_parts()[:1]
+    )
+    if oldest < found.start:
+        print_note(
+            f"The stored log has a gap before {found.start}, so the log from {oldest} up to the gap is left out.",
+        )
     if output is Output.JSON:
         print_json({"cluster": cluster, "start": found.start, "end": found.end, "snapshots": fetched})
     else:
         print_text(f"{into} contains the log of {cluster} from {found.start} to {found.end}.")
         for name, position in fetched.items():
-            print_text(f"{into / 'services' / name} contains the snapshot of {name} at {position}.")
+            print_text(
+                f"{snapshot_folder(into / 'services', name)} contains the snapshot of {name} at {position}."
+            )

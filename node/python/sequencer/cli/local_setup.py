@@ -3,9 +3,10 @@
 import contextlib
 import os
 import random
+import shutil
 import socket
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 from uuid import UUID, uuid4
@@ -18,10 +19,12 @@ from sequencer.cli.local_cluster import (
     LocalCluster,
     LocalNode,
     config_path,
+    data_path,
+    log_path,
     read_cluster,
     write_cluster,
 )
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, StorageError
 from sequencer.node.config import MIB, Durability, Founder, Idle, Limits, NodeConfig, PeerAddress, Timing
 from sequencer.node.config_file import config_to_toml, read_config, read_written_config
 from sequencer.node.native import init_node, init_restored_node
@@ -34,6 +37,7 @@ _PORTS = range(10_000, 20_000)
 """Below the ports that the kernel gives to other sockets, which could take one while its node is not running."""
 _CLAIMS_KEPT = 64
 _claims: deque[int] = deque()
+_UNFINISHED_FILE = "unfinished-cluster.json"
 _HEAD = "# Written by `sequencer dev`; docs/reference/node-config.md describes the fields.\n"
 
 
@@ -61,12 +65,16 @@ def prepare(directory: Path, wishes: Wishes) -> LocalCluster:
     """Create a cluster in the directory, or return the existing one.
 
     Raises:
-        ConfigError: The existing cluster contradicts an option, whose name is the error's path.
+        ConfigError: The existing cluster contradicts an option, which is the error's path; or files are in the way.
         StorageError: The directory cannot be used.
     """
     if not (directory / CLUSTER_FILE).exists():
-        return _make(directory, wishes)
+        new = NewCluster(directory, wishes, option="--dir")
+        new.begin(uuid4())
+        return new.finish()
     cluster = read_cluster(directory)
+    # The nodes will run, so the note of a command that was killed in its last step must go.
+    (directory / _UNFINISHED_FILE).unlink(missing_ok=True)
     _check_wishes(directory, cluster, wishes)
     return cluster
 
@@ -97,49 +105,102 @@ def plan(wishes: Wishes, *, cluster: UUID, data: list[UUID], ports: list[int]) -
     ]
 
 
-def prepare_restored(directory: Path, wishes: Wishes, restore: Callable[[str], Beginning]) -> LocalCluster:
-    """Create a restored cluster in the directory.
+class Unfinished(msgspec.Struct, frozen=True, kw_only=True):
+    """Note in a directory whose cluster is being created. Its nodes have never run."""
+
+    cluster: UUID
+    nodes: int
+    request: str
+    """What the command was asked for, so that it recognizes its repetition."""
+
+
+class NewCluster:
+    """Creates a cluster in a directory: the constructor checks, `begin` takes the directory, and `finish` fills it.
+
+    Invariant: no file is replaced or deleted, except those of the nodes that a note of `begin` counts.
 
     Args:
-        restore: Returns the state with which the cluster of this UUID begins.
+        option: Option that names the directory, for error messages.
+
+    Attributes:
+        unfinished: Note that an interrupted command has left in the directory.
 
     Raises:
-        ConfigError: The directory contains a cluster.
-        StorageError: The directory cannot be used.
+        ConfigError: The directory contains a cluster, or other files with the names of a cluster's.
+        StorageError: The directory cannot be used. All methods may raise this.
     """
-    if (directory / CLUSTER_FILE).exists():
-        raise ConfigError(f"{directory} contains a cluster. Choose another directory.", path="--into")
-    return _make(directory, wishes, restore)
 
+    def __init__(self, directory: Path, wishes: Wishes, *, option: str) -> None:
+        self._directory = directory
+        self._wishes = wishes
+        self._count = wishes.nodes or 3
+        self._note = directory / _UNFINISHED_FILE
+        self._configs: list[NodeConfig] = []
+        self.unfinished: Unfinished | None = None
+        with self._errors():
+            if (directory / CLUSTER_FILE).exists():
+                raise ConfigError(f"{directory} contains a cluster. Choose another directory.", path=option)
+            if directory.exists() and not directory.is_dir():
+                raise ConfigError(f"{directory} is not a directory. Choose another name.", path=option)
+            with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
+                self.unfinished = msgspec.json.decode(self._note.read_bytes(), type=Unfinished)
+            own = self._files(0 if self.unfinished is None else self.unfinished.nodes)
+            for path in self._files(self._count):
+                # An empty directory may be the mount point of a disk.
+                if path not in own and (any(path.iterdir()) if path.is_dir() else os.path.lexists(path)):
+                    text = f"{path} exists, but {directory} has no {CLUSTER_FILE}. Move it, or choose another place."
+                    raise ConfigError(text, path=option)
 
-def _make(directory: Path, wishes: Wishes, restore: Callable[[str], Beginning] | None = None) -> LocalCluster:
-    uuid = uuid4()
-    beginning = None if restore is None else restore(str(uuid))
-    count = wishes.nodes or 3
-    directory.mkdir(parents=True, exist_ok=True)
-    # Exclude the cluster's files from version control.
-    (directory / ".gitignore").write_text("*\n", encoding="utf-8")
-    if wishes.base_port is None:
-        ports = free_ports(2 * count)
-    else:
-        ports = [wishes.base_port + offset for offset in range(2 * count)]
-    configs = plan(wishes, cluster=uuid, data=[uuid4() for _ in range(count)], ports=ports)
-    for config in configs:
-        path = config_path(directory, config.node)
-        path.write_text(_HEAD + config_to_toml(config), encoding="utf-8")
-        if beginning is None:
-            init_node(read_config(path))
+    def begin(self, cluster: UUID, request: str = "") -> None:
+        """Create the directory, remove what an interrupted command has left, and leave a note of this one."""
+        if (base := self._wishes.base_port) is None:
+            ports = free_ports(2 * self._count)
         else:
-            init_restored_node(read_config(path), beginning.snapshot)
-    cluster = LocalCluster(
-        cluster=str(configs[0].cluster),
-        insecure=True,
-        nodes=tuple(LocalNode(id=c.node, address=c.listen, admin=c.admin) for c in configs),
-        stores=() if beginning is None else beginning.stores,
-    )
-    # This file is written last. A directory without it is initialised again.
-    write_cluster(directory, cluster)
-    return cluster
+            ports = list(range(base, base + 2 * self._count))
+        self._configs = plan(
+            self._wishes, cluster=cluster, data=[uuid4() for _ in range(self._count)], ports=ports
+        )
+        with self._errors():
+            self._directory.mkdir(parents=True, exist_ok=True)
+            if {path.name for path in self._directory.iterdir()} <= {"dev.lock"}:
+                # Exclude the cluster's files from version control, but never those of the user.
+                (self._directory / ".gitignore").write_text("*\n", encoding="utf-8")
+            for path in self._files(0 if self.unfinished is None else self.unfinished.nodes):
+                for one in path.iterdir() if path.is_dir() else (path,):
+                    shutil.rmtree(one) if one.is_dir() else one.unlink(missing_ok=True)
+            note = Unfinished(cluster=cluster, nodes=self._count, request=request)
+            self._note.write_bytes(msgspec.json.encode(note))
+
+    def finish(self, beginning: Beginning | None = None) -> LocalCluster:
+        """Write the configurations and logs of the nodes: empty ones, or those of a restored cluster."""
+        cluster = LocalCluster(
+            cluster=str(self._configs[0].cluster),
+            insecure=True,
+            nodes=tuple(LocalNode(id=c.node, address=c.listen, admin=c.admin) for c in self._configs),
+            stores=() if beginning is None else beginning.stores,
+        )
+        with self._errors():
+            for config in self._configs:
+                path = config_path(self._directory, config.node)
+                path.write_text(_HEAD + config_to_toml(config), encoding="utf-8")
+                if beginning is None:
+                    init_node(read_config(path))
+                else:
+                    init_restored_node(read_config(path), beginning.snapshot)
+            write_cluster(self._directory, cluster)
+            self._note.unlink()
+        return cluster
+
+    def _files(self, nodes: int) -> list[Path]:
+        kinds = (config_path, data_path, log_path)
+        return [path_of(self._directory, node) for node in range(1, nodes + 1) for path_of in kinds]
+
+    @contextlib.contextmanager
+    def _errors(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise StorageError(f"{self._directory} cannot be used: {error.strerror}.") from error
 
 
 def _check_wishes(directory: Path, cluster: LocalCluster, wishes: Wishes) -> None:

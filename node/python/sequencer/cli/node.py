@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer.cli.backup_stores import IgnoreOption, existing_stores
 from sequencer.cli.connection import secret_warning
 from sequencer.cli.exits import FailedError
 from sequencer.cli.log_level import LogLevelOption
@@ -54,6 +55,7 @@ def node(
         ),
     ] = None,
     replace: ReplaceOption = False,
+    ignored: IgnoreOption = None,
     stores: Annotated[
         list[str] | None,
         typer.Option(
@@ -87,7 +89,7 @@ def node(
     from sequencer.node.process import NodeEndedError, run_node
 
     if init and restore is not None:
-        _restore(settings, restore, restore_from, stores or [], is_replacement=replace)
+        _restore(settings, restore, restore_from, stores or [], is_replacement=replace, ignored=ignored or [])
     elif init:
         init_node(settings)
     try:
@@ -98,22 +100,30 @@ def node(
 
 
 def _restore(
-    settings: NodeConfig, point: str, source: str | None, urls: list[str], *, is_replacement: bool
+    settings: NodeConfig,
+    point: str,
+    source: str | None,
+    urls: list[str],
+    *,
+    is_replacement: bool,
+    ignored: list[str],
 ) -> None:
     """Initialise the directory of a founder from object stores, unless it is initialised."""
     from sequencer.backup import LogPoint, restore_cluster
-    from sequencer.object_store import ObjectStore
 
     if is_initialised(settings):
         return
     if not urls:
         raise ConfigError("--restore needs an object store: use --store.", path="store")
     restored = restore_cluster(
-        [ObjectStore(url) for url in urls],
+        existing_stores(urls, None),
         cluster=str(settings.cluster),
         source=source,
         point=LogPoint.parse(point),
         is_replacement=is_replacement,
+        ignored=ignored,
+        # A founder does not listen yet, and its supervisor does not wait for the hours that this may take.
+        reads_all=False,
     )
     init_restored_node(settings, restored.snapshot)
 

@@ -25,7 +25,9 @@ class StoredState:
     def __init__(self, settings: GatewaySettings) -> None:
         self._settings = settings
         self._stores = [
-            SnapshotStore(ObjectStore(url), cluster=settings.cluster, service=group_id(settings.group))
+            SnapshotStore(
+                ObjectStore(url), cluster=settings.cluster, service=group_id(settings.group), is_gateway=True
+            )
             for url in settings.stores
         ]
 

@@ -1,0 +1,345 @@
+"""Decides to which points a stored cluster can be restored.
+
+Restores, `show`, `verify`, drills and the status of the archiver all ask `StoredCluster`. Invariant: it accepts a point
+only if
+
+1. the core has a stored state, or the start of the log, and log without a gap from there to exactly that point; and
+2. each service has a stored snapshot, or its registration, and log without a gap from there to the point, in one store.
+   The same holds for each gateway group that has stored a snapshot; the start of the log stands for its registration.
+
+`latest` is the end of the newest stored part, and never an earlier point. Whether the code of a service can use a
+snapshot is not known here: a drill tests that.
+"""
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from functools import cached_property
+from typing import NamedTuple
+
+import msgspec
+
+from sequencer._native import CoreState, decode_frames
+from sequencer.backup._archived_log import ArchivedLog
+from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress, stored_states
+from sequencer.backup._log_archive import LogArchive, LogPart, unbroken_runs
+from sequencer.backup._origin import line_of
+from sequencer.backup._points import LogPoint, time_of, write_time
+from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+
+
+class RestorableRange(msgspec.Struct, frozen=True, order=True):
+    """Points to which a cluster can be restored; both ends are included."""
+
+    start: int
+    end: int
+    first: datetime
+    last: datetime
+
+    def __str__(self) -> str:
+        return (
+            f"any time from {write_time(self.first)} to {write_time(self.last)}, or position from {self.start} to "
+            f"{self.end}"
+        )
+
+
+class _Run(NamedTuple):
+    """Parts in one store that follow each other without a gap."""
+
+    archive: LogArchive
+    parts: list[LogPart]
+    first: Position
+    end: Position
+
+
+class _Reader(NamedTuple):
+    """Service or gateway group, which computes its state from the log."""
+
+    name: str
+    is_gateway: bool
+
+    def __str__(self) -> str:
+        return f"{'gateway group' if self.is_gateway else 'service'} {self.name}"
+
+
+class StoredCluster:
+    """What some stores contain of one cluster, as listed when this object is created. All methods block.
+
+    Args:
+        cluster: UUID of the cluster.
+        is_ignored: Returns whether the service or gateway group of this name need not be restorable.
+
+    Attributes:
+        end: End of the newest stored part of the log.
+
+    Raises:
+        ConfigError: The stores have no log of this cluster, or a key is missing. All methods may raise the latter.
+        UnavailableError, NotAuthorizedError: A store does not answer. All methods may raise these.
+    """
+
+    def __init__(
+        self,
+        stores: Sequence[ObjectStore],
+        cluster: str,
+        *,
+        is_ignored: Callable[[str], bool] = lambda _name: False,
+    ) -> None:
+        self._stores = stores
+        self._cluster = cluster
+        self._is_ignored = is_ignored
+        self._archives = [LogArchive(store, cluster=cluster) for store in stores]
+        self._runs = [run for archive in self._archives for run in _list_runs(archive)]
+        if not self._runs:
+            places = ", ".join(str(store.location) for store in stores)
+            raise ConfigError(f"There is no log of cluster {cluster} in {places}.", path="source")
+        self.end = max(run.end for run in self._runs)
+
+    def state_at(
+        self,
+        point: LogPoint,
+        on_progress: OnProgress = no_progress,
+        *,
+        reads_all: bool = True,
+        known: CoreState | None = None,
+    ) -> CoreState:
+        """Return the state of the core at a point, if the whole cluster can be restored to it.
+
+        Args:
+            on_progress: Called with the bytes of log that were read, and with all bytes.
+            reads_all: Also read the snapshots and the older log that replicas and gateways need. Otherwise it is
+                enough that the stores list them.
+            known: State at an earlier point, to continue from.
+
+        Raises:
+            ConfigError: The point is outside of the stored log, or inside of a frame.
+            StorageError, CorruptionError: Something is missing or damaged. Like the errors about the point, the
+                message names the points that work.
+            UnsupportedError: A newer release wrote the log.
+        """
+        if point.position is not None and point.position > self.end:
+            raise self._outside(f"The stored log ends at {self.end}, before {point.position}.")
+        limit = self.end if point.position is None else point.position
+        state = known or newest_state(self._stores, self._cluster, point._replace(position=limit))
+        read_from, reach = state.position, min(limit, self._reach(state.position))
+        state, is_at_time, damage = follow_log(state, self._archives, reach, point.time_ns, on_progress)
+        if point.time_ns is not None and state.position > 0:
+            # Times are shown rounded up, and a shown time must work.
+            is_at_time = is_at_time or point.time_ns - state.time_ns < 1000
+        if damage is not None and not is_at_time:
+            raise self._damaged(damage, state.position) from damage
+        if not is_at_time and state.position < limit:
+            raise StorageError(f"{self._gap(state.position)} {self._advice()}")
+        if state.position == 0:
+            raise self._outside("The stored log begins behind that point.")
+        if point.time_ns is not None and not is_at_time:
+            raise self._outside("The stored log ends before that time; `latest` restores all of it.")
+        starts = self._starts(state, state.position, reads_all=reads_all)
+        if (why := self._stranded(starts, state.position)) is not None:
+            raise StorageError(f"{why} {self._advice()}")
+        if reads_all:
+            self._read_behind(starts, read_from, on_progress)
+        return state
+
+    def has_core(self, position: Position) -> bool:
+        """Return whether the stores list everything from which the state of the core at a position follows."""
+        state = newest_state(self._stores, self._cluster, LogPoint(position=position))
+        return self._reach(state.position) >= position
+
+    def obstacle(self, state: CoreState) -> str:
+        """Return why the cluster cannot be restored to the position of a known state; empty if it can.
+
+        No log is read, so a part that is listed with damaged content is not found.
+        """
+        newest = newest_state(self._stores, self._cluster, LogPoint(position=state.position))
+        if (reach := self._reach(newest.position)) < state.position or state.position > self.end:
+            return self._gap(min(reach, self.end))
+        return self._stranded(self._starts(state, state.position), state.position) or ""
+
+    def ranges(self, upto: Position | None = None) -> list[RestorableRange]:
+        """Return the points that can be restored, oldest first. Only the parts at their ends are read.
+
+        Args:
+            upto: Newest position of interest.
+        """
+        found = set[RestorableRange]()
+        for run in self._runs:
+            with suppress(CorruptionError, StorageError):
+                one = self._range(run, run.end if upto is None else min(run.end, upto))
+                found.update(() if one is None else (one,))
+        return sorted(
+            one
+            for one in found
+            if not any(other != one and other.start <= one.start <= one.end <= other.end for other in found)
+        )
+
+    # The log.
+
+    def _reach(self, position: Position) -> Position:
+        """Return how far one store has the log from a position on."""
+        return max((run.end for run in self._runs if run.first <= position <= run.end), default=position)
+
+    def _begin(self, position: Position) -> Position:
+        """Return from where on one store has the log up to a position."""
+        return min((run.first for run in self._runs if run.first <= position <= run.end), default=position)
+
+    def _range(self, run: _Run, end: Position) -> RestorableRange | None:
+        """Return the points of a run that can be restored, up to `end`."""
+        for state in self._states_in(run, end):
+            stored = (one.position for one, _ in self._snapshots if state.position < one.position <= end)
+            for start in map(Position, (state.position, *(sorted(stored) if run.first else ()))):
+                if None not in self._starts(state, start).values():
+                    first, last = (_time_at(run, state, position) for position in (start, end))
+                    return RestorableRange(start, end, first, last)
+        return None
+
+    def _states_in(self, run: _Run, end: Position) -> Iterator[CoreState]:
+        """Yield the states with which a range may begin, oldest first."""
+        state = None
+        if run.first == 0 < end:
+            with suppress(CorruptionError, StorageError):
+                frames = run.archive.fetch(run.parts[0])
+                state = CoreState()
+                state.follow(frames[: decode_frames(frames, at=run.first, previous_term=state.term)[0].end])
+                yield state
+        for stored, states in reversed(stored_states(self._stores, self._cluster)):
+            if run.first <= stored.position <= end and (loaded := states.load_intact(stored)) is not None:
+                yield (state := loaded)
+        if state is not None and state.position < end:
+            # A service that has no snapshot may have been deleted since.
+            state = follow_log(state, [run.archive], end, None).state
+            if state.position == end:
+                yield state
+
+    # Services and gateways.
+
+    @cached_property
+    def _snapshots(self) -> list[tuple[StoredSnapshot, SnapshotStore]]:
+        """Snapshots of the cluster and its ancestors whose manifests can be read, newest first."""
+        found: list[tuple[StoredSnapshot, SnapshotStore]] = []
+        for store in self._stores:
+            for cluster, end in line_of(store, self._cluster):
+                for place in snapshot_stores(store, cluster=cluster):
+                    # Replicas, too, look no further than the first manifest whose key is missing.
+                    with suppress(ConfigError):
+                        for one in place.newest(at_most=end):
+                            found += [(one, place)] if isinstance(one, StoredSnapshot) else []
+        return sorted(found, key=lambda one: one[0].position, reverse=True)
+
+    def _starts(
+        self, state: CoreState, position: Position, *, reads_all: bool = False
+    ) -> dict[_Reader, Position | None]:
+        """Return where each service and gateway group would begin to read, to get to a position; None if it cannot."""
+        begin = self._begin(position)
+        if begin == 0 and not reads_all:
+            return {}
+        snapshots = [one for one in self._snapshots if one[0].position <= position]
+        registered = {_Reader(name, is_gateway=False): at for _, name, at in state.services()}
+        registered |= {
+            _Reader(one.name, is_gateway=True): Position(0) for one, _ in snapshots if one.is_gateway
+        }
+        starts: dict[_Reader, Position | None] = {}
+        for reader, at in registered.items():
+            if not self._is_ignored(reader.name):
+                usable = (
+                    Position(one.position)
+                    for one, place in snapshots
+                    if (one.name, one.is_gateway) == reader and one.position >= begin
+                    if not reads_all or _is_intact(one, place)
+                )
+                starts[reader] = next(usable, at if at >= begin else None)
+        return starts
+
+    def _read_behind(
+        self, starts: dict[_Reader, Position | None], end: Position, on_progress: OnProgress
+    ) -> None:
+        """Read the log that services and gateways need before `end`, from where on the core has read it."""
+        position = begin = min((start for start in starts.values() if start is not None), default=end)
+        if begin >= end:
+            return
+        log = ArchivedLog(self._archives)
+        try:
+            if not log.open(begin, end):
+                raise StorageError(f"The stores no longer list the log from {begin} to {end}.")
+            while (piece := log.read()) is not None:
+                position = piece.end
+                on_progress(min(position, end) - begin, end - begin)
+        except (CorruptionError, StorageError) as error:
+            needy = [reader for reader, start in starts.items() if start is not None and start <= position]
+            raise self._damaged(error, position, f" {_lacking(needy)}") from error
+
+    # Refusals.
+
+    def _gap(self, position: Position) -> str:
+        resumes = min((run.first for run in self._runs if run.first > position), default=None)
+        return (
+            f"The stored log has a gap at {position}{'' if resumes is None else f', up to {resumes}'}, and no state "
+            "of the core lies between the gap and the point to restore."
+        )
+
+    def _stranded(self, starts: dict[_Reader, Position | None], position: Position) -> str | None:
+        stranded = [reader for reader, start in starts.items() if start is None]
+        return (
+            f"The stored log has a gap before {self._begin(position)}. {_lacking(stranded)}"
+            if stranded
+            else None
+        )
+
+    def _damaged(self, error: SequencerError, position: Position, more: str = "") -> SequencerError:
+        text = f"{error}{more} {self._advice(position)}"
+        return (
+            CorruptionError(text, position=position)
+            if isinstance(error, CorruptionError)
+            else StorageError(text)
+        )
+
+    def _outside(self, why: str) -> ConfigError:
+        return ConfigError(f"{why} {self._advice()}", path="point")
+
+    def _advice(self, upto: Position | None = None) -> str:
+        try:
+            ranges = self.ranges(upto)
+        except SequencerError as error:
+            return f"The points that can be restored are unknown: {error}"
+        if not ranges:
+            return "No other point can be restored either."
+        return f"It can be restored to {'; or to '.join(map(str, ranges))}."
+
+
+def _list_runs(archive: LogArchive) -> list[_Run]:
+    runs = unbroken_runs(archive.parts())
+    if len(runs) > 1:
+        # A listing can miss a part that is stored meanwhile, and yet show the next one.
+        runs = unbroken_runs([part for part in archive.parts() if part.end <= runs[-1][-1].end])
+    return [_Run(archive, parts, parts[0].first, parts[-1].end) for parts in runs]
+
+
+def _time_at(run: _Run, state: CoreState, position: Position) -> datetime:
+    """Return the time of the last frame before a position that is not before the state."""
+    part = next((one for one in reversed(run.parts) if one.hash and one.first < position), None)
+    if part is None or position == state.position:
+        return time_of(state.time_ns)
+    frames = decode_frames(run.archive.fetch(part), at=part.first, previous_term=part.term_before)
+    return time_of(max(frame.timestamp_ns for frame in frames if frame.at < position))
+
+
+def _is_intact(snapshot: StoredSnapshot, place: SnapshotStore) -> bool:
+    try:
+        place.verify(snapshot)
+    except (CorruptionError, StorageError) as error:
+        _LOG.error("a stored snapshot is skipped", extra={"facts": {"why": str(error)}})
+        return False
+    return True
+
+
+def _lacking(readers: Sequence[_Reader]) -> str:
+    return (
+        f"No intact snapshot of {', '.join(map(str, readers))} lies behind that, so the state would be lost. If the "
+        "cluster still runs, store a snapshot of a service with `sequencer service snapshot NAME`. To restore the "
+        "rest, use `--ignore-service NAME`."
+    )
