@@ -136,3 +136,10 @@ def test_messages_about_errors_are_escaped_too(tmp_path: Path) -> None:
     result = run("log", "dump", tmp_path / "€", environment=LATIN_1)
     assert result.returncode == ExitCode.FAILED
     assert rb"\u20ac" in result.stderr
+
+
+def test_a_closed_standard_input_is_named():
+    command = f'exec "{sys.executable}" -m sequencer.cli publish - <&-'
+    result = subprocess.run(["sh", "-c", command], stderr=subprocess.PIPE, check=False, timeout=WAIT_S)
+    assert result.returncode == ExitCode.FAILED
+    assert result.stderr.startswith(b"Standard input is closed.")

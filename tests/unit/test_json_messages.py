@@ -45,6 +45,7 @@ def test_fields_are_read_at_every_depth():
         ('{"count": ' + 5000 * "9" + "}", "too many digits"),
         ('{"legs":' + 5000 * "[" + 5000 * "]" + "}", "more than 100 levels"),
         ('[{"count": 1}]', "jq -c '.[]'"),
+        ('{"price": NaN}', "NaN is not a number in JSON"),
         ("7", "is no object"),
         ('{"count":\xa01}', r"column 10, which is '\xa0'"),
         ("{\u201ccount\u201d: 1}", r"column 2, which is '\u201c'"),

@@ -6,6 +6,7 @@ because all of them together would triple the start-up time.
 
 import sys
 from importlib import import_module
+from pathlib import Path
 
 from sequencer._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
@@ -86,9 +87,14 @@ def run_app(app: Commands, arguments: list[str] | None = None, *, name: str | No
         print_note(str(error))
         return exit_code(error)
     except OSError as error:
-        if error.filename is None:
+        if error.filename is not None:
+            print_note(
+                f"{error.filename} cannot be used: {error.strerror}. Check the path and its permissions."
+            )
+        elif isinstance(error, FileNotFoundError) and Path().stat().st_nlink == 0:
+            print_note("The current directory was deleted. Change to another one.")
+        else:
             raise
-        print_note(f"{error.filename} cannot be used: {error.strerror}. Check the path and its permissions.")
         return ExitCode.FAILED
     except UnicodeEncodeError as error:
         if not "\udc80" <= error.object[error.start] <= "\udcff":
@@ -96,6 +102,7 @@ def run_app(app: Commands, arguments: list[str] | None = None, *, name: str | No
         # Python represents the bytes of arguments and file names that are not UTF-8 by these characters.
         before = error.object[max(0, error.start - _CONTEXT) : error.start].rpartition("\n")[2]
         byte = ord(error.object[error.start]) - 0xDC00
-        print_note(f"Byte {byte:#x} behind {before!r} is not UTF-8. Write names and paths in UTF-8.")
+        place = f"behind {before!r}" if before else "at the start of a name"
+        print_note(f"Byte {byte:#x} {place} is not UTF-8. Write names and paths in UTF-8.")
         return ExitCode.USAGE
     return code

@@ -54,7 +54,7 @@ class Place:
 
 
 def bench(
-    nodes: Annotated[int, typer.Option("--nodes", "-n", help="Number of nodes.", min=1)] = 3,
+    nodes: Annotated[int, typer.Option("--nodes", "-n", help="Number of nodes.", min=1, max=16)] = 3,
     size: Annotated[int, typer.Option("--size", help="Message size in bytes.", min=16)] = 288,
     rate: Annotated[
         float,

@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from functools import cache
 from itertools import accumulate
-from typing import Final
+from typing import Final, NoReturn
 
 import msgspec
 import typer
@@ -65,7 +65,9 @@ def _read_object(data: bytes) -> dict[str, object]:
     if max(depths(data)) > DEPTH_MAX:
         raise typer.BadParameter(f"the JSON is nested more than {DEPTH_MAX} levels deep.")
     try:
-        given = json.loads(decode_text(data), object_pairs_hook=_without_repeats)
+        given = json.loads(
+            decode_text(data), object_pairs_hook=_without_repeats, parse_constant=_refuse_constant
+        )
     except EncodingError as error:
         raise typer.BadParameter(f"the text cannot be read: {error}.") from None
     except json.JSONDecodeError as error:
@@ -87,6 +89,10 @@ def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
         ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
         raise typer.BadParameter(f"the field {name!r} is given more than once.")
     return found
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise typer.BadParameter(f"{name} is not a number in JSON. Write a finite number.")
 
 
 def _explain(error: json.JSONDecodeError) -> str:

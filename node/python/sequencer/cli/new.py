@@ -1,6 +1,7 @@
 """`sequencer new`: writes a small project with a state machine, tests, a client and a notebook."""
 
 import keyword
+import os
 import re
 import shlex
 import sys
@@ -34,7 +35,7 @@ def write_project(directory: Path) -> str:
     Raises:
         FailedError: The name cannot be that of a module, or the directory is not empty.
     """
-    module = directory.resolve().name.lower().replace("-", "_")
+    module = Path(os.path.realpath(directory)).name.lower().replace("-", "_")
     machine = module.title().replace("_", "")
     files = {path.name: path.read_text(encoding="utf-8") for path in _TEMPLATE.iterdir() if path.is_file()}
     is_used = module != EXAMPLE and re.search(rf"\b{re.escape(machine)}[(),]", "".join(files.values()))

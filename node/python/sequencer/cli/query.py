@@ -1,5 +1,6 @@
 """`sequencer query`: queries the state of a service."""
 
+import re
 from typing import Annotated
 
 import msgspec
@@ -48,7 +49,7 @@ def query(
     encoded = encode_message(request)
     with access.client() as client:
         answer = client.query_raw(
-            int(service) if service.isdecimal() else service,
+            int(service) if re.fullmatch("[0-9]{1,20}", service) else service,
             encoded,
             at_least=None if at_least is None else Position(at_least),
             latest=latest,

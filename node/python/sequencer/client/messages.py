@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from sequencer.state_machine import Schema
 
 S = TypeVar("S", bound=msgspec.Struct)
+
+DECODING_ERRORS: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
+"""Errors of `msgspec` for an invalid payload: it does not wrap those for invalid text and for deep nesting."""
 
 
 def encode_message(message: msgspec.Struct) -> tuple[int, int, bytes]:
@@ -76,8 +79,16 @@ def encode_runs(
 
 @contextlib.contextmanager
 def addressing(service: int | str) -> Iterator[int]:
-    """Provide the id of a service. Errors in the block name the service as the caller did."""
+    """Provide the id of a service. Errors in the block name the service as the caller did.
+
+    Raises:
+        RejectedError: No service can have this id.
+    """
     number = service_id(service) if isinstance(service, str) else service
+    if not 0 < number < 2**32:
+        raise RejectedError(
+            f"No service has the id {number}: ids are from 1 to {2**32 - 1}.", kind="unknown_service"
+        )
     try:
         yield number
     except SequencerError as error:
@@ -126,7 +137,7 @@ def decode_message(struct: type[S], schema_id: int, version: int, payload: bytes
             upcasted = upcast(_decoder(old).decode(payload))
             if isinstance(upcasted, struct):
                 return upcasted
-    except msgspec.MsgspecError as error:
+    except DECODING_ERRORS as error:
         raise RejectedError(
             f"The answer cannot be decoded as {struct.__qualname__}: {error}.", kind="unexpected_answer"
         ) from error

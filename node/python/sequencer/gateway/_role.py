@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from sequencer.client.messages import DECODING_ERRORS
 from sequencer.types import FrameKind
 
 _GRANTED: Final = struct.Struct("<II")
@@ -129,7 +130,7 @@ def read_announcement(payload: bytes) -> Announcement | None:
         return None
     try:
         return _decode_announcement(payload[len(_RELAY_MAGIC) :])
-    except msgspec.MsgspecError:
+    except DECODING_ERRORS:
         return None
 
 
@@ -139,7 +140,7 @@ def read_sign(payload: bytes) -> Sign | None:
         return None
     try:
         return _decode_sign(payload[len(_SIGN_MAGIC) :])
-    except msgspec.MsgspecError:
+    except DECODING_ERRORS:
         return None
 
 

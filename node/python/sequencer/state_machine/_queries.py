@@ -126,5 +126,6 @@ def _decode(route: Route, schema_id: int, version: int, payload: bytes) -> msgsp
         )
     try:
         return decode(payload)
-    except msgspec.MsgspecError as error:
+    except Exception as error:
+        # Deep nesting, invalid UTF-8 and upcasters raise other errors than those of `msgspec`. No query ends a replica.
         raise RejectedError(f"{what} cannot be decoded: {error}", kind="undecodable") from error

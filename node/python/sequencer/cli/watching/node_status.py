@@ -1,6 +1,6 @@
 """Requests the status of nodes and the metrics of service processes in parallel, so that none delays another."""
 
-import urllib.error
+import http.client
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -131,7 +131,7 @@ def _ask_host(url: str) -> list[HostLook] | str:
         with urllib.request.urlopen(url, timeout=METRICS_TIMEOUT_S, context=context) as answer:  # noqa: S310
             text = answer.read(_METRICS_BYTES_MAX).decode()
         found = read_hosts(url, text)
-    except (OSError, urllib.error.URLError, ValueError) as error:
+    except (OSError, http.client.HTTPException, ValueError) as error:
         return f"Metrics cannot be read from {url}: {error}."
     return found or f"{url} has no metrics of a replica. Use the --metrics address of `sequencer service`."
 
