@@ -17,6 +17,7 @@ from sequencer.cli.watching.trace import CAUSES_MAX, make_trace
 from sequencer.cli.watching.tree import Ended, Hop, Trace
 from sequencer.cli.watching.tree_view import notes, to_tree
 from sequencer.errors import ConfigError
+from sequencer.gateway._role import Sign, encode_sign
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
 
@@ -156,6 +157,11 @@ def test_messages_are_decoded_by_the_classes_of_a_module(log: LogBuilder) -> Non
     assert "Answer(number=4, count=1)" in captured.get()
     with pytest.raises(ConfigError, match="no module"):
         load_types(["no_such_module_anywhere"])
+
+
+def test_a_heartbeat_of_a_gateway_is_named(log):
+    at = log.add(FrameKind.MESSAGE, encode_sign(Sign(1, 1, "")), source=5, epoch=1)
+    assert f"{at}  heartbeat" in str(to_tree(traced(log, at)).label)
 
 
 def test_frames_without_a_cause_are_no_effects_of_the_first_frame(log):

@@ -1,6 +1,7 @@
 """Selects the frames that `sequencer subscribe` prints."""
 
 from collections.abc import Sequence
+from enum import StrEnum
 from typing import TYPE_CHECKING
 
 import typer
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
 
 HEARTBEAT = "heartbeat"
 """In the log, a heartbeat is a message. A filter treats it as a kind of its own."""
+Kind = StrEnum("Kind", [*KINDS, HEARTBEAT])  # type: ignore[misc]  # the members come from FrameKind
 
 
 class FrameFilter:
@@ -24,20 +26,16 @@ class FrameFilter:
         services: Names of services.
 
     Raises:
-        typer.BadParameter: A kind or a class is unknown.
+        typer.BadParameter: A class is unknown.
     """
 
     def __init__(
         self,
-        kinds: Sequence[str],
+        kinds: Sequence[Kind],
         classes: Sequence[str],
         services: Sequence[str],
         types: "MessageTypes | None",
     ) -> None:
-        valid = (*KINDS, HEARTBEAT)
-        for kind in kinds:
-            if kind not in valid:
-                raise typer.BadParameter(f"{kind!r} is not a frame kind. Valid kinds: {', '.join(valid)}.")
         self._kinds = frozenset(kinds)
         self._schemas = {schema for name in classes for schema in _schemas_of(name, types)}
         self._services = frozenset(map(service_id, services))

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.frame_filter import HEARTBEAT, FrameFilter
+from sequencer.cli.frame_filter import HEARTBEAT, FrameFilter, Kind
 from sequencer.cli.frames import HEADLINE, learn_names, print_frames
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.streams import end_with_reader
@@ -38,7 +38,7 @@ def subscribe(
         ),
     ] = True,
     kind: Annotated[
-        list[str] | None,
+        list[Kind] | None,
         typer.Option(
             "--kind",
             metavar="KIND",
