@@ -1,6 +1,6 @@
-"""A service and a gateway as users of the release wrote them. Processes of both builds run this file unchanged.
+"""A service and a gateway as users of the first release wrote them. Processes of all builds run this file unchanged.
 
-It uses only features of the release, so whatever fails here also fails for users. Its state holds every type of value
+It uses only features of that release, so whatever fails here also fails for users. Its state holds every type of value
 that the release stores in snapshots, so that a changed encoding is detected.
 """
 
@@ -36,6 +36,8 @@ REMIND_EVERY = 20
 REMIND_AFTER_NS = 50_000_000
 KEPT = 16
 LOTS = 1000
+FEE = 1
+FATAL_CENTS = 1313
 
 
 @message(schema=PAY)
@@ -139,7 +141,7 @@ class Bank(StateMachine):
             since = datetime.fromtimestamp(ctx.time_ns // 10**9, tz=UTC)
             account = Account(0, 0, deque(), {}, 0.0, Decimal(0), since)
             self.accounts[pay.account] = account
-        account.cents += pay.cents
+        account.cents += self.credit(pay)
         account.payments += 1
         account.newest.append(pay.cents)
         if len(account.newest) > KEPT:
@@ -155,6 +157,10 @@ class Bank(StateMachine):
         if pay.number % REMIND_EVERY == 0:
             ctx.schedule("remind", at=ctx.time_ns + REMIND_AFTER_NS, payload=pay)
         ctx.emit(Paid(pay.account, pay.number, account.cents, self.ids[-1], self.draw_lot(ctx)))
+
+    def credit(self, pay: Pay) -> int:
+        """Return the cents that the account gets for a payment."""
+        return pay.cents
 
     def draw_lot(self, ctx: Context) -> int:
         """Return a random lot number."""
@@ -183,6 +189,24 @@ class WrongBank(Bank, name="Bank"):
     def draw_lot(self, ctx: Context) -> int:
         """Return a lot number that `Bank` never returns."""
         return super().draw_lot(ctx) + LOTS
+
+
+class FeeBank(Bank, name="Bank"):
+    """A later version that charges a fee, so the balances show which version has booked each payment."""
+
+    def credit(self, pay: Pay) -> int:
+        """Return the payment without the fee."""
+        return pay.cents - FEE
+
+
+class FragileBank(Bank, name="Bank"):
+    """Halts at a payment of `FATAL_CENTS`."""
+
+    def credit(self, pay: Pay) -> int:
+        """Fail at that amount."""
+        if pay.cents == FATAL_CENTS:
+            raise ValueError("a fault of this version")
+        return pay.cents
 
 
 class TellerConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

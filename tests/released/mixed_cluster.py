@@ -1,23 +1,33 @@
-"""A cluster whose members run different builds, with clients, replicas and gateways of either build."""
+"""A cluster whose members run different builds, with clients, replicas and gateways of any build."""
 
+import contextlib
 import json
 import subprocess
 import urllib.request
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from types import TracebackType
 from typing import Any, Self
 
+import pytest
 from dev_cluster import WAIT_S, wait_for
 from process.harness import SMALL, Cluster
 from process.service_processes import TESTS, ReplicaProcess
 from released.bank import HOW_MUCH, PAY
-from released.build import Build
-from sequencer.cli.exits import RefusedError
+from released.build import RELEASES, Build
+from sequencer.cli.exits import ExitCode, RefusedError
+from sequencer.client.blocking import Client
 from sequencer.node.config import Limits
 from sequencer.node.status import Role
 
 SERVICE = "bank"
+
+
+def with_each_release(*always: str) -> pytest.MarkDecorator:
+    """Run a test with each release as `released`; those that are not named run only in `make soak`."""
+    cases = [pytest.param(name, marks=() if name in always else pytest.mark.soak) for name in RELEASES]
+    return pytest.mark.parametrize("released", cases, indirect=True)
 
 
 class MixedCluster(Cluster):
@@ -43,6 +53,27 @@ class MixedCluster(Cluster):
             self.close()
             raise
         return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if error is not None:
+            self.explain(error)
+        self.close()
+
+    @property
+    def access(self) -> tuple[str, ...]:
+        """Return the options with which a command connects to the cluster."""
+        return ("--connect", ",".join(self.addresses.values()), "--cluster", self.name)
+
+    @property
+    def admin_access(self) -> tuple[str, ...]:
+        """Return the options with which a command reaches the admin endpoints."""
+        return tuple(word for config in self.configs.values() for word in ("--node", config.admin))
+
+    def client(self) -> Client:
+        """Return a client of the current build."""
+        return Client(list(self.addresses.values()), cluster=self.name)
 
     def python(self, node: int) -> Path:
         """Return the interpreter of the member's build."""
@@ -101,6 +132,27 @@ def run_command(build: Build, arguments: Sequence[str | Path]) -> subprocess.Com
     """Run a command of one build, and wait until it exits."""
     command = [str(build.python), "-m", "sequencer.cli", *map(str, arguments)]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=WAIT_S, cwd=TESTS)
+
+
+def run(build: Build, *arguments: str | Path) -> str:
+    """Run a command that must succeed, and return its output."""
+    done = run_command(build, arguments)
+    assert done.returncode == ExitCode.OK, f"{build.name}: {arguments}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+@contextlib.contextmanager
+def running(build: Build, log: Path, *arguments: str) -> Iterator[None]:
+    """Run a command for the duration of the body. After a failure, the error includes the command's output."""
+    command = [str(build.python), "-m", "sequencer.cli", *arguments]
+    with log.open("ab") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+        try:
+            yield
+        except BaseException as error:
+            error.add_note(f"{log}:\n{log.read_text(encoding='utf-8')[-2000:]}")
+            raise
+        finally:
+            process.kill()
 
 
 def read_metrics(address: str) -> set[str]:

@@ -1,26 +1,41 @@
-"""Unpacks data that the released build has written (see `write_data`), and starts a cluster on it."""
+"""Packs and unpacks the data that releases have written (see `write_data`), and starts a cluster on it."""
 
 import json
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
+from process.harness import SMALL
 from released.build import Build
 from released.mixed_cluster import MixedCluster
-from released.write_data import FIXTURE, LIMITS
 from sequencer.cli.local_cluster import config_path
 from sequencer.node.config_file import parse_config
 
+LIMITS: Final = msgspec.structs.replace(SMALL, snapshot_every_bytes=32 * 1024)
 
-def unpack(name: str, directory: Path) -> dict[str, Any]:
-    """Copy one of the fixture's two clusters into a directory, and return the content of its `facts.json`."""
-    with tarfile.open(FIXTURE) as archive:
+
+def archive_path(release: str, archive: str) -> Path:
+    """Return the path of one archive of a release."""
+    return Path(__file__).parents[1] / "data/released" / release / f"{archive}.tar.xz"
+
+
+def pack(archive: tarfile.TarFile, name: str, directory: Path, patterns: Iterable[str], **facts: Any) -> None:
+    """Add some files of a directory to an archive as the folder `name`, with `facts` in `facts.json`."""
+    (directory / "facts.json").write_text(json.dumps(facts), encoding="utf-8")
+    for pattern in ("facts.json", *patterns):
+        for path in sorted(directory.glob(pattern)):
+            archive.add(path, f"{name}/{path.name}")
+
+
+def unpack(release: Build, archive: str, name: str, directory: Path) -> dict[str, Any]:
+    """Copy the folder `name` of an archive into a directory, and return the content of its `facts.json`."""
+    with tarfile.open(archive_path(release.name, archive)) as packed:
         # The filters of `extract` are missing in Python 3.11.2, and newer versions warn without one.
-        for member in archive:
+        for member in packed:
             folder, _, path = member.name.partition("/")
-            if folder == name and (content := archive.extractfile(member)):
+            if folder == name and (content := packed.extractfile(member)):
                 (directory / path).parent.mkdir(parents=True, exist_ok=True)
                 (directory / path).write_bytes(content.read())
     facts: dict[str, Any] = json.loads((directory / "facts.json").read_text(encoding="utf-8"))
@@ -28,7 +43,7 @@ def unpack(name: str, directory: Path) -> dict[str, Any]:
 
 
 def cluster_of(directory: Path, builds: Mapping[int, Build], *, start: bool = True) -> MixedCluster:
-    """Create a cluster on the data from `unpack`, with the original identities and new free ports."""
+    """Create a cluster on the data in a directory, with the original identities and new free ports."""
     written = {node: config_path(directory, node).read_text(encoding="utf-8") for node in builds}
     cluster = MixedCluster(directory, builds, limits=LIMITS, start=start)
     for node, text in written.items():

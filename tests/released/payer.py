@@ -1,4 +1,4 @@
-"""A client program as users of the release wrote it. Processes of both builds run this file unchanged.
+"""A client program as users of the first release wrote it. Processes of all builds run this file unchanged.
 
 `python -m released.payer NAME CLUSTER ADDRESS,... DIRECTORY PAUSE_S` publishes payments into the account NAME, a few
 after each pause, until a line arrives on standard input. Meanwhile it reads the log and queries the balance. It

@@ -1,4 +1,4 @@
-"""Starts payers as processes of either build, and reads their records."""
+"""Starts payers as processes of any build, and reads their records."""
 
 import subprocess
 from collections.abc import Callable

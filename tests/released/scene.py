@@ -8,9 +8,9 @@ from pathlib import Path
 from dev_cluster import wait_for
 from process.audit import check_same
 from process.service_processes import ReplicaProcess
-from released.build import Build
+from released.build import CURRENT, Build
 from released.log_audit import check_log
-from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run_command, start_replica
+from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, start_replica
 from released.payers import PayerProcess, PayerRecord
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.local_cluster import data_path
@@ -71,14 +71,15 @@ class Scene:
         for replica in self.replicas:
             assert replica.process.poll() is None, f"a replica has ended:\n{replica.text()[-2000:]}"
 
-    def compare_metrics(self, released: Build, current: Build) -> None:
-        """Check that members and replicas of the current build serve every metric of the released build."""
-        served: dict[Build, set[str]] = {released: set(), current: set()}
+    def compare_metrics(self) -> None:
+        """Check that members and replicas of the current build serve every metric of the other builds."""
+        served: dict[Build, set[str]] = {build: set() for build in self.builds}
         for build, address in zip(self.builds, self._metrics, strict=True):
             served[build] |= read_metrics(address)
         for node, config in self.cluster.configs.items():
             served[self.cluster.builds[node]] |= read_metrics(config.admin)
-        assert served[released] and not served[released] - served[current]
+        for build, names in served.items():
+            assert names and not names - served[CURRENT], build.name
 
     def stop(self) -> int:
         """Stop clients and replicas after all messages are answered and read; return the commit position."""
@@ -126,11 +127,7 @@ def audit(
 
 def service_command(cluster: MixedCluster, build: Build, *arguments: str) -> str:
     """Run `sequencer service ...` on a cluster, and return its output."""
-    addresses = ",".join(cluster.addresses.values())
-    target = ("--connect", addresses, "--cluster", cluster.name, "-o", "json")
-    done = run_command(build, ["service", *arguments, *target])
-    assert done.returncode == ExitCode.OK, done.stderr
-    return done.stdout
+    return run(build, "service", *arguments, *cluster.access, "-o", "json")
 
 
 def compare_snapshots(
@@ -155,7 +152,5 @@ def read_marked(replica: ReplicaProcess, position: int) -> Snapshot:
 def check_replay(build: Build, data: Path, version: int) -> None:
     """Replay a log, and check that the build reproduces every output and digest in it."""
     options = ("--service", SERVICE, "--version", str(version), "-o", "json")
-    done = run_command(build, ["replay", "released.bank:Bank", "--log", data, *options])
-    assert done.returncode == ExitCode.OK, done.stdout + done.stderr
-    facts = json.loads(done.stdout)
+    facts = json.loads(run(build, "replay", "released.bank:Bank", "--log", data, *options))
     assert facts["is_equal"] and facts["outputs"] and facts["digests"], facts

@@ -1,4 +1,4 @@
-"""Starts the gateways of one group as processes of either build, and reads their records."""
+"""Starts the gateways of one group as processes of any build, and reads their records."""
 
 import json
 from typing import Any
@@ -28,12 +28,12 @@ class Tellers:
         self._config = cluster.directory / f"{GROUP}.toml"
         self._config.write_text(f"said = {json.dumps(str(said))}\n", encoding="utf-8")
 
-    def start(self, build: Build, name: str) -> GatewayProcess:
-        """Start a gateway."""
+    def start(self, build: Build, name: str, *more: str) -> GatewayProcess:
+        """Start a gateway, with `more` options."""
         self.metrics[name] = f"127.0.0.1:{free_ports(1)[0]}"
         options = ("--config", str(self._config), "--snapshot-mib", "0.05", "--metrics", self.metrics[name])
         return GatewayProcess(
-            self._cluster, "released.bank:Teller", GROUP, name, *options, python=build.python
+            self._cluster, "released.bank:Teller", GROUP, name, *options, *more, python=build.python
         )
 
     def lines(self, what: str) -> list[dict[str, Any]]:

@@ -1,4 +1,4 @@
-"""In a clone without the released commit, the error says how to fetch it. Input: a repository without commits."""
+"""In a clone without a released commit, the error says how to fetch it. Input: a repository without commits."""
 
 import subprocess
 from pathlib import Path

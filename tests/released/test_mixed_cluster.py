@@ -1,55 +1,63 @@
-"""Members of the released and the current build form one cluster, and serve clients and services of both.
+"""Members of the releases and of the current build form one cluster, and serve clients and services of each build.
 
 A client of each build publishes payments, queries balances and reads the log; a replica of each build runs the same
 version of the service. Meanwhile each member leads once, and members are upgraded, downgraded or left at the old build,
 one after another. Processes, loopback sockets and files are real. At the end the log is audited by the rules of
-`log_audit`, and both builds replay it.
+`log_audit`, and each build replays it.
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 from dev_cluster import wait_for
-from released.build import CURRENT, Build
-from released.mixed_cluster import MixedCluster, run_command
+from released.build import CURRENT, FIRST, LATEST, Build
+from released.mixed_cluster import MixedCluster, run, run_command, with_each_release
 from released.scene import Scene, audit
 from sequencer.cli.exits import ExitCode
 from sequencer.node.status import NodeStatus
 
 
 @contextlib.contextmanager
-def scene(directory: Path, builds: Mapping[int, Build], released: Build) -> Iterator[Scene]:
-    """Run a cluster with clients and replicas. After a failure, the error includes the logs of the members."""
-    with MixedCluster(directory, builds) as cluster, contextlib.ExitStack() as stack:
-        try:
-            yield Scene(cluster, stack, (released, CURRENT))
-        except BaseException as error:
-            cluster.explain(error)
-            raise
+def scene(directory: Path, members: Sequence[Build], programs: Sequence[Build]) -> Iterator[Scene]:
+    """Run three members, and a client and a replica of each build in `programs`."""
+    with MixedCluster(directory, dict(enumerate(members, 1))) as cluster, contextlib.ExitStack() as stack:
+        yield Scene(cluster, stack, programs)
 
 
-@pytest.mark.parametrize("newer", [1, 2], ids=["one current member", "two current members"])
-def test_each_member_leads_whichever_build_it_is(tmp_path: Path, released: Build, newer: int) -> None:
-    builds = {node: CURRENT if node <= newer else released for node in (1, 2, 3)}
-    with scene(tmp_path, builds, released) as found:
+def let_each_member_lead(directory: Path, members: Sequence[Build]) -> None:
+    """Hand the leadership to each member, kill the leader, and audit the log."""
+    with scene(directory, members, list(dict.fromkeys(members))) as found:
         found.wait_for_more()
         first = found.cluster.leader()
         for node in (*({1, 2, 3} - {first}), first):
             found.cluster.hand_over(node)
             found.wait_for_more()
-        # After the loss of a leader, a member of either build may take over.
+        # After the loss of a leader, a member of any build may take over.
         found.cluster.kill(first)
         found.wait_for_more()
         found.cluster.start(first)
         found.cluster.wait_until_caught_up(first)
-        found.compare_metrics(released, CURRENT)
+        found.compare_metrics()
         audit(found.cluster, found.stop(), found.payers, found.builds)
 
 
+def test_each_member_leads_in_a_cluster_of_three_builds(tmp_path: Path, builds: Sequence[Build]) -> None:
+    let_each_member_lead(tmp_path, builds)
+
+
+@with_each_release()
+@pytest.mark.parametrize("newer", [1, 2], ids=["one current member", "two current members"])
+def test_each_member_leads_whichever_build_has_the_majority(
+    tmp_path: Path, released: Build, newer: int
+) -> None:
+    let_each_member_lead(tmp_path, [released] * (3 - newer) + [CURRENT] * newer)
+
+
+@with_each_release(LATEST)
 def test_members_are_upgraded_and_downgraded_one_after_another(tmp_path: Path, released: Build) -> None:
-    with scene(tmp_path, dict.fromkeys((1, 2, 3), released), released) as found:
+    with scene(tmp_path, [released] * 3, (released, CURRENT)) as found:
         cluster = found.cluster
         found.wait_for_more()
         # A member is down while the others are upgraded; it restarts with its old build, and leads.
@@ -68,25 +76,25 @@ def test_members_are_upgraded_and_downgraded_one_after_another(tmp_path: Path, r
         audit(cluster, found.stop(), found.payers, found.builds)
 
 
-def test_after_the_finalization_old_programs_go_on_but_no_old_member_starts(
-    tmp_path: Path, released: Build
+@pytest.mark.parametrize("released", [FIRST], indirect=True)
+def test_after_the_finalization_old_programs_go_on_but_no_member_of_the_first_release_starts(
+    tmp_path: Path, released: Build, latest: Build
 ) -> None:
-    with scene(tmp_path, dict.fromkeys((1, 2, 3), released), released) as found:
+    with scene(tmp_path, [released] * 3, (released, CURRENT)) as found:
         cluster = found.cluster
-        finalize = ["finalize", "--node", ",".join(config.admin for config in cluster.configs.values())]
+        finalize = ["finalize", *cluster.admin_access]
         found.wait_for_more()
-        for node in (1, 2):
-            cluster.replace(node, CURRENT)
+        for node, build in ((1, CURRENT), (2, latest)):
+            cluster.replace(node, build)
             cluster.wait_until_caught_up(node)
         cluster.hand_over(1)
-        # The released member ignores a checkpoint.
+        # The member of the first release ignores a checkpoint.
         cluster.admin(1).send("POST", "/v1/checkpoint", {})
         found.wait_for_more()
         assert "supports cluster version 1, but not 2" in run_command(CURRENT, finalize).stderr
         cluster.replace(3, CURRENT)
         cluster.wait_until_caught_up(3)
-        done = run_command(CURRENT, finalize)
-        assert done.returncode == ExitCode.OK, done.stderr
+        run(CURRENT, *finalize)
 
         def finalized() -> list[NodeStatus] | None:
             statuses = [cluster.admin(node).status() for node in cluster.configs]

@@ -1,4 +1,4 @@
-"""A new version takes over from a halted one, with replicas of the released and the current build on both sides.
+"""A new version takes over from a halted one, with replicas of a release and of the current build on both sides.
 
 A client publishes payments. A correct and a faulty replica run the first version, so that both halt; two replicas run
 the second version. Processes, loopback sockets and files are real. At the end every payment has one reply, and both
@@ -8,19 +8,20 @@ builds replay the outputs of the second version.
 import contextlib
 from pathlib import Path
 
-from released.build import CURRENT, Build
-from released.mixed_cluster import SERVICE, MixedCluster, start_replica
+from released.build import CURRENT, FIRST, Build
+from released.mixed_cluster import SERVICE, MixedCluster, start_replica, with_each_release
 from released.payers import PayerProcess
 from released.scene import audit, service_command
 from sequencer.cli.exits import ExitCode
 
 
+@with_each_release(FIRST)
 def test_a_halted_version_is_followed_by_replicas_of_both_builds(tmp_path: Path, released: Build) -> None:
     with (
         MixedCluster(tmp_path, {1: CURRENT, 2: released, 3: CURRENT}) as cluster,
         contextlib.ExitStack() as stack,
     ):
-        # A leader of the released build does not allow another version to end an epoch.
+        # A leader of the first release does not allow another version to end an epoch.
         cluster.hand_over(1)
         halting = [
             stack.enter_context(start_replica(cluster, build, number, "--replicas", "2", machine=machine))

@@ -1,21 +1,23 @@
-"""A cluster of both builds serves commands of each build, requests of the operator, and a service written in Rust.
+"""A cluster of all builds serves commands of each build, requests of the operator, and a service written in Rust.
 
 All tests here share one cluster. Processes, loopback sockets and files are real.
 """
 
 import asyncio
+import contextlib
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import aiohttp
 import msgspec
 import pytest
+from dev_cluster import wait_for
 from process.service_processes import ReplicaProcess
 from released.build import CURRENT, Build
-from released.mixed_cluster import MixedCluster, run_command
+from released.mixed_cluster import MixedCluster, read_metrics, run, running
 from released.scene import compare_snapshots
 from sequencer.cli.exits import ExitCode
-from sequencer.client.blocking import Client
+from sequencer.cli.local_setup import free_ports
 from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin
@@ -25,17 +27,10 @@ MESSAGES = 500
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, released: Build) -> Iterator[MixedCluster]:
-    """Run members of both builds."""
-    with MixedCluster(tmp_path_factory.mktemp("mixed"), {1: released, 2: CURRENT, 3: released}) as cluster:
+def cluster(tmp_path_factory: pytest.TempPathFactory, builds: Sequence[Build]) -> Iterator[MixedCluster]:
+    """Run one member of each build, oldest first."""
+    with MixedCluster(tmp_path_factory.mktemp("mixed"), dict(enumerate(builds, 1))) as cluster:
         yield cluster
-
-
-def run(build: Build, *arguments: str) -> str:
-    """Run a command that must succeed, and return its output."""
-    done = run_command(build, arguments)
-    assert done.returncode == ExitCode.OK, (arguments, done.stderr)
-    return done.stdout
 
 
 async def ask_as_operator(cluster: MixedCluster) -> dict[int, NodeFacts]:
@@ -45,12 +40,14 @@ async def ask_as_operator(cluster: MixedCluster) -> dict[int, NodeFacts]:
         return await NodeAdmin(session).read_all(addresses, token="")
 
 
-def test_commands_of_each_build_are_carried_out_by_the_other(cluster: MixedCluster, released: Build) -> None:
-    client = ("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
-    admin = [word for config in cluster.configs.values() for word in ("--node", config.admin)]
-    cluster.hand_over(3)
+def test_commands_of_each_build_are_carried_out_by_the_others(
+    cluster: MixedCluster, builds: Sequence[Build]
+) -> None:
+    client, admin = cluster.access, cluster.admin_access
+    first, latest, _ = builds
+    cluster.hand_over(2)
     published: list[str] = []
-    for leader, build in ((1, CURRENT), (2, released)):
+    for leader, build in ((1, CURRENT), (3, first), (2, CURRENT), (3, latest)):
         cluster.wait_until_all_agree()
         run(build, "leader", "transfer", "--to", str(leader), *admin)
         cluster.wait_until_all_agree()
@@ -69,23 +66,48 @@ def test_commands_of_each_build_are_carried_out_by_the_other(cluster: MixedClust
         }
 
 
-def test_replicas_in_rust_of_both_builds_give_the_same_answers(
-    cluster: MixedCluster, released: Build
+def test_top_serves_the_metrics_of_the_latest_release(cluster: MixedCluster, latest: Build) -> None:
+    def served_by(build: Build) -> set[str]:
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+
+        def look() -> set[str] | None:
+            with contextlib.suppress(OSError):
+                return read_metrics(address) or None
+            return None
+
+        options = (
+            "--listen",
+            address,
+            "--every",
+            "0.1",
+            "-o",
+            "json",
+            *cluster.access,
+            *cluster.admin_access,
+        )
+        with running(build, cluster.directory / f"top-{build.name}.log", "top", *options):
+            return wait_for(look, f"the metrics of `top` of {build.name}")
+
+    assert not served_by(latest) - served_by(CURRENT)
+
+
+def test_replicas_in_rust_of_all_builds_give_the_same_answers(
+    cluster: MixedCluster, builds: Sequence[Build]
 ) -> None:
     replicas = [
-        # A reply enters the log once both replicas have sent the same bytes.
+        # A reply enters the log once all replicas have sent the same bytes.
         ReplicaProcess(
             cluster,
             "native",
             number,
-            *("--replicas", "2", "--agree", "2"),
+            *("--replicas", "3", "--agree", "3"),
             machine="sequencer.service.native:Echo",
             schemas=(ECHO_MESSAGE,),
             python=build.python,
         )
-        for number, build in enumerate((released, CURRENT), 1)
+        for number, build in enumerate(builds, 1)
     ]
-    with replicas[0], replicas[1], Client(list(cluster.addresses.values()), cluster=cluster.name) as client:
+    with replicas[0], replicas[1], replicas[2], cluster.client() as client:
         for replica in replicas:
             replica.wait_for_text("ready: ")
         payloads = [msgspec.msgpack.encode(EchoMessage(b"%d" % number)) for number in range(MESSAGES)]
@@ -99,4 +121,4 @@ def test_replicas_in_rust_of_both_builds_give_the_same_answers(
                 break
         assert answers == payloads
         compare_snapshots(cluster, CURRENT, "native", replicas)
-        assert [replica.stop() for replica in replicas] == [ExitCode.OK, ExitCode.OK]
+        assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 3

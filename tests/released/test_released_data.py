@@ -1,4 +1,4 @@
-"""The current build continues on data of the released build, and the released build continues on the result.
+"""The current build continues on data of a release, and the release continues on the result.
 
 Input: logs, hard state and snapshots of the core, of replicas and of a gateway, written once by the release; then
 payments and queries as in `test_mixed_cluster`. Processes, loopback sockets and files are real. At the end the whole
@@ -6,30 +6,29 @@ log is audited, old part and new, and both builds replay it.
 """
 
 import contextlib
-import subprocess
 from hashlib import blake2b
 from pathlib import Path
 
 from dev_cluster import wait_for
-from released.build import CURRENT, Build
-from released.mixed_cluster import SERVICE, MixedCluster, run_command
+from released.build import CURRENT, FIRST, LATEST, Build
+from released.mixed_cluster import SERVICE, MixedCluster, run, run_command, with_each_release
 from released.old_data import cluster_of, unpack
 from released.payers import PayerRecord
 from released.scene import Scene, audit
 from released.tellers import Tellers
-from released.write_data import HELD_MIB, admin_command
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
-from sequencer.node.config import MIB
 from sequencer.types import Position
 
 PAYLOAD = bytes(4000)
 
 
+@with_each_release(FIRST, LATEST)
 def test_a_cluster_of_the_release_goes_on_in_this_build_and_back(tmp_path: Path, released: Build) -> None:
-    facts = unpack("whole", tmp_path)
+    facts = unpack(released, "cluster", "whole", tmp_path)
     with cluster_of(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster:
         assert cluster.wait_until_all_agree() >= facts["end"]
+        assert cluster.admin(1).status().cluster_version == (1 if released.name == FIRST else 2)
         tellers = Tellers(cluster)
         payers = [PayerRecord(tmp_path, f"payer-{number}") for number in (1, 2)]
         end = 0
@@ -53,55 +52,58 @@ def test_a_cluster_of_the_release_goes_on_in_this_build_and_back(tmp_path: Path,
     assert blake2b(log[: facts["end"]]).hexdigest() == facts["log"]
 
 
+@with_each_release(FIRST, LATEST)
 def test_a_member_far_behind_is_given_a_snapshot_by_the_other_build(tmp_path: Path, released: Build) -> None:
-    facts = unpack("trimmed", tmp_path)
+    facts = unpack(released, "cluster", "trimmed", tmp_path)
     with cluster_of(tmp_path, {1: released, 2: CURRENT, 3: CURRENT}, start=False) as cluster:
         cluster.start(1, 2)
         behind = facts["end"]
         for leader, late in ((1, CURRENT), (2, released)):
             cluster.hand_over(leader)
-            # A leader of this build retains the log for a service until the service is deleted. A released leader
-            # retains only a part of it, and cannot delete services.
-            deletion = delete_service(cluster)
-            if cluster.builds[leader] is CURRENT:
-                assert deletion.returncode == ExitCode.OK, deletion.stderr
-            else:
-                assert deletion.returncode == ExitCode.REFUSED, deletion.stderr
-                assert "Upgrade the nodes first" in deletion.stderr
-            trim_past(cluster, behind)
+            # In the data of later releases, the service is deleted already.
+            if released.name == FIRST:
+                delete_service(cluster, cluster.builds[leader])
+            begin = trim_past(cluster, behind)
             cluster.builds[3] = late
             cluster.start(3)
-            behind = cluster.wait_until_all_agree()
-            status = cluster.status(3)
-            assert status is not None and status.positions.start > 0
-            begin = status.positions.start
-            logs = {read_log(cluster, node, begin, behind) for node in (1, 2, 3)}
-            assert len(logs) == 1
+            end = cluster.wait_until_all_agree()
+            assert cluster.admin(3).status().positions.start > behind
+            assert len({read_log(cluster, node, begin, end) for node in (1, 2, 3)}) == 1
+            behind = end
             assert cluster.terminate(3) == 0
 
 
-def delete_service(cluster: MixedCluster) -> subprocess.CompletedProcess[str]:
-    """Delete the service, so that the leader releases its retention hold."""
-    addresses = ",".join(cluster.addresses.values())
-    return run_command(
-        CURRENT, ["service", "delete", SERVICE, "--connect", addresses, "--cluster", cluster.name]
-    )
+def delete_service(cluster: MixedCluster, leader: Build) -> None:
+    """Delete the service, so that the leader releases its retention hold.
+
+    A leader of the first release retains only a part of the log for a service, and cannot delete services.
+    """
+    deletion = run_command(CURRENT, ["service", "delete", SERVICE, *cluster.access])
+    if leader.name == FIRST:
+        assert deletion.returncode == ExitCode.REFUSED, deletion.stderr
+        assert "Upgrade the nodes first" in deletion.stderr
+    else:
+        assert deletion.returncode == ExitCode.OK, deletion.stderr
 
 
-def trim_past(cluster: MixedCluster, position: int) -> None:
-    """Publish, and trim the logs of the two running members beyond a position."""
+def trim_past(cluster: MixedCluster, position: int) -> int:
+    """Publish, and trim the logs of the two running members beyond a position.
+
+    Returns:
+        Position of a frame that no member trims. Each member trims in its own time, and at its own segments.
+    """
     with (
-        Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
+        cluster.client() as client,
         client.open_session("filler") as session,
     ):
 
-        def look() -> bool | None:
-            end = session.publish_many([PAYLOAD] * 40)[-1]
-            admin_command(cluster, CURRENT, "trim", str(end - round(HELD_MIB * MIB)))
+        def look() -> int | None:
+            floor = session.publish_many([PAYLOAD] * 40)[-8]
+            run(CURRENT, "trim", str(floor), *cluster.admin_access)
             starts = [status.positions.start if (status := cluster.status(node)) else 0 for node in (1, 2)]
-            return True if min(starts) > position else None
+            return floor if min(starts) > position else None
 
-        wait_for(look, f"logs that begin behind {position}")
+        return wait_for(look, f"logs that begin behind {position}")
 
 
 def read_log(cluster: MixedCluster, node: int, begin: int, end: int) -> bytes:

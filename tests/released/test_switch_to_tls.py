@@ -1,4 +1,7 @@
-"""A cluster of the release changes to TLS under load, while one member is down."""
+"""A cluster of the first release changes to TLS under load, while one member is down.
+
+Afterwards one member runs the latest release, and two run the current build.
+"""
 
 from pathlib import Path
 
@@ -7,7 +10,7 @@ import pytest
 from dev_cluster import wait_for
 from process.load import Load
 from process.secure_cluster import Certificates
-from released.build import CURRENT, Build
+from released.build import CURRENT, FIRST, Build
 from released.mixed_cluster import MixedCluster, run_command
 from sequencer.cli.admin_client import AdminClient
 
@@ -22,8 +25,9 @@ class WithToken(MixedCluster):
         return AdminClient(self.configs[node].admin, token=TOKEN)
 
 
+@pytest.mark.parametrize("released", [FIRST], indirect=True)
 def test_members_switch_first_and_programs_when_the_administrator_says_so(
-    tmp_path: Path, released: Build, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, released: Build, latest: Build, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     certificates = Certificates(tmp_path / "tls")
     monkeypatch.setenv(
@@ -46,11 +50,11 @@ def test_members_switch_first_and_programs_when_the_administrator_says_so(
         ]
         return found == [count, count] or None
 
-    publish = ("publish", "old", "--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
+    publish = ("publish", "old", *cluster.access)
     with cluster:
         cluster.wait_until_all_agree()
         with Load(cluster, rate_per_s=100) as load:
-            cluster.replace(2, CURRENT)
+            cluster.replace(2, latest)
             cluster.wait_until_caught_up(2)
             cluster.replace(1, CURRENT)
             cluster.wait_until_caught_up(1)

@@ -1,54 +1,152 @@
-"""Writes the fixture with data of the released build; run it once per release.
+"""Writes the data of a release to tests/data/released/VERSION; run it once per release.
 
-`PYTHONPATH=.:tests .venv/bin/python -m released.write_data` writes `FIXTURE` with two copies of one cluster:
+`PYTHONPATH=.:tests .venv/bin/python -m released.write_data VERSION` runs members, replicas, gateways and commands of
+that release. Each folder of an archive has a `facts.json` with what a test must find in it. `cluster.tar.xz` has:
 
 - `whole`: three members with logs from the start, one of them killed; snapshots of the core, of two replicas and of a
   gateway; the records of the clients. The log contains added and removed members, a promotion with its rollback, and
-  several terms.
+  several terms. After the first release, it also contains the finalization of the newest cluster version.
 - `trimmed`: the same cluster a little later, after the members had trimmed their logs.
 
-`facts.json` in each copy holds the start and the commit position of the log, and for `whole` also the log's digest.
+The releases after the first one also write `canary.tar.xz`, with the folder `observing`: a cluster with snapshots of
+two replicas of version 1, and of two observers, which are the canaries of version 2. They write `stores.tar.xz`, too:
+
+- `encrypted`: the store of a cluster after the promotion of version 2, with snapshots of both versions and of a
+  gateway; and in the same store, the origin, log and snapshots of the cluster that has replaced it.
+- `plain`: the same without a key, and with a rollback before the restore.
 """
 
 import contextlib
-import json
+import dataclasses
+import os
 import sys
 import tarfile
 import tempfile
+from collections.abc import Callable
 from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
-import msgspec
 from dev_cluster import wait_for
-from process.harness import SMALL
-from released.build import Build, released_build
-from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
+from released.bank import FEE
+from released.books import Books, balance_of
+from released.build import FIRST, Build, released_build
+from released.mixed_cluster import SERVICE, MixedCluster, run, start_replica
+from released.old_data import LIMITS, archive_path, pack
+from released.rollout import Rollout, stop_replicas
 from released.scene import Scene, service_command
-from released.tellers import Tellers
+from released.stores import KEY_VARIABLE, Store
+from released.tellers import GROUP, Tellers
 from sequencer.cli.exits import ExitCode
 from sequencer.node.config import MIB
 
-FIXTURE: Final = Path(__file__).parents[1] / "data/released/0.1.0/cluster.tar.xz"
-LIMITS: Final = msgspec.structs.replace(SMALL, snapshot_every_bytes=32 * 1024)
 HELD_MIB: Final = 0.03
-_KEPT: Final = ("facts.json", "node-?.toml", "node-?", "bank-?", "tellers-?", "payer-?.told")
+"""Log that a leader of the first release retains for the service."""
+_KEPT: Final = ("node-?.toml", "node-?", "bank-?", "bank-1?", "tellers-?", "payer-?.told")
 
 
 def main() -> None:
-    """Write the fixture."""
-    released = released_build()
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = MixedCluster(Path(folder), dict.fromkeys((1, 2, 3), released), limits=LIMITS)
-        with cluster, tarfile.open(FIXTURE, "w:xz", preset=9) as archive:
-            fill(cluster, released)
-            end = stop(cluster)
-            log = cluster.read_from_disk(1, end)[:end]
-            keep(cluster, archive, "whole", begin=0, end=end, log=blake2b(log).hexdigest())
-            cluster.start(1, 2, 3)
-            begin = trim(cluster, released)
-            keep(cluster, archive, "trimmed", begin=begin, end=stop(cluster))
-    sys.stdout.write(f"{FIXTURE}: {FIXTURE.stat().st_size} bytes\n")
+    """Write the archives of the release that the command line names."""
+    (version,) = sys.argv[1:]
+    released = released_build(version)
+    writers: dict[str, Callable[[Build, Path, tarfile.TarFile], None]] = {"cluster": write_cluster}
+    if version != FIRST:
+        writers |= {"canary": write_canary, "stores": write_stores}
+    for name, write in writers.items():
+        path = archive_path(version, name)
+        with tempfile.TemporaryDirectory() as folder, tarfile.open(path, "w:xz", preset=9) as archive:
+            write(released, Path(folder), archive)
+        sys.stdout.write(f"{path}: {path.stat().st_size} bytes\n")
+
+
+def write_cluster(released: Build, directory: Path, archive: tarfile.TarFile) -> None:
+    """Write `whole` and `trimmed`."""
+    with new_cluster(released, directory) as cluster:
+        fill(cluster, released)
+        end = stop(cluster)
+        log = cluster.read_from_disk(1, end)[:end]
+        pack(archive, "whole", directory, _KEPT, begin=0, end=end, log=blake2b(log).hexdigest())
+        cluster.start(1, 2, 3)
+        begin = trim(cluster, released)
+        pack(archive, "trimmed", directory, _KEPT, begin=begin, end=stop(cluster))
+
+
+def write_canary(released: Build, directory: Path, archive: tarfile.TarFile) -> None:
+    """Write `observing`."""
+    books = Books()
+    with new_cluster(released, directory) as cluster, contextlib.ExitStack() as stack:
+        finalize(cluster, released)
+        rollout = Rollout(cluster, stack, (released, released))
+        rollout.start_old()
+        books.pay(cluster)
+        rollout.start_new()
+        books.pay(cluster)
+        stop_replicas([*rollout.new, *rollout.old])
+        stop(cluster)
+        pack(archive, "observing", directory, _KEPT, books=dataclasses.asdict(books))
+
+
+def write_stores(released: Build, directory: Path, archive: tarfile.TarFile) -> None:
+    """Write `plain` and `encrypted`."""
+    for name, key in (("plain", ""), ("encrypted", run(released, "backup", "new-key").strip())):
+        os.environ[KEY_VARIABLE] = key
+        place = directory / name
+        place.mkdir()
+        store, books = Store(place / "store"), Books()
+        fee = FEE if key else 0
+        with new_cluster(released, place / "lost") as lost, store.copying(lost, released):
+            fill_store(lost, released, store, books, is_rolled_back=not fee)
+        with store.restored(released, lost.name, place / "new", books) as new, store.copying(new, released):
+            for _ in range(2):
+                books.pay(new, fee=fee)
+                store.snapshot(new, released)
+            books.pay(new, fee=fee)
+            teller_payments = balance_of(new, GROUP).payments
+        pack(
+            *(archive, name, place, ["store"]),
+            key=key,
+            clusters=[lost.name, new.name],
+            books=dataclasses.asdict(books),
+            fee=fee,
+            teller_payments=teller_payments,
+            metrics=sorted(store.metrics),
+        )
+
+
+def fill_store(
+    cluster: MixedCluster, released: Build, store: Store, books: Books, *, is_rolled_back: bool
+) -> None:
+    """Promote version 2, and store snapshots on both sides of each switch."""
+    finalize(cluster, released)
+    with contextlib.ExitStack() as stack:
+        rollout = Rollout(cluster, stack, [released], options={released: store.option})
+        rollout.start_old()
+        books.pay(cluster)
+        store.snapshot(cluster, released)
+        assert "snapshot stored" in store.run_teller(cluster, released)
+        rollout.start_new()
+        books.pay(cluster)
+        rollout.promote(released)
+        books.pay(cluster, fee=FEE)
+        store.snapshot(cluster, released)
+        books.pay(cluster, fee=FEE)
+        if is_rolled_back:
+            rollout.roll_back(released)
+            books.pay(cluster)
+        store.snapshot(cluster, released)
+        books.pay(cluster, fee=0 if is_rolled_back else FEE)
+        stop_replicas(rollout.new)
+
+
+def new_cluster(released: Build, directory: Path) -> MixedCluster:
+    """Return three members of the release."""
+    return MixedCluster(directory, dict.fromkeys((1, 2, 3), released), limits=LIMITS)
+
+
+def finalize(cluster: MixedCluster, released: Build) -> None:
+    """Finalize the newest cluster version of the release."""
+    cluster.wait_until_all_agree()
+    run(released, "finalize", *cluster.admin_access)
 
 
 def fill(cluster: MixedCluster, released: Build) -> None:
@@ -66,8 +164,10 @@ def fill(cluster: MixedCluster, released: Build) -> None:
             service_command(cluster, released, "promote", SERVICE, "--version", "2")
             scene.wait_for_more()
             service_command(cluster, released, "rollback", SERVICE)
-        admin_command(cluster, released, "member", "add", "4")
-        admin_command(cluster, released, "member", "remove", "4")
+        if released.name != FIRST:
+            finalize(cluster, released)
+        run(released, "member", "add", "4", *cluster.admin_access)
+        run(released, "member", "remove", "4", *cluster.admin_access)
         cluster.kill(leader := cluster.leader())
         scene.wait_for_more()
         cluster.start(leader)
@@ -78,7 +178,10 @@ def fill(cluster: MixedCluster, released: Build) -> None:
 def trim(cluster: MixedCluster, released: Build) -> int:
     """Trim the log, and return its new start."""
     end = cluster.wait_until_all_agree()
-    admin_command(cluster, released, "trim", str(end - round(HELD_MIB * MIB)))
+    if released.name != FIRST:
+        # Later leaders retain the whole log of a service.
+        service_command(cluster, released, "delete", SERVICE)
+    run(released, "trim", str(end - round(HELD_MIB * MIB)), *cluster.admin_access)
 
     def look() -> int | None:
         starts = {status.positions.start if (status := cluster.status(node)) else 0 for node in (1, 2, 3)}
@@ -93,21 +196,6 @@ def stop(cluster: MixedCluster) -> int:
     cluster.kill(3)
     assert (cluster.terminate(1), cluster.terminate(2)) == (0, 0)
     return end
-
-
-def keep(cluster: MixedCluster, archive: tarfile.TarFile, name: str, **facts: int | str) -> None:
-    """Add the data of all processes to the archive."""
-    (cluster.directory / "facts.json").write_text(json.dumps(facts), encoding="utf-8")
-    for pattern in _KEPT:
-        for path in sorted(cluster.directory.glob(pattern)):
-            archive.add(path, f"{name}/{path.name}")
-
-
-def admin_command(cluster: MixedCluster, build: Build, *arguments: str) -> None:
-    """Run a command that changes the cluster."""
-    nodes = [word for config in cluster.configs.values() for word in ("--node", config.admin)]
-    done = run_command(build, [*arguments, *nodes])
-    assert done.returncode == ExitCode.OK, done.stderr
 
 
 if __name__ == "__main__":

@@ -1,0 +1,99 @@
+"""Takes the bank from version 1 to version 2, which continues the state and charges a fee, and back."""
+
+import contextlib
+from collections.abc import Sequence
+
+from dev_cluster import wait_for
+from process.service_processes import ReplicaProcess
+from released.build import Build
+from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
+from released.scene import service_command
+from sequencer.cli.exits import ExitCode
+
+
+def second_version(previous: str = "Bank") -> tuple[str, ...]:
+    """Return the options with which replicas, replays and drills run `FeeBank`."""
+    return ("--version", "2", "--previous", f"1=released.bank:{previous}")
+
+
+class Rollout:
+    """Replicas of both versions; each version has one replica per build.
+
+    Args:
+        first: Class of version 1.
+        options: Further command-line options of the replicas of some builds.
+
+    Attributes:
+        old: Replicas of version 1, with their state in `bank-1`, `bank-2`, ...
+        new: Replicas of version 2, with their state in `bank-11`, `bank-12`, ...
+    """
+
+    def __init__(
+        self,
+        cluster: MixedCluster,
+        stack: contextlib.ExitStack,
+        builds: Sequence[Build],
+        *,
+        first: str = "Bank",
+        options: dict[Build, Sequence[str]] | None = None,
+    ) -> None:
+        self._cluster = cluster
+        self._stack = stack
+        self._builds = builds
+        self._first = first
+        self._options = options or {}
+        self.old: list[ReplicaProcess] = []
+        self.new: list[ReplicaProcess] = []
+
+    def start_old(self) -> None:
+        """Start version 1."""
+        self.old = self._start(1, self._first)
+
+    def start_new(self) -> None:
+        """Start version 2; until its promotion, its replicas are canaries."""
+        expected = ("--expect", "Paid.cents=a fee")
+        self.new = self._start(11, "FeeBank", *second_version(self._first), *expected)
+
+    def promote(self, build: Build) -> None:
+        """Promote the canaries with the command of one build as soon as they are ready, and stop version 1."""
+        command = ["service", "canary", "promote", SERVICE, *self._states(), *self._cluster.access]
+        refusal = ""
+
+        def look() -> bool | None:
+            nonlocal refusal
+            done = run_command(build, command)
+            refusal = done.stderr
+            assert done.returncode == ExitCode.OK or "not ready" in refusal
+            return True if done.returncode == ExitCode.OK else None
+
+        try:
+            wait_for(look, f"a promotion by {build.name}")
+        except AssertionError as error:
+            raise AssertionError(refusal) from error
+        stop_replicas(self.old)
+
+    def roll_back(self, build: Build) -> None:
+        """Return to the code of version 1 with the command of one build."""
+        service_command(self._cluster, build, "canary", "rollback", SERVICE, *self._states())
+
+    def _states(self) -> list[str]:
+        return [word for replica in self.new for word in ("--state", str(replica.state))]
+
+    def _start(self, first_number: int, machine: str, *options: str) -> list[ReplicaProcess]:
+        replicas = [
+            self._stack.enter_context(
+                start_replica(
+                    self._cluster, build, number, *options, *self._options.get(build, ()), machine=machine
+                )
+            )
+            for number, build in enumerate(self._builds, first_number)
+        ]
+        for replica in replicas:
+            replica.wait_for_text("ready: ")
+        return replicas
+
+
+def stop_replicas(replicas: Sequence[ReplicaProcess]) -> None:
+    """Stop replicas. One that has diverged from the log has already exited with an error."""
+    for replica in replicas:
+        assert replica.stop() == ExitCode.OK, replica.text()[-2000:]

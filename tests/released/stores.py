@@ -1,0 +1,96 @@
+"""Fills an object store with one build, and checks that another build can verify, drill and restore it.
+
+The store is a directory. Processes of all builds take its key from `SEQUENCER_STORE_KEY`.
+"""
+
+import contextlib
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+from dev_cluster import wait_for
+from released.books import Books, balance_of
+from released.build import Build
+from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, running
+from released.old_data import cluster_of
+from released.rollout import Rollout, second_version, stop_replicas
+from released.scene import service_command
+from released.tellers import GROUP, Tellers
+from sequencer.backup import LogArchive
+from sequencer.cli.exits import ExitCode
+from sequencer.cli.local_setup import free_ports
+from sequencer.object_store import ObjectStore
+
+KEY_VARIABLE = "SEQUENCER_STORE_KEY"
+
+
+class Store:
+    """One store.
+
+    Attributes:
+        option: The command-line option that names the store.
+        metrics: Names and types of the metrics that `sequencer backup log` served last.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(exist_ok=True)
+        self._directory = directory
+        self.option = ("--store", directory.as_uri())
+        self.metrics: set[str] = set()
+
+    @contextlib.contextmanager
+    def copying(self, cluster: MixedCluster, build: Build) -> Iterator[None]:
+        """Run `sequencer backup log` during the body, and then until the store has the committed log."""
+        metrics = f"127.0.0.1:{free_ports(1)[0]}"
+        options = ("--delay", "0.5", "--metrics", metrics, *cluster.access, *cluster.admin_access)
+        with running(build, cluster.directory / "copy.log", "backup", "log", *options, *self.option):
+            yield
+            end = cluster.wait_until_all_agree()
+            archive = LogArchive(ObjectStore(self.option[1]), cluster=cluster.name)
+            wait_for(lambda: any(part.end >= end for part in archive.parts()) or None, f"the log up to {end}")
+            self.metrics = read_metrics(metrics)
+
+    def snapshot(self, cluster: MixedCluster, build: Build) -> None:
+        """Store a snapshot of the bank."""
+        service_command(cluster, build, "snapshot", SERVICE, *self.option)
+
+    def run_teller(self, cluster: MixedCluster, build: Build) -> str:
+        """Run a gateway with the store, check that it continues the numbering, and return its log output."""
+        tellers = Tellers(cluster)
+        before = balance_of(cluster, GROUP).payments
+        earlier = len(tellers.lines("paid"))
+        with tellers.start(build, "1", *self.option) as teller:
+            tellers.wait_until_active(teller, answers=5)
+            assert teller.stop() == ExitCode.OK
+        assert tellers.lines("paid")[earlier]["number"] == before + 1
+        return teller.text()
+
+    def is_encrypted(self) -> bool:
+        """Return whether all objects are encrypted."""
+        files = [path for path in self._directory.rglob("*") if path.is_file()]
+        return bool(files) and all(path.read_bytes().startswith(b"SQSEALED") for path in files)
+
+    def verify(self, build: Build, clusters: list[str]) -> None:
+        """Check that a build finds everything intact, and that its drill of each cluster reproduces the log."""
+        assert SERVICE in run(build, "backup", "verify", *self.option)
+        ranges = json.loads(run(build, "backup", "ranges", "--verify", *self.option, "-o", "json"))
+        assert sorted(one["cluster"] for one in ranges) == sorted(clusters), "one range for each cluster"
+        for cluster in clusters:
+            options = ("--name", SERVICE, "--from", cluster, *second_version(), *self.option, "-o", "json")
+            drill = json.loads(run(build, "backup", "drill", "released.bank:FeeBank", *options))
+            assert drill["is_equal"] and drill["outputs"] and drill["digests"], drill
+
+    @contextlib.contextmanager
+    def restored(self, build: Build, source: str, directory: Path, books: Books) -> Iterator[MixedCluster]:
+        """Replace a cluster, and check the books with a new replica, which must start from a stored snapshot."""
+        run(build, "backup", "restore", "--from", source, "--into", directory, "--replace", *self.option)
+        with (
+            cluster_of(directory, dict.fromkeys((1, 2, 3), build)) as cluster,
+            contextlib.ExitStack() as stack,
+        ):
+            rollout = Rollout(cluster, stack, [build], options={build: self.option})
+            rollout.start_new()
+            assert "snapshot loaded" in rollout.new[0].text()
+            books.check(cluster)
+            yield cluster
+            stop_replicas(rollout.new)

@@ -1,0 +1,92 @@
+"""Canaries of the latest release and of the current build are promoted together, and continue the same state.
+
+Version 2 charges a fee, so the balance shows which version has booked each payment. Each version has a replica of each
+build. Processes, loopback sockets and files are real. The first release has no canaries.
+"""
+
+import contextlib
+from pathlib import Path
+
+import pytest
+from released.bank import FATAL_CENTS, FEE
+from released.books import Books
+from released.build import CURRENT, Build
+from released.mixed_cluster import SERVICE, MixedCluster
+from released.old_data import cluster_of, unpack
+from released.rollout import Rollout, stop_replicas
+from released.scene import compare_snapshots, service_command
+from released.stores import KEY_VARIABLE, Store
+from sequencer.object_store import new_key
+
+
+@pytest.mark.parametrize(
+    "is_promoted_by_release",
+    [
+        pytest.param(False, id="promoted by this build, encrypted"),
+        pytest.param(True, id="promoted by the release, plain", marks=pytest.mark.soak),
+    ],
+)
+def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_restores_the_result(
+    tmp_path: Path, latest: Build, monkeypatch: pytest.MonkeyPatch, *, is_promoted_by_release: bool
+) -> None:
+    promoting, returning = (latest, CURRENT) if is_promoted_by_release else (CURRENT, latest)
+    monkeypatch.setenv(KEY_VARIABLE, "" if is_promoted_by_release else new_key())
+    books = Books(**unpack(latest, "canary", "observing", tmp_path)["books"])
+    # Only processes of the current build write to the store.
+    store = Store(tmp_path / "store")
+    with (
+        cluster_of(tmp_path, {1: latest, 2: CURRENT, 3: CURRENT}) as cluster,
+        store.copying(cluster, CURRENT),
+        contextlib.ExitStack() as stack,
+    ):
+        rollout = Rollout(cluster, stack, (latest, CURRENT), options={CURRENT: store.option})
+        rollout.start_old()
+        rollout.start_new()
+        for replica in (*rollout.old, *rollout.new):
+            assert "snapshot loaded" in replica.text()
+        books.check(cluster)
+        assert "snapshot stored" in store.run_teller(cluster, CURRENT)
+        books.pay(cluster)
+        cluster.hand_over(1)
+        rollout.promote(promoting)
+        books.pay(cluster, fee=FEE)
+        store.snapshot(cluster, CURRENT)
+        cluster.hand_over(2)
+        rollout.roll_back(returning)
+        books.pay(cluster)
+        compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
+        store.snapshot(cluster, CURRENT)
+        books.pay(cluster)
+        stop_replicas(rollout.new)
+    assert store.is_encrypted() != is_promoted_by_release
+    store.verify(latest, [cluster.name])
+    with store.restored(latest, cluster.name, tmp_path / "restored", books) as restored:
+        books.pay(restored)
+        store.run_teller(restored, latest)
+
+
+def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted(
+    tmp_path: Path, latest: Build
+) -> None:
+    books = Books()
+    with (
+        MixedCluster(tmp_path, {1: latest, 2: CURRENT, 3: CURRENT}) as cluster,
+        contextlib.ExitStack() as stack,
+    ):
+        cluster.hand_over(1)
+        rollout = Rollout(cluster, stack, (latest, CURRENT), first="FragileBank")
+        rollout.start_old()
+        rollout.start_new()
+        books.pay(cluster)
+        # Version 2 books the payment at which version 1 halts, and all later ones.
+        books.publish(cluster, [FATAL_CENTS, 100], fee=FEE)
+        for replica in (*rollout.old, *rollout.new):
+            replica.wait_for_text("a fault of this version")
+        service_command(cluster, CURRENT, "promote", SERVICE, "--version", "2", "--wait", "0")
+        service_command(cluster, CURRENT, "take-over", SERVICE)
+        # A halted replica of the release may still get a query, and refuses it.
+        for replica in rollout.old:
+            replica.kill()
+        books.pay(cluster, fee=FEE)
+        compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
+        stop_replicas(rollout.new)
