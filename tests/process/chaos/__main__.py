@@ -19,7 +19,7 @@ from typing import Final
 
 from process.chaos.apart import apart, environment, missing
 from process.chaos.plan import seed_of_commit
-from released.build import LATEST, RELEASES, released_build
+from released.build import FIRST, LATEST, RELEASES, released_build
 
 ROOT: Final = Path(__file__).parents[3]
 SECONDS: Final = 120.0
@@ -52,6 +52,8 @@ def main() -> int:
     words = ["--directory", directory, "--seed", str(seed), "--seconds", str(wishes.seconds)]
     if wishes.released:
         words += ["--released", str(released_build(wishes.released).python)]
+    if wishes.released == FIRST:
+        words.append("--first-release")
     command = [*apart(), sys.executable, "-m", "process.chaos.story", *words]
     code = subprocess.run(command, env=environment(), check=False).returncode
     if code == 0:

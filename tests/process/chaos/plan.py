@@ -35,8 +35,8 @@ class Kind(StrEnum):
     """Another file fills the disk of the target, and is removed later."""
 
 
-OF_RELEASE: Final = (Kind.PAUSE, Kind.KILL)
-"""Faults from which the release recovers in time. It stops on a full disk, and keeps connections that are dead."""
+OF_FIRST_RELEASE: Final = (Kind.PAUSE, Kind.KILL)
+"""Faults from which the first release recovers in time. It stops on a full disk, and keeps dead connections."""
 LEADER: Final = "leader"
 EVERYBODY: Final = "everybody"
 """Target of an outage of the whole network."""

@@ -19,7 +19,7 @@ from typing import Final
 from dev_cluster import WAIT_S
 from exchange.audit import audit
 from exchange.ws.client import WsClient
-from process.chaos.plan import OF_RELEASE, Kind, Round, make_plan, may_interrupt
+from process.chaos.plan import OF_FIRST_RELEASE, Kind, Round, make_plan, may_interrupt
 from process.chaos.world import World, world
 from process.exchange_doors import ACCOUNTS, Trader, until
 from process.harness import show
@@ -93,9 +93,12 @@ def main() -> None:
     parser.add_argument("--directory", type=Path, required=True)
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--seconds", type=float, required=True)
-    parser.add_argument("--released", type=Path, help="interpreter of the released build")
+    parser.add_argument("--released", type=Path, help="interpreter of a released build")
+    parser.add_argument(
+        "--first-release", action="store_true", help="only faults that the first release survives"
+    )
     wishes = parser.parse_args()
-    rounds = make_plan(wishes.seed, wishes.seconds, OF_RELEASE if wishes.released else tuple(Kind))
+    rounds = make_plan(wishes.seed, wishes.seconds, OF_FIRST_RELEASE if wishes.first_release else tuple(Kind))
     with world(wishes.directory, seconds=wishes.seconds, released=wishes.released) as made:
         with Load(made.cluster, rate_per_s=RATE_PER_S) as load:
             clients = asyncio.run(trade(made, load, rounds))
