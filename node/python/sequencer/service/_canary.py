@@ -107,7 +107,7 @@ class Canary:
         """Adapt to a kernel that has just started."""
         self._kernel = kernel
         self._has_caught_up = False
-        self._digests = DigestCheck(self._settings.service, self._host._requests.request_marker)
+        self._digests = DigestCheck(self._settings.service, self._host.requests.request_marker)
 
     def read(self, kernel: Kernel, frames: bytes, at: Position) -> None:
         """Compare a part of the log that the replica has applied."""
@@ -148,7 +148,7 @@ class Canary:
                 self._digests.turn(self._host.keeper.marked, kernel.epoch, now_s)
         state, _ = self._state(kernel)
         is_active = state is CanaryState.ACTIVE and lag_bytes <= LAG_BYTES_MAX
-        self.way_back.turn(kernel, self._host._requests.schemas, now_s, is_active=is_active)
+        self.way_back.turn(kernel, self._host.requests.schemas, now_s, is_active=is_active)
         news = (state, kernel.epoch, self._told, self._digests.epoch, self.way_back.newest)
         wait_s = _WRITE_EVERY_S if news == self._written else _WRITE_AGAIN_S
         if self._written_s is None or now_s - self._written_s >= wait_s:
