@@ -162,3 +162,8 @@ def test_a_private_ca_is_named_and_can_be_trusted(tmp_path, monkeypatch):
         assert ObjectStore(url).create("a", b"1") == b"1"
         with pytest.raises(ConfigError, match=r"certificate .* another name"):
             ObjectStore(url.replace("localhost", "127.0.0.1")).read("a")
+
+
+def test_a_name_that_no_object_can_have_is_refused():
+    with pytest.raises(ConfigError, match="the name is invalid"):
+        ObjectStore(f"s3://books?endpoint={NOBODY}").list("clusters/\x1b")

@@ -1,16 +1,16 @@
 """Options that select the cluster for commands that publish or read."""
 
 import os
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from sequencer._text_files import marked_encoding
+from sequencer._text_files import marked_encoding, read_small_file
 from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, read_cluster
+from sequencer.cli.output import print_note
 from sequencer.cli.store_option import stores_of
 from sequencer.client.blocking import Client
 
@@ -113,14 +113,14 @@ def read_secret(path: Path) -> bytes:
         FailedError: The file cannot be read, or is empty.
     """
     try:
-        secret = path.read_bytes().strip()
+        secret = read_small_file(path).strip()
     except OSError as error:
         raise FailedError(f"The secret file {path} cannot be read: {error.strerror}.") from error
     if not secret:
         raise FailedError(f"The secret file {path} is empty.")
     warning = secret_warning(path, secret)
     if warning is not None:
-        sys.stderr.write(f"{warning}\n")
+        print_note(warning)
     return secret
 
 

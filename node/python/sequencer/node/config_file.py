@@ -3,14 +3,13 @@
 import json
 import os
 import re
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args, get_type_hints
 
 import msgspec
 
-from sequencer._text_files import EncodingError, read_text_file
+from sequencer._text_files import EncodingError, parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_check import check_config
@@ -58,8 +57,8 @@ def parse_config(text: str) -> NodeConfig:
         ConfigError: A field is invalid; the error names the first one. Its path is empty if the text is not TOML.
     """
     try:
-        tree = tomllib.loads(text)
-    except (ValueError, RecursionError) as error:
+        tree = parse_toml(text)
+    except ValueError as error:
         raise ConfigError(f"Invalid TOML: {error}.", path="") from error
     # Unlike a field, a variable does not stop a node of the first release.
     tree["tls_directory"] = tree.get("tls_directory") or os.environ.get("SEQUENCER_NODE_TLS_DIR", "")
@@ -100,11 +99,15 @@ def read_token_file(path: Path) -> str:
 
     Raises:
         OSError: The file cannot be read.
-        ValueError: The token contains characters other than ASCII, which HTTP headers cannot carry.
+        ValueError: The file is empty, or contains characters that HTTP headers cannot carry.
     """
     token = read_text_file(path).strip()
+    if not token:
+        raise ValueError("it is empty")
     if not token.isascii():
         raise ValueError("it contains characters that are not ASCII")
+    if not token.replace("\t", " ").isprintable():
+        raise ValueError("it contains several lines, or control characters; write the token in one line")
     return token
 
 
@@ -186,4 +189,14 @@ def _config_error(text: str) -> ConfigError:
                 f"{path}: This field does not exist. Correct its name, or remove it.", path=path
             )
         return ConfigError(f"{path}: This field is required. Add it.", path=path)
+    if what.startswith("Invalid enum value"):
+        what += f". Write one of {', '.join(_choices(path))}"
     return ConfigError(f"{path}: {what}.", path=path)
+
+
+def _choices(path: str) -> list[str]:
+    """Return the values of the enumeration at a path, such as `credentials[0].role`."""
+    kind: Any = NodeConfig
+    for name in re.findall(r"[a-z_]+|\[", path):
+        kind = get_args(kind)[0] if name == "[" else get_type_hints(kind)[name]
+    return [f'"{one}"' for one in kind]

@@ -15,6 +15,8 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import TextIO
 
+from sequencer._printable import printable, printable_lines
+
 
 class LogLevel(StrEnum):
     """How much is logged."""
@@ -47,7 +49,9 @@ class LineFormatter(logging.Formatter):
         if not record.exc_info:
             return line
         trace = self.formatException(record.exc_info)
-        return f"{line}\n{trace}" if self._is_terminal else f"{line} exception={_render(trace)}"
+        if self._is_terminal:
+            return printable_lines(f"{line}\n{trace}")
+        return f"{line} exception={_render(trace)}"
 
     def pairs(self, record: logging.LogRecord) -> dict[str, object]:
         """Return the fields of a record, without its exception."""
@@ -121,4 +125,4 @@ def _render(value: object) -> str:
     """Quote a value that is not a single word."""
     text = str(value)
     is_word = text != "" and all(c.isprintable() and c not in ' "=' for c in text)
-    return text if is_word else json.dumps(text, ensure_ascii=False)
+    return text if is_word else printable(json.dumps(text, ensure_ascii=False))

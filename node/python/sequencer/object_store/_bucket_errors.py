@@ -69,6 +69,8 @@ def explain(error: BaseException, failure: str, location: Location) -> Sequencer
     if type(error).__name__ == "PanicException":
         text = f"{failure}: no valid request can be made of the provider's environment variables. Check them."
         return ConfigError(text, path="store")
+    if isinstance(error, ValueError):
+        return ConfigError(f"{_one_line(failure)}: the name is invalid.", path="store")
     if not isinstance(error, BaseError | OSError):
         return None
     answer, variables = Answer.of(error), _CREDENTIALS[location.scheme]
