@@ -77,7 +77,7 @@ def place(address: str) -> tuple[str, int]:
     return host, int(port)
 
 
-@pytest.mark.parametrize("kind", ["none", "other CA", "other cluster", "expired", "unknown identity"])
+@pytest.mark.parametrize("kind", ["none", "other CA", "other cluster", "unknown identity"])
 def test_without_a_valid_certificate_nobody_reads_publishes_or_administers(
     cluster: SecureCluster, kind: str, tmp_path: Path
 ) -> None:
@@ -87,10 +87,10 @@ def test_without_a_valid_certificate_nobody_reads_publishes_or_administers(
         "none": "",
         "other CA": other.write("operator"),
         "other cluster": own.write("operator", domain="other", name="foreign"),
-        "expired": own.write("operator", age_days=2, name="expired"),
         "unknown identity": own.write("nobody"),
     }[kind]
-    with pytest.raises(NotAuthorizedError), client(cluster, tls=tls) as one:
+    why = "no CA that it trusts has signed it" if kind == "other CA" else None
+    with pytest.raises(NotAuthorizedError, match=why), client(cluster, tls=tls) as one:
         one.open_session("stranger")
     with pytest.raises(NotAuthorizedError), client(cluster, tls=tls) as one:
         list(one.subscribe(Position(0), live=False))
@@ -117,6 +117,12 @@ def test_both_ports_end_a_weaker_handshake(cluster: SecureCluster, kind: str) ->
             secured.sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
             answer = secured.recv(1)
         assert answer == b""
+
+
+def test_the_letter_case_of_the_domain_does_not_count(cluster: SecureCluster) -> None:
+    tls = cluster.certificates.write("feed", domain="TEST", name="capitals")
+    with client(cluster, tls=tls) as one, one.open_session("feed/capitals") as session:
+        assert session.publish(b"loud")
 
 
 def test_no_answer_to_a_stranger_contains_the_id_of_the_data(cluster: SecureCluster) -> None:
@@ -255,9 +261,7 @@ def test_a_withdrawn_permission_ends_on_open_connections_and_broken_rules_change
             session.publish(b"no more")
 
 
-def test_the_ca_changes_under_load_and_a_member_returns_after_its_certificate_has_expired(
-    tmp_path: Path,
-) -> None:
+def test_the_ca_changes_under_load_and_an_expired_renewal_changes_nothing(tmp_path: Path) -> None:
     with SecureCluster(tmp_path, "") as cluster:
         cluster.wait_until_all_agree()
         certificates = cluster.certificates
@@ -283,12 +287,15 @@ def test_the_ca_changes_under_load_and_a_member_returns_after_its_certificate_ha
                 reader.open_session("late")
             load.finish("change of the CA")
         away = 3
-        certificates.write("members", cluster.rules, age_days=2, name=str(away))
         cluster.start(1, 2, away)
-        wait_for(lambda: cluster.counters(away).pid == cluster.pid(away) or None, "the start of the member")
-        cluster.leader(other_than=away)
-        with client(cluster, "operator") as writer, writer.open_session("meanwhile") as session:
-            at = session.publish(b"meanwhile")
-        assert cluster.counters(away).values["commit_position"] <= at
-        cluster.renew(away)
-        assert cluster.wait_until_all_agree() > at
+        cluster.wait_until_all_agree()
+        certificates.write("members", cluster.rules, age_days=2, name=str(away))
+        cluster.wait_for_log(away, "the certificate expired at")
+        assert cluster.admin(away).status().node == away
+        with Client(
+            [cluster.addresses[away]], cluster=cluster.name, tls=certificates.write("operator")
+        ) as one:
+            assert next(iter(one.subscribe(Position(0), live=False)))
+            # Neither side has taken its expired renewal.
+            certificates.write("operator", age_days=2)
+            assert next(iter(one.subscribe(Position(0), live=False)))

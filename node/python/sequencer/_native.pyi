@@ -340,6 +340,8 @@ class CoreState:
     @property
     def time_ns(self) -> int:
         """Time of the newest frame, in ns since the Unix epoch."""
+    def services(self) -> list[tuple[int, str, Position]]:
+        """Return id, name and position of the registration of each service that is not deleted."""
     def follow(self, frames: bytes, until_ns: int | None = None) -> bool:
         """Apply whole frames that begin at `position`. Return False if a frame newer than `until_ns` ended this.
 
@@ -959,5 +961,8 @@ def unseal(key: bytes, nonce: bytes, data: bytes, bound: bytes) -> bytes:
         ConfigError: An argument has another size.
     """
 
-def certified_name(directory: str) -> tuple[str, str]:
-    """Check a directory of certificates, and return identity and domain; `ConfigError` if it is invalid."""
+def certified_name(directory: str, *, is_renewal: bool = False) -> tuple[str, str]:
+    """Check a directory of certificates, and return identity and domain; `ConfigError` if it cannot work.
+
+    Unless it is a renewal, a certificate that becomes valid within five minutes passes.
+    """

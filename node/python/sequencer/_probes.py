@@ -17,8 +17,8 @@ import msgspec
 from prometheus_client import CollectorRegistry, make_wsgi_app
 from prometheus_client.exposition import ThreadingWSGIServer
 
-from sequencer._tls import HANDSHAKE, MEMBERS, Tls, own_directory
-from sequencer.errors import ConfigError, StartError
+from sequencer._tls import HANDSHAKE, MEMBERS, RenewedTls, own_directory
+from sequencer.errors import StartError
 from sequencer.node.config_check import split_address
 
 if TYPE_CHECKING:
@@ -45,12 +45,13 @@ class _Silent(WSGIRequestHandler):
 
     timeout = 5
     identity: str | None = None
+    server: "_Server"
 
     def setup(self) -> None:
-        """Begin TLS if the client does. The certificates are read each time, so renewals need no restart."""
+        """Begin TLS if the client does."""
         self.request.settimeout(self.timeout)
-        if own_directory() and self.request.recv(1, socket.MSG_PEEK) == HANDSHAKE:
-            tls = Tls(own_directory(), is_server=True)
+        if self.server.tls is not None and self.request.recv(1, socket.MSG_PEEK) == HANDSHAKE:
+            tls = self.server.tls.current()
             # The server keeps the original socket, to evict or close the connection.
             self.request = tls.context.wrap_socket(self.request.dup(), server_side=True)
             self.identity = tls.identity_of(self.request)
@@ -72,6 +73,7 @@ class _Server(ThreadingWSGIServer):
     """Server with a limit for connections, each of which has a thread."""
 
     request_queue_size = CONNECTIONS_MAX
+    tls: RenewedTls | None = None
     _open: tuple[socket.socket, ...] = ()
 
     def verify_request(self, request: Any, client_address: object) -> bool:  # noqa: ANN401  # a socket
@@ -83,7 +85,7 @@ class _Server(ThreadingWSGIServer):
 
     def finish_request(self, request: Any, client_address: object) -> None:  # noqa: ANN401  # a socket
         # Strangers must not fill the log with tracebacks.
-        with contextlib.suppress(OSError, ConfigError):
+        with contextlib.suppress(OSError):
             super().finish_request(request, client_address)
 
 
@@ -112,10 +114,14 @@ def serve_probes(
 
     Raises:
         StartError: The port is in use, or the address is invalid.
+        ConfigError: The certificates cannot work.
     """
     split = split_address(address)
     if split is None:
         raise StartError(f"{address!r} is not a valid address for metrics; write host:port.")
+    tls = RenewedTls(own_directory(), is_server=True) if own_directory() else None
+    if tls is not None:
+        tls.current()
     metrics: WSGIApplication = make_wsgi_app(registry)
 
     def answer(environ: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
@@ -149,5 +155,6 @@ def serve_probes(
             f"The metrics endpoint cannot listen on {address}: {error.strerror}. Change it, or free the port."
         )
         raise StartError(text) from error
+    server.tls = tls
     threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
     return server

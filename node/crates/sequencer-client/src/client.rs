@@ -90,7 +90,7 @@ impl<S: System> Client<S> {
     pub fn with_system(settings: Settings, mut system: S, names: Names) -> Result<Self, ClientError> {
         settings.validate()?;
         if let Some(directory) = &settings.tls {
-            system.network().secure(Certificates::load(directory)?);
+            system.network().secure(Certificates::current(directory)?);
         }
         let mut seed = [0; 8];
         system
@@ -369,8 +369,7 @@ impl<S: System> Client<S> {
             Found::Failed(error) => return Err(Disconnect::Resolve(error)),
         };
         self.lookups[purpose as usize] = None;
-        // In the middle of a renewal, the files may not fit together. Then the previous ones still work.
-        if let Some(Ok(renewed)) = self.settings.tls.as_deref().map(Certificates::load) {
+        if let Some(Ok(renewed)) = self.settings.tls.as_deref().map(Certificates::current) {
             self.system.network().secure(renewed);
         }
         self.links[purpose as usize].dial(place, self.system.network())

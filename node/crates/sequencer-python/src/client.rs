@@ -327,8 +327,11 @@ impl Client {
 
 /// Check a directory of certificates, and return identity and domain.
 #[pyfunction]
-pub(crate) fn certified_name(directory: PathBuf) -> Result<(String, String), Error> {
-    let found = sequencer_client::Certificates::load(&directory).map_err(ClientError::from)?;
+#[pyo3(signature = (directory, *, is_renewal = false))]
+pub(crate) fn certified_name(directory: PathBuf, is_renewal: bool) -> Result<(String, String), Error> {
+    use sequencer_client::Certificates;
+    let load = if is_renewal { Certificates::load_renewed } else { Certificates::load };
+    let found = load(&directory).map_err(ClientError::from)?;
     Ok((found.identity.clone(), found.domain.clone()))
 }
 

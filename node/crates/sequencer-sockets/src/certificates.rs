@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -13,14 +13,18 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
 
+use crate::validity::{Chain, Flaw};
+
 /// Identity of all nodes of a cluster.
 pub const MEMBERS: &str = "members";
+/// Directories whose last content a process remembers. Most programs have one.
+const DIRECTORIES_MAX: usize = 16;
+const FILES_NEEDED: &str =
+    ". The directory needs ca.crt, tls.crt and its unencrypted key tls.key, all as PEM";
 
-/// A file in a directory of certificates is missing or invalid.
+/// A file in a directory of certificates is missing or invalid, or the other side would refuse the certificate.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "{file} cannot be used for TLS: {source}. The directory needs ca.crt, tls.crt and its unencrypted key tls.key, all as PEM"
-)]
+#[error("{file} cannot be used for TLS: {source}{}", if .source.is::<Flaw>() { "" } else { FILES_NEEDED })]
 pub struct CertificateError {
     file: PathBuf,
     source: Box<dyn Error + Send + Sync>,
@@ -31,7 +35,7 @@ pub struct CertificateError {
 pub struct Certificates {
     /// Identity in the certificate.
     pub identity: String,
-    /// Domain in the certificate.
+    /// Domain in the certificate, in lower case.
     pub domain: String,
     members: ServerName<'static>,
     client: Arc<ClientConfig>,
@@ -39,13 +43,45 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Reads a directory.
+    /// Reads a directory. A certificate that becomes valid within five minutes is accepted, because the clock of its issuer may be ahead.
     ///
     /// # Errors
     /// [`CertificateError`].
     pub fn load(directory: &Path) -> Result<Arc<Self>, CertificateError> {
+        Self::load_checked(directory, false)
+    }
+
+    /// Reads a directory whose certificate is to replace one in use, and so must be valid already.
+    ///
+    /// # Errors
+    /// [`CertificateError`].
+    pub fn load_renewed(directory: &Path) -> Result<Arc<Self>, CertificateError> {
+        Self::load_checked(directory, true)
+    }
+
+    /// Reads a directory for a client. If its content cannot work, as in the middle of a renewal, returns the last one that could. That belongs to the
+    /// process, because a program creates a client for each session and subscription.
+    ///
+    /// # Errors
+    /// [`CertificateError`]: no content could work yet.
+    pub fn current(directory: &Path) -> Result<Arc<Self>, CertificateError> {
+        static LAST: Mutex<Vec<(PathBuf, Arc<Certificates>)>> = Mutex::new(Vec::new());
+        let lock = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = lock().iter().find(|(known, _)| known == directory).map(|(_, one)| Arc::clone(one));
+        let current = match previous {
+            Some(previous) => Self::load_renewed(directory).unwrap_or(previous),
+            None => Self::load(directory)?,
+        };
+        let mut last = lock();
+        last.retain(|(known, _)| known != directory);
+        last.insert(0, (directory.to_owned(), Arc::clone(&current)));
+        last.truncate(DIRECTORIES_MAX);
+        Ok(current)
+    }
+
+    fn load_checked(directory: &Path, is_renewal: bool) -> Result<Arc<Self>, CertificateError> {
         let mut file = PathBuf::new();
-        Self::read(|name| {
+        Self::read(is_renewal, |name| {
             file = directory.join(name);
             // Editors on Windows add a byte-order mark.
             std::fs::read(&file).map(|pem| pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem).to_vec())
@@ -55,6 +91,7 @@ impl Certificates {
     }
 
     fn read(
+        is_renewal: bool,
         mut file: impl FnMut(&str) -> std::io::Result<Vec<u8>>,
     ) -> Result<Self, Box<dyn Error + Send + Sync>> {
         // AES-128 is the fastest on processors with AES instructions.
@@ -79,6 +116,14 @@ impl Certificates {
         let (identity, domain) =
             chain.first().and_then(name_of).ok_or("it has no DNS name of the form IDENTITY.DOMAIN")?;
         let members = ServerName::try_from(format!("{MEMBERS}.{domain}"))?;
+        let checked = Chain {
+            certificate: &chain[0],
+            intermediates: &chain[1..],
+            roots: &roots.roots,
+            algorithms: provider.signature_verification_algorithms.all,
+            is_member: identity == MEMBERS,
+        };
+        checked.check(is_renewal)?;
         let key = PrivateKeyDer::from_pem_slice(&file("tls.key")?)?;
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -102,9 +147,9 @@ impl Certificates {
     }
 }
 
-/// Returns identity and domain.
+/// Returns identity and domain. Like all DNS names, domains are equal whatever their letter case.
 pub(crate) fn name_of(certificate: &CertificateDer<'_>) -> Option<(String, String)> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let (identity, domain) = certificate.valid_dns_names().next()?.split_once('.')?;
-    Some((identity.to_owned(), domain.to_owned()))
+    Some((identity.to_owned(), domain.to_ascii_lowercase()))
 }

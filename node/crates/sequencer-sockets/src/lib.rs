@@ -10,6 +10,7 @@ mod certificates;
 mod local;
 mod system;
 mod tls;
+mod validity;
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;

@@ -76,7 +76,7 @@ impl Session {
                         self.is_unsupported =
                             self.tls.is_handshaking() && matches!(error, rustls::Error::InvalidMessage(_));
                         *filled = 0;
-                        return Err(io::Error::new(ErrorKind::InvalidData, error));
+                        return Err(io::Error::new(ErrorKind::InvalidData, explain(&error)));
                     }
                 }
                 // Without any bytes to return, the end of the stream must not be missed.
@@ -109,6 +109,24 @@ impl Session {
             taken += self.tls.writer().write_vectored(rest)?;
         }
         if taken == 0 && whole > 0 { Err(ErrorKind::WouldBlock.into()) } else { Ok(taken) }
+    }
+}
+
+/// Says which side has refused which certificate.
+fn explain(error: &rustls::Error) -> String {
+    use rustls::AlertDescription as Alert;
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+    match error {
+        // TLS has one alert for both.
+        AlertReceived(Alert::CertificateExpired) => {
+            "the other side refuses this certificate: by its clock, it has expired or is not valid yet"
+                .to_owned()
+        }
+        AlertReceived(alert @ (Alert::UnknownCA | Alert::DecryptError)) => {
+            format!("the other side refuses this certificate: no CA that it trusts has signed it ({alert:?})")
+        }
+        InvalidCertificate(why) => format!("the certificate of the other side is invalid: {why}"),
+        other => other.to_string(),
     }
 }
 

@@ -1,20 +1,26 @@
 """Client for the admin endpoint of a node."""
 
+import contextlib
 import http.client
 import json
+import re
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
 
-from sequencer._tls import MEMBERS, Tls, own_directory
+from sequencer._tls import MEMBERS, RenewedTls, certificate_problem, own_directory
 from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.errors import UnavailableError
 from sequencer.node.config_file import read_token_file
 from sequencer.node.status import NodeStatus, decode_status
 
 _ANSWER_BYTES_MAX = 64 * 2**20
+
+
+class CertificateRefusedError(FailedError):
+    """One side of the connection has refused the certificate of the other. Repeating the request does not help."""
 
 
 class AdminClient:
@@ -30,13 +36,10 @@ class AdminClient:
     def __init__(
         self, url: str, *, token: str | None = None, timeout_s: float = 12.0, tls: str | None = None
     ) -> None:
-        self._tls = own_directory() if tls is None else tls
-        self.url = url if "://" in url else f"{'https' if self._tls else 'http'}://{url}"
-        parts = urlsplit(self.url)
-        if parts.scheme not in {"http", "https"} or not parts.hostname or parts.path not in {"", "/"}:
-            raise FailedError(f"{url!r} is not the address of an admin endpoint. Write http://host:port.")
-        self._is_tls = parts.scheme == "https"
-        self._host, self._port = parts.hostname, parts.port
+        self._directory = own_directory() if tls is None else tls
+        self.url = url if "://" in url else f"{'https' if self._directory else 'http'}://{url}"
+        self._is_tls, self._host, self._port = _split(self.url, given=url)
+        self._tls = RenewedTls(self._directory, is_server=False) if self._directory and self._is_tls else None
         self._token = token
         self._timeout_s = timeout_s
 
@@ -91,7 +94,7 @@ class AdminClient:
             headers["content-type"] = "application/json"
         if self._token is not None:
             headers["authorization"] = f"Bearer {self._token}"
-        tls = Tls(self._tls, is_server=False) if self._tls and self._is_tls else None
+        tls = None if self._tls is None else self._tls.current()
         make = http.client.HTTPSConnection if self._is_tls and tls is None else http.client.HTTPConnection
         connection = make(self._host, self._port, timeout=timeout_s or self._timeout_s)
         try:
@@ -99,13 +102,19 @@ class AdminClient:
                 connection.connect()
                 connection.sock = tls.context.wrap_socket(connection.sock)
                 if tls.identity_of(connection.sock) != MEMBERS:
-                    raise FailedError(
-                        f"{self.url} has no certificate of {MEMBERS}.{tls.domain}. Check the address."
+                    raise CertificateRefusedError(
+                        f"{self.url} has no certificate of {MEMBERS}.{tls.domain}. Check the address, and the domain "
+                        "of this program's certificate."
                     )
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             data = response.read(_ANSWER_BYTES_MAX)
         except (OSError, http.client.HTTPException) as error:
+            if problem := certificate_problem(error):
+                where = f"the files in {self._directory}" if self._directory else "SEQUENCER_TLS_DIR"
+                raise CertificateRefusedError(
+                    f"{self.url} cannot be used: {problem}. Check {where}."
+                ) from error
             text = f"{self.url} does not respond ({error}). Is the node running?"
             raise UnavailableError(text, retry_after_s=1.0) from error
         finally:
@@ -113,6 +122,16 @@ class AdminClient:
         if response.status < 300:
             return data
         raise _error(self.url, response.status, data)
+
+
+def _split(url: str, *, given: str) -> tuple[bool, str, int | None]:
+    """Return whether a URL asks for TLS, and its host and port."""
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(url)
+        host = (parts.hostname or "").encode("idna").decode()
+        if parts.scheme in {"http", "https"} and re.fullmatch("[!-~]+", host) and parts.path in {"", "/"}:
+            return parts.scheme == "https", host, parts.port
+    raise FailedError(f"{given!r} is not the address of an admin endpoint. Write http://host:port.")
 
 
 def _error(url: str, status: int, data: bytes) -> RefusedError | UnavailableError | FailedError:

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 import typer
 
-from sequencer.cli.admin_client import AdminClient, read_token
+from sequencer.cli.admin_client import AdminClient, CertificateRefusedError, read_token
 from sequencer.cli.connection import DirOption, split_addresses
 from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, read_cluster
@@ -68,6 +68,7 @@ class Asked:
     client: AdminClient
     status: NodeStatus | None
     error: str | None
+    is_certificate_refused: bool = False
 
 
 def ask_all(clients: list[AdminClient]) -> list[Asked]:
@@ -77,7 +78,7 @@ def ask_all(clients: list[AdminClient]) -> list[Asked]:
         try:
             asked.append(Asked(client, client.status(timeout_s=STATUS_TIMEOUT_S), None))
         except (UnavailableError, FailedError) as error:
-            asked.append(Asked(client, None, str(error)))
+            asked.append(Asked(client, None, str(error), isinstance(error, CertificateRefusedError)))
     return asked
 
 
@@ -96,7 +97,7 @@ def find_leader(clients: list[AdminClient], *, wait_s: float = LEADER_WAIT_S) ->
 
     Raises:
         UnavailableError: No node became leader within `wait_s` seconds.
-        FailedError: The leader is not among the given nodes.
+        FailedError: The leader is not among the given nodes, or a certificate is the reason why no node responds.
     """
     deadline = time.monotonic() + wait_s
     while True:
@@ -107,8 +108,8 @@ def find_leader(clients: list[AdminClient], *, wait_s: float = LEADER_WAIT_S) ->
         elsewhere = _leader_elsewhere(asked)
         if elsewhere is not None:
             raise FailedError(f"Node {elsewhere} is the leader. Add its admin endpoint with --node.")
-        if time.monotonic() >= deadline:
-            raise _nobody_leads(asked)
+        if time.monotonic() >= deadline or all(one.is_certificate_refused for one in asked):
+            raise nobody_leads(asked)
         time.sleep(LOOK_EVERY_S)
 
 
@@ -146,12 +147,16 @@ def _take_lease(leader: AdminClient) -> dict[str, int]:
     return {"session": taken["session"], "epoch": taken["epoch"], "operation": taken["next_operation"]}
 
 
-def _nobody_leads(asked: list[Asked]) -> UnavailableError:
+def nobody_leads(asked: list[Asked]) -> UnavailableError | CertificateRefusedError:
+    """Return the error for responses without a leader, with the reasons why nodes did not respond."""
     errors = [one.error for one in asked if one.error is not None]
+    refusals = [one.error for one in asked if one.error is not None and one.is_certificate_refused]
     if len(errors) == len(asked):
+        if refusals:
+            return CertificateRefusedError(refusals[0])
         return UnavailableError(f"No node responds: {' '.join(errors)}", retry_after_s=1.0)
     text = f"{len(asked) - len(errors)} of {len(asked)} nodes respond, but none is the leader. A majority must run."
-    return UnavailableError(text, retry_after_s=1.0)
+    return UnavailableError(" ".join([text, *refusals]), retry_after_s=1.0)
 
 
 def _leader_elsewhere(asked: list[Asked]) -> int | None:

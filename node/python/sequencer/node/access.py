@@ -2,7 +2,6 @@
 
 import hashlib
 import logging
-import tomllib
 from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Literal
@@ -10,7 +9,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from sequencer._text_files import EncodingError, read_text_file
+from sequencer._text_files import EncodingError, parse_toml, read_text_file
 from sequencer._tls import FILES, MEMBERS, Tls
 from sequencer.errors import ConfigError
 from sequencer.node.config import NodeNumber
@@ -69,8 +68,8 @@ def parse_rules(text: str) -> Rules:
         ConfigError: The text is invalid.
     """
     try:
-        rules = msgspec.convert(tomllib.loads(text), Rules)
-    except (ValueError, RecursionError, msgspec.ValidationError) as error:
+        rules = msgspec.convert(parse_toml(text), Rules)
+    except (ValueError, msgspec.ValidationError) as error:
         raise ConfigError(f"{RULES_FILE} is invalid: {error}.", path="tls_directory") from error
     return msgspec.structs.replace(
         rules, identities=rules.identities | {MEMBERS: Permissions(administer=True)}
@@ -84,12 +83,13 @@ class Access:
         native: The rules as JSON for the native node.
 
     Raises:
-        ConfigError: A file is missing or invalid.
+        ConfigError: A file is missing or invalid, or other members would refuse the certificate.
     """
 
     def __init__(self, directory: str) -> None:
         self._directory = directory
         self._digest = self._trouble = ""
+        self._has_rules = False
         self._load(lambda _: None)
 
     def refresh(self, apply: Callable[[bytes], None]) -> None:
@@ -114,13 +114,23 @@ class Access:
             ) from error
         if (digest := hashlib.sha256(public + text.encode()).hexdigest()[:16]) == self._digest:
             return
-        rules, tls = parse_rules(text), Tls(self._directory, is_server=True)
+        is_renewal = bool(self._digest)
+        if not text.strip() and is_renewal and self._has_rules:
+            # Editors and `cp` empty a file before they write it. Applying that would close all clients' connections.
+            raise ConfigError(
+                f"{RULES_FILE} is empty. To remove all identities, write the line [identities].",
+                path="tls_directory",
+            )
+        rules, tls = parse_rules(text), Tls(self._directory, is_server=True, is_renewal=is_renewal)
         identities = {name: one.to_native(name) for name, one in rules.identities.items()}
         fields = {"identities": identities, "directory": self._directory, "digest": digest}
         native = msgspec.json.encode(msgspec.structs.asdict(rules) | fields)
         apply(native)
         self._digest, self.rules, self.tls, self.native = digest, rules, tls, native
         logger.info("certificates and rules are loaded", extra={"facts": {"digest": digest}})
+        self._has_rules = bool(text.strip())
+        if not self._has_rules:
+            logger.warning("access.toml is empty, so only members may connect")
 
 
 def _id(name: Name) -> int:
