@@ -10,11 +10,13 @@ import http.client
 import json
 import logging
 import os
+import re
 import signal
 import socket
 import threading
 from collections.abc import Callable
 
+import msgspec
 import pytest
 from dev_cluster import wait_for
 from fake_node import CLUSTER, DATA, FakeNode, status_tree
@@ -24,7 +26,7 @@ from sequencer.node.config_file import parse_config
 from sequencer.node.health_log import SILENCE_S_MAX, Watch, changes
 from sequencer.node.logs import LineFormatter
 from sequencer.node.process import NodeEndedError, bind_admin, serve
-from sequencer.node.status import NodeStatus, decode_status
+from sequencer.node.status import Clock, NodeStatus, decode_status
 
 CONFIG = parse_config(
     f'cluster = "{CLUSTER}"\nnode = 1\ndata = "{DATA[0]}"\n'
@@ -157,6 +159,22 @@ def test_changes_are_told_once() -> None:
         assert len(found) == len(said)
         assert all(text.startswith(start) for text, start in zip(found, said, strict=True))
         assert list(changes(after, after)) == []
+
+
+@pytest.mark.parametrize(
+    ("field", "said"),
+    [("held_back_ns", "is 8 h behind .* in 3 days"), ("ahead_ns", "is 8 h ahead .* in 3 days")],
+)
+def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, said):
+    right = decode_status(json.dumps(status_tree()).encode())
+    near, off = (
+        msgspec.structs.replace(right, clock=Clock(**{field: seconds * 10**9})) for seconds in (1, 8 * 3600)
+    )
+    (warning,) = changes(right, off)
+    assert warning.level == logging.WARNING
+    assert re.search(said, warning.facts["why"])
+    assert [*changes(right, near), *changes(off, off)] == []
+    assert [one.message for one in changes(off, near)] == ["the log's clock agrees with this host's again"]
 
 
 def test_a_log_record_is_one_line_of_pairs() -> None:

@@ -18,11 +18,24 @@ UPLOAD_THREAD: Final = "upload"
 """Name of the threads that copy data to object stores, mostly in native code."""
 
 
+def hangup_signals() -> tuple[signal.Signals, ...]:
+    """Return SIGHUP if it is a request to stop this process; otherwise ignore it from now on, and return nothing.
+
+    For a process that uses a terminal, SIGHUP means that the terminal was closed, unless `nohup` has started it. Other
+    processes get it from logrotate or `systemctl reload`, which expect them to go on.
+    """
+    if any(map(os.isatty, (0, 1, 2))) and signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+        return (signal.SIGHUP,)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    return ()
+
+
 class Stopping:
     """Treats signals as requests to stop, while entered; for processes without an event loop.
 
     Args:
-        signals: Signals to handle. The first one is recorded; a second one has its previous effect.
+        signals: Signals to handle, besides `hangup_signals`. The first one is recorded; a second one has its previous
+            effect.
         with_stdin: Whether the end of standard input is a request, too.
     """
 
@@ -33,7 +46,7 @@ class Stopping:
         self._is_set = False
 
     def __enter__(self) -> Self:
-        for number in self._signals:
+        for number in (*self._signals, *hangup_signals()):
             self._before.append((number, signal.signal(number, self._on_signal)))
         return self
 
@@ -48,9 +61,11 @@ class Stopping:
             self._is_set = self._is_set or has_ended(self._stdin)
         return self._is_set
 
-    def _on_signal(self, _number: int, _frame: FrameType | None) -> None:
+    def _on_signal(self, number: int, _frame: FrameType | None) -> None:
         self._is_set = True
-        self._restore()
+        # A closed terminal causes two: one from the shell, and one from the kernel.
+        if number != signal.SIGHUP:
+            self._restore()
 
     def _restore(self) -> None:
         for number, before in self._before:
@@ -63,13 +78,21 @@ def stop_requests(on_request: Callable[[str], None], *, stdin: int | None) -> It
     """Call a function for each request to stop while the body runs, with the cause; for processes with an event loop.
 
     Args:
-        stdin: File descriptor whose end is a request, besides SIGTERM and SIGINT; None for none.
+        stdin: File descriptor whose end is a request, besides SIGTERM, SIGINT and `hangup_signals`; None for none.
     """
     # Most processes have no event loop, and the import takes a tenth of their start-up time.
     import asyncio
 
     loop = asyncio.get_running_loop()
-    taken = (signal.SIGTERM, signal.SIGINT)
+    taken = (signal.SIGTERM, signal.SIGINT, *hangup_signals())
+    has_hung_up = False
+
+    def on_signal(number: signal.Signals) -> None:
+        nonlocal has_hung_up
+        # A closed terminal causes two, and a second request would cut the orderly stop short.
+        if number is not signal.SIGHUP or not has_hung_up:
+            on_request(number.name)
+        has_hung_up |= number is signal.SIGHUP
 
     def look(descriptor: int) -> None:
         if has_ended(descriptor):
@@ -77,7 +100,7 @@ def stop_requests(on_request: Callable[[str], None], *, stdin: int | None) -> It
             on_request("end of standard input")
 
     for number in taken:
-        loop.add_signal_handler(number, on_request, number.name)
+        loop.add_signal_handler(number, on_signal, number)
     if stdin is not None:
         try:
             loop.add_reader(stdin, look, stdin)

@@ -9,8 +9,9 @@ from typing import NamedTuple
 import msgspec
 
 from sequencer.errors import UnavailableError
+from sequencer.node.clock_offset import describe_clock
 from sequencer.node.native import NativeNode, read_status
-from sequencer.node.status import NodeStatus
+from sequencer.node.status import NodeStatus, Role
 
 logger = logging.getLogger(__name__)
 
@@ -125,6 +126,11 @@ def changes(before: NodeStatus | None, after: NodeStatus) -> Iterator[Change]:
         yield Change(logging.WARNING, message, facts)
     if before and before.claim and not after.claim:
         yield Change(logging.INFO, "the claim of this node has ended, so it may lead again", {})
+    was_off, offset = before is not None and describe_clock(before), describe_clock(after)
+    if offset and not was_off:
+        yield Change(logging.WARNING, "the log's clock differs from this host's", {"why": offset})
+    if was_off and not offset and after.role is Role.LEADER:
+        yield Change(logging.INFO, "the log's clock agrees with this host's again", {})
     known = {member.id: member.role for member in before.members} if before else None
     members = {member.id: member.role for member in after.members}
     if known is not None and known != members:

@@ -5,7 +5,7 @@
    the process is alive and not ready.
 3. On the first SIGTERM or SIGINT the node transfers its leadership and stops. On the second one it stops without a
    transfer. While the log is being opened, these signals end the process at once, because the log can be opened after
-   any crash.
+   any crash. SIGHUP counts only if the node uses a terminal.
 4. The process exits after the node: with status 0 after a clean stop, with status 1 and a message if the node stopped
    by itself.
 """
@@ -23,7 +23,7 @@ import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from sequencer import _native
-from sequencer._stop_requests import stop_requests
+from sequencer._stop_requests import hangup_signals, stop_requests
 from sequencer.counters import CountersError, read_counters
 from sequencer.errors import NotFormattedError, StartError, UnavailableError
 from sequencer.node.access import Access
@@ -69,6 +69,8 @@ def run_node(config: NodeConfig, *, stop_at_end_of: int | None = None, lifeline:
         StartError: A port is in use.
         NodeEndedError: The node stopped without a request.
     """
+    # Opening the log may take long, and logrotate does not wait for it.
+    hangup_signals()
     token = read_admin_token(config)
     access = Access(config.tls_directory) if config.tls_directory else None
     with contextlib.ExitStack() as stack:
