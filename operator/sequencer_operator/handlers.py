@@ -7,6 +7,8 @@ Invariant: the API server sends only pods and StatefulSets with the operator's l
 therefore depends on the operator's own objects, not on the size of the Kubernetes cluster.
 """
 
+import ssl
+from dataclasses import fields
 from typing import Any
 
 import kopf
@@ -20,6 +22,22 @@ LIST_PAGE = 200
 """Objects per page of the initial list. The longest page is held in memory as a whole."""
 PARTS = (("apps", "v1", "statefulsets"), ("", "v1", "pods"))
 """Kinds of objects created by the operator. Their changes wake the loop of their resource."""
+
+
+class _Connection(kopf.ConnectionInfo):
+    """Connection that accepts the same CAs as the other client of the API server; see `process.load_config`."""
+
+    def as_ssl_context(self) -> ssl.SSLContext:
+        """Return kopf's context, without the strict checks of Python 3.13."""
+        context = super().as_ssl_context()
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return context
+
+
+def login(**arguments: Any) -> kopf.ConnectionInfo | None:  # noqa: ANN401  # kopf's
+    """Return kopf's connection, from the service account of the pod, or else from the kubeconfig."""
+    found = kopf.login_with_service_account(**arguments) or kopf.login_with_kubeconfig(**arguments)
+    return found and _Connection(**{one.name: getattr(found, one.name) for one in fields(found)})
 
 
 def make_registry(reconciler: Reconciler) -> kopf.OperatorRegistry:
@@ -41,9 +59,6 @@ def make_registry(reconciler: Reconciler) -> kopf.OperatorRegistry:
         for label, kind in ((CLUSTER_LABEL, "SequencerCluster"), (SERVICE_LABEL, "StateMachineService")):
             if namespace and label in labels:
                 reconciler.wake((kind, namespace, labels[label]))
-
-    def login(**arguments: Any) -> kopf.ConnectionInfo | None:  # noqa: ANN401  # kopf's
-        return kopf.login_with_service_account(**arguments) or kopf.login_with_kubeconfig(**arguments)
 
     def configure(settings: kopf.OperatorSettings, **_: Any) -> None:  # noqa: ANN401  # kopf's
         # Event handlers keep no state, so kopf has nothing to write.

@@ -23,7 +23,7 @@ import aiohttp
 import kopf
 from aiohttp import web
 from kubernetes.aio import config as kube_config
-from kubernetes.aio.client import ApiClient
+from kubernetes.aio.client import ApiClient, Configuration
 
 from sequencer_operator.api import GROUP, VERSION
 from sequencer_operator.handlers import make_registry
@@ -67,9 +67,9 @@ async def run_operator(settings: Settings) -> None:
     """
     stopping = asyncio.Event()
     _take_signals(stopping)
-    await load_config()
+    configuration = await load_config()
     identity = f"{os.environ.get('POD_NAME') or socket.gethostname()}-{secrets.token_hex(4)}"
-    async with ApiClient() as client, aiohttp.ClientSession(trust_env=False) as session:
+    async with ApiClient(configuration) as client, aiohttp.ClientSession(trust_env=False) as session:
         api = KubeApi(client)
         lease = Lease(
             api,
@@ -90,12 +90,17 @@ async def run_operator(settings: Settings) -> None:
             await lease.release()
 
 
-async def load_config() -> None:
-    """Configure the client from the service account of the pod, or else from the kubeconfig."""
+async def load_config() -> Configuration:
+    """Return the settings of the client, from the service account of the pod, or else from the kubeconfig."""
     try:
         kube_config.load_incluster_config()  # type: ignore[no-untyped-call]  # of the client
     except kube_config.ConfigException:
         await kube_config.load_kube_config()  # type: ignore[no-untyped-call]  # of the client
+    configuration = Configuration.get_default()
+    # Python 3.13 refuses a CA without a key usage, as some Kubernetes clusters have; kubectl accepts it. Chain and name
+    # are still verified.
+    configuration.disable_strict_ssl_verification = True
+    return configuration
 
 
 async def _act(

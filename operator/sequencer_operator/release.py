@@ -36,9 +36,9 @@ async def release_all(wait_s: float, *, namespace: str) -> int:
         KubeError: The API server refused or did not answer.
         TimeoutError: The work took longer than `wait_s`.
     """
-    await load_config()
+    configuration = await load_config()
     count = 0
-    async with asyncio.timeout(wait_s), ApiClient() as client:
+    async with asyncio.timeout(wait_s), ApiClient(configuration) as client:
         api = KubeApi(client)
         identity = f"release-{secrets.token_hex(4)}"
         lease = Lease(api, namespace=namespace, name=LEASE_NAME, identity=identity, duration_s=KEPT_S)
