@@ -490,7 +490,7 @@ spec:
                 description: Pod of the active gateway.
                 type: string
               active:
-                description: Version that answers, while or after the version changes.
+                description: Version that answers, according to the log; empty for a gateway.
                 properties:
                   version:
                     description: Version whose code answers.
@@ -543,6 +543,33 @@ spec:
                 required:
                 - id
                 - version
+                - phase
+                type: object
+              rollback:
+                description: Requested return to the previous version; empty without a request.
+                properties:
+                  request:
+                    description: Identity of the request. The operator never carries out a request that it has refused.
+                    type: string
+                  phase:
+                    description: Summary in one word.
+                    enum:
+                    - Checking
+                    - Returning
+                    - Returned
+                    - Refused
+                    type: string
+                  version:
+                    type: integer
+                    description: Version to which the service returns, once it is known.
+                  message:
+                    description: What the request waits for, or why it is refused and what to do instead.
+                    type: string
+                  beganAt:
+                    description: Time at which the operator first saw the request.
+                    type: string
+                required:
+                - request
                 - phase
                 type: object
               conditions:
@@ -621,6 +648,9 @@ spec:
       type: string
       jsonPath: .status.ready
     - name: Version
+      type: integer
+      jsonPath: .status.active.version
+    - name: Requested
       type: integer
       jsonPath: .spec.version
     - name: Age

@@ -515,6 +515,15 @@ spec:
                         description: Whether this cluster replaces the old one, which then refuses all messages if it still
                           runs. Otherwise this cluster is a copy, whose gateways stay inactive until `sequencer backup activate`.
                         type: boolean
+                      ignoreServices:
+                        items:
+                          maxLength: 253
+                          pattern: ^\S+$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        description: Services and gateways that need not be able to start from the backup. Any other one stops
+                          the restore.
                     required:
                     - cluster
                     type: object
@@ -848,8 +857,8 @@ spec:
                       the oldest one.
                   finalPosition:
                     type: integer
-                    description: Commit position when the deletion began. The log up to here must be stored before the data
-                      is deleted.
+                    description: Commit position of the leader when the deletion began. The data is deleted once the log up
+                      to here is stored.
                 type: object
               tls:
                 description: State of encryption; absent if it is disabled.
@@ -1450,7 +1459,7 @@ spec:
                 description: Pod of the active gateway.
                 type: string
               active:
-                description: Version that answers, while or after the version changes.
+                description: Version that answers, according to the log; empty for a gateway.
                 properties:
                   version:
                     description: Version whose code answers.
@@ -1503,6 +1512,33 @@ spec:
                 required:
                 - id
                 - version
+                - phase
+                type: object
+              rollback:
+                description: Requested return to the previous version; empty without a request.
+                properties:
+                  request:
+                    description: Identity of the request. The operator never carries out a request that it has refused.
+                    type: string
+                  phase:
+                    description: Summary in one word.
+                    enum:
+                    - Checking
+                    - Returning
+                    - Returned
+                    - Refused
+                    type: string
+                  version:
+                    type: integer
+                    description: Version to which the service returns, once it is known.
+                  message:
+                    description: What the request waits for, or why it is refused and what to do instead.
+                    type: string
+                  beganAt:
+                    description: Time at which the operator first saw the request.
+                    type: string
+                required:
+                - request
                 - phase
                 type: object
               conditions:
@@ -1581,6 +1617,9 @@ spec:
       type: string
       jsonPath: .status.ready
     - name: Version
+      type: integer
+      jsonPath: .status.active.version
+    - name: Requested
       type: integer
       jsonPath: .spec.version
     - name: Age

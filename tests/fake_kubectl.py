@@ -40,8 +40,15 @@ def main(words: list[str]) -> None:
         file.write(json.dumps(words) + "\n")
     words, options, remote = parse(words)
     command, *names = words
-    if command in {"get", "patch", "annotate"}:
-        get(names, options) if command == "get" else change(command, names, options)
+    if "--request-timeout" in options and "KUBERNETES_SERVICE_HOST" in os.environ:
+        # With this option, the real one ignores the service account of its pod.
+        fail(
+            "The connection to the server localhost:8080 was refused - did you specify the right host or port?"
+        )
+    if command == "get":
+        get(names, options)
+    elif command == "patch":
+        patch(names, options)
     elif command == "logs":
         logs(names[0], options)
     elif command == "exec":
@@ -57,7 +64,7 @@ def parse(words: list[str]) -> tuple[list[str], dict[str, str], list[str]]:
     options: dict[str, str] = {}
     rest = iter(words[: words.index("--")] if "--" in words else words)
     for word in rest:
-        if word in {"--namespace", "--patch", "-l"}:
+        if word in {"--context", "--namespace", "--patch", "-l"}:
             options[{"-l": "--selector"}.get(word, word)] = next(rest)
         elif word.startswith("-"):
             name, _, value = word.partition("=")
@@ -82,18 +89,14 @@ def get(names: list[str], options: dict[str, str]) -> None:
     sys.stdout.write(json.dumps({"kind": "List", "apiVersion": "v1", "items": items}) + "\n")
 
 
-def change(command: str, names: list[str], options: dict[str, str]) -> None:
-    """Patch objects, or add an annotation."""
+def patch(names: list[str], options: dict[str, str]) -> None:
+    """Patch objects."""
     namespace = options.get("--namespace", DEFAULT_NAMESPACE)
-    if command == "annotate":
-        *names, text = names
-        key, _, value = text.partition("=")
-        body = {"metadata": {"annotations": {key: value}}}
-    else:
-        body = json.loads(options["--patch"])
     for name in names[1:]:
-        ask("PATCH", names[0], namespace, name, body=body)
-        sys.stdout.write(f"{names[0]}/{name} changed" + "\n")
+        found = ask("PATCH", names[0], namespace, name, body=json.loads(options["--patch"]))
+        sys.stdout.write(
+            (json.dumps(found) if "--output" in options else f"{names[0]}/{name} patched") + "\n"
+        )
 
 
 def ask(

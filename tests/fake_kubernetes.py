@@ -427,8 +427,8 @@ def merged(found: Object, body: Object) -> Object:
     for name, value in body.items():
         if value is None:
             result.pop(name, None)
-        elif isinstance(value, dict) and isinstance(result.get(name), dict):
-            result[name] = merged(result[name], value)
+        elif isinstance(value, dict):
+            result[name] = merged(result[name] if isinstance(result.get(name), dict) else {}, value)
         else:
             result[name] = value
     return result

@@ -66,6 +66,12 @@ class Nodes:
         """Outputs of the new version in higher schema versions."""
         self.reads = {"401": 1}
         """Schema versions that the replicas of all services read."""
+        self.is_slow = False
+        """Whether a switch stays pending, because the active version does not end its epoch."""
+        self.trial = 2
+        """Version whose replicas compare themselves until it is promoted."""
+        self.check: dict[str, Any] | None = {"to": 1, "unmet": [], "lost": []}
+        """Result of the replicas' check of a rollback; None for replicas that cannot check one."""
 
     @asynccontextmanager
     async def served(self) -> AsyncIterator[None]:
@@ -116,11 +122,14 @@ class Nodes:
             }
         )
 
-    async def _canary(self, _: web.Request) -> web.Response:
+    async def _canary(self, request: web.Request) -> web.Response:
         counts = {"401": {"name": "Deposit", "compared": 5000, "differing": 0, "expected": 0}}
-        state = "comparing" if self.service["version"] == 1 and self.service["run_by"] is None else "active"
+        state = "comparing" if (self.service["run_by"] or self.service["version"]) < self.trial else "active"
         report = {"state": state, "messages": counts, "differences": [], "newer": self.newer}
-        return web.json_response({"report": report, "unmet": self.unmet})
+        answer = {"report": report, "unmet": self.unmet}
+        if self.check is not None and request.query.get("rollback") == "true":
+            answer["rollback"] = self.check | {"epoch": self.service["epoch"]}
+        return web.json_response(answer)
 
     async def _schemas(self, _: web.Request) -> web.Response:
         return web.json_response({"reads": self.reads})
@@ -132,8 +141,9 @@ class Nodes:
             return web.json_response(refusal, status=409)
         self.orders.append(body)
         epoch = body["epoch"] + 1
-        self.service |= {"version": body["version"], "run_by": body["run_by"]}
-        self.service |= {"epoch": epoch, "newest_epoch": epoch}
+        self.service["newest_epoch"] = epoch
+        if not self.is_slow:
+            self.service |= {"version": body["version"], "run_by": body["run_by"], "epoch": epoch}
         return web.json_response({"outcome": "admitted", "ok": True, "facts": {}})
 
     async def _lease(self, _: web.Request) -> web.Response:
@@ -192,11 +202,13 @@ class Stage:
         self.kube = FakeKubernetes()
         self.nodes = Nodes(self.kube, free_port())
         self.started: list[Operator] = []
+        self.server = ""
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Serve the API and the nodes, and stop all operators afterwards."""
         async with self.kube.served() as server, self.nodes.served():
+            self.server = server
             config = {
                 "apiVersion": "v1",
                 "kind": "Config",

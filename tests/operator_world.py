@@ -134,6 +134,9 @@ class World:
     backup: BackupFacts | None = None
     version: int = 1
     takeover_ms: int = 7
+    commit: int = 1000
+    without_data: set[int] = field(default_factory=set)
+    """Members whose disk was emptied, so that their process ends at once."""
 
     def facts(self) -> ClusterFacts:
         """Return the facts that `observe` would read."""
@@ -197,6 +200,7 @@ class World:
             pod is not None
             and pod.image not in (BROKEN, CRASHING)
             and pod.age >= 1
+            and member not in self.without_data
             and self.machine(member) not in self.down
         )
 
@@ -388,7 +392,9 @@ class World:
             kube_node=self.machine(member),
             is_ready=is_up and self.is_well(member),
             ready_at=max(pod.created_at, self.ready_at) if self.is_well(member) else None,
-            trouble={BROKEN: "ImagePullBackOff", CRASHING: "CrashLoopBackOff"}.get(pod.image, ""),
+            trouble="CrashLoopBackOff: /var/lib/sequencer contains no log."
+            if member in self.without_data
+            else {BROKEN: "ImagePullBackOff", CRASHING: "CrashLoopBackOff"}.get(pod.image, ""),
         )
 
     def _node(self, member: int) -> NodeFacts:
@@ -401,6 +407,7 @@ class World:
             leader=self.leader,
             is_voter=self.roster.get(member, True),
             is_caught_up=self.is_well(member),
+            commit=self.commit,
             members=dict(self.roster),
             cluster_version=self.version,
             supported_version=1 if self.pods[member].image == RELEASED else 2,

@@ -22,9 +22,11 @@ from sequencer_operator.plan.facts import (
     BackupFacts,
     CanaryFacts,
     Checkpoint,
+    Halt,
     LoggedService,
     NewerSchema,
     NodeFacts,
+    RollbackCheck,
     StoredSnapshot,
 )
 
@@ -272,18 +274,9 @@ def _node_facts(status: JsonObject) -> NodeFacts:
         leader=None if leader is None else int(leader),
         is_voter=bool(status["is_voter"]),
         is_caught_up=bool(status["is_caught_up"]),
+        commit=int((status.get("positions") or {}).get("commit", 0)),
         members={int(one["id"]): one["role"] == "voter" for one in status.get("members", ())},
-        services=tuple(
-            LoggedService(
-                id=int(one["id"]),
-                name=str(one["name"]),
-                version=int(one["version"]),
-                run_by=None if one.get("run_by") is None else int(one["run_by"]),
-                epoch=int(one["epoch"]),
-                newest_epoch=int(one.get("newest_epoch", 0)),
-            )
-            for one in status.get("services", ())
-        ),
+        services=tuple(_logged_service(one) for one in status.get("services", ())),
         cluster_version=int(status.get("cluster_version", 1)),
         supported_version=int(status.get("supported_version", 1)),
         checkpoint=None
@@ -296,6 +289,39 @@ def _node_facts(status: JsonObject) -> NodeFacts:
         is_disk_low=bool((status.get("disk") or {}).get("is_low")),
         is_replaced=bool(retention.get("is_replaced")),
         are_gateways_off=bool(retention.get("are_gateways_off")),
+    )
+
+
+def _logged_service(found: JsonObject) -> LoggedService:
+    active = [one for one in found.get("connected") or () if one["is_active"]]
+    halts = [
+        Halt(position=int(one["halted_at"]), error=str(one["reason"]))
+        for one in active
+        if one.get("halted_at") is not None
+    ]
+    return LoggedService(
+        id=int(found["id"]),
+        name=str(found["name"]),
+        version=int(found["version"]),
+        run_by=None if found.get("run_by") is None else int(found["run_by"]),
+        epoch=int(found["epoch"]),
+        newest_epoch=int(found.get("newest_epoch", 0)),
+        is_open="until" in found and found["until"] is None,
+        halt=min(halts, key=lambda one: (one.position, one.error), default=None),
+        is_halted=bool(halts) and len(halts) == len(active),
+    )
+
+
+def _rollback_check(found: JsonObject) -> RollbackCheck | None:
+    check, tried = found.get("rollback"), found["report"].get("way_back") or {}
+    if check is None:
+        return None
+    return RollbackCheck(
+        to=int(check["to"]),
+        epoch=int(check["epoch"]),
+        unmet=tuple(map(str, check["unmet"])),
+        is_final=any(reason in check["unmet"] for reason in tried.get("obstacles", ())),
+        lost=tuple(map(str, check["lost"])),
     )
 
 
@@ -314,6 +340,7 @@ def _canary_facts(found: JsonObject) -> CanaryFacts:
             NewerSchema(id=int(one["schema_id"]), name=str(one["name"]), version=int(one["version"]))
             for one in report.get("newer", ())
         ),
+        rollback=_rollback_check(found),
     )
 
 
@@ -343,6 +370,7 @@ def _backup_facts(status: JsonObject) -> BackupFacts:
         waiting_s=max(float(one["waiting_s"]) for one in stores),
         is_restorable=any(one["is_restorable"] for one in stores),
         trouble="; ".join(one["trouble"] for one in stores if one["trouble"]),
+        obstacle=next((str(one["obstacle"]) for one in stores if one.get("obstacle")), ""),
         snapshots=tuple(
             StoredSnapshot(
                 service=str(one["name"]),

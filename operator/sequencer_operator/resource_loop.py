@@ -34,6 +34,7 @@ from sequencer_operator.plan.conditions import hold_back
 from sequencer_operator.plan.facts import ClusterFacts, Owner, ServiceFacts
 from sequencer_operator.plan.left_data import DELETING, LEFT
 from sequencer_operator.plan.refusal import CONDITION, Writes
+from sequencer_operator.plan.rollback import is_rollback_open
 from sequencer_operator.resource_metrics import Key
 from sequencer_operator.tasks import wait_for_event
 
@@ -211,7 +212,8 @@ class Reconciler:
             orders = self._orders(facts.identity.cluster, seen.client, seen.admin, seen.token)
         actions = plan_service(facts)
         await self._do(key, facts.owner, found, actions, orders)
-        if status.canary is not None:
+        is_switching = facts.log is not None and facts.log.is_switching
+        if status.canary is not None or is_switching or is_rollback_open(facts):
             return True
         return bool(actions) or status.phase not in {"Ready", "Paused"} or bool(self._held_back[key])
 

@@ -1,4 +1,4 @@
-"""`kubectl sequencer pause`, `resume`, `transfer`, and the commands for new versions of services.
+"""`kubectl sequencer pause`, `resume`, `transfer`, and what all commands share.
 
 Input: resources in an in-memory API server, see `plugin_stage`. For `transfer`, the real `sequencer` command runs as in
 a pod, and changes fake nodes through real admin endpoints.
@@ -67,7 +67,7 @@ def test_a_cluster_is_paused_and_resumed(stage: PluginStage) -> None:
     assert paused(stage) == {"main", "risk", "websocket"}
     assert stage.lines("resume")[0] == "Still paused: risk, websocket. Resume them with --services."
     assert paused(stage) == {"risk", "websocket"}
-    assert stage.lines("resume", "--services") == ["The operator manages main, risk, websocket again."]
+    assert stage.lines("resume", "--services") == ["The operator may change main, risk, websocket again."]
     assert paused(stage) == set()
 
 
@@ -116,35 +116,10 @@ def test_a_transfer_that_cannot_work_is_not_tried(stage: PluginStage) -> None:
     assert not any(call[0] == "exec" for call in stage.calls())
 
 
-def test_new_versions_are_approved_and_withdrawn(stage: PluginStage) -> None:
-    assert "has no new version" in stage.refusal("approve", "risk")
-    assert stage.refusal("canary", "other").startswith("There is no StateMachineService other")
-    canary = {"id": "2-abc", "version": 2, "phase": "AwaitingApproval", "compared": 500}
-    active = {"version": 1, "epoch": 1}
-    stage.set("statemachineservices", "risk", status={"canary": canary, "active": active})
-    lines = stage.lines("canary", "risk")
-    assert lines[0] == "risk: version 1 answers, in epoch 1."
-    assert lines[-1].endswith("`kubectl sequencer approve risk`.")
-    assert stage.lines("approve", "risk", "-n", "trading") == ["Version 2 of risk (2-abc) is approved."]
-    annotations = stage.kube.get("statemachineservices", "risk")["metadata"]["annotations"]
-    assert annotations == {"sequencer.dev/approve": "2-abc"}
-    assert stage.lines("rollback", "risk") == ["risk returns from version 1 to the one before."]
-    annotations = stage.kube.get("statemachineservices", "risk")["metadata"]["annotations"]
-    assert annotations["sequencer.dev/return-from"] == "1"
-
-
-def test_an_aborted_version_leaves_the_code_of_the_active_one(stage: PluginStage) -> None:
-    canary = {"id": "2-abc", "version": 2, "phase": "Comparing"}
-    stage.set("statemachineservices", "risk", status={"canary": canary, "active": {"version": 1, "epoch": 1}})
-    assert stage.refusal("abort", "risk") == "The replicas of version 1 of risk have no StatefulSet."
-    command = ["sequencer", "service", "run", "a:A", "b:B", "--name", "risk", "--version", "1"]
-    template = {"spec": {"containers": [{"image": "code:1", "command": command}]}}
-    metadata = {"name": "risk", "namespace": "trading", "labels": {"sequencer.dev/service": "risk"}}
-    stage.kube.put("statefulsets", {"metadata": metadata, "spec": {"replicas": 2, "template": template}})
-    stage.set("statemachineservices", "risk", spec={"version": 2, "image": "code:2", "entrypoints": ["c:C"]})
-    assert stage.lines("abort", "risk") == ["Version 2 of risk is removed; version 1 stays active."]
-    spec = stage.kube.get("statemachineservices", "risk")["spec"]
-    assert (spec["version"], spec["image"], spec["entrypoints"]) == (1, "code:1", ["a:A", "b:B"])
+def test_it_works_inside_a_pod_and_with_another_context(stage: PluginStage) -> None:
+    stage.environment["KUBERNETES_SERVICE_HOST"] = "127.0.0.1"
+    assert "`kubectl sequencer resume main --context prod`" in stage.lines("pause", "--context", "prod")[0]
+    assert {tuple(call[:2]) for call in stage.calls()} == {("--context", "prod")}
 
 
 def test_every_command_describes_itself() -> None:
@@ -153,7 +128,7 @@ def test_every_command_describes_itself() -> None:
     for command in commands:
         assert command.callback is not None
         assert (command.callback.__doc__ or "").partition("\n")[0].endswith(".")
-        assert "namespace" in inspect.signature(command.callback).parameters
+        assert {"namespace", "context"} <= inspect.signature(command.callback).parameters.keys()
 
 
 def test_the_help_lists_the_commands(stage: PluginStage) -> None:

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from plugin_stage import PluginStage, member, plugin_stage
+from dev_cluster import wait_for
+from plugin_stage import PluginStage, condition, member, plugin_stage
 
 LOST = member(3, healthy=False, role="Unknown", reason="its Kubernetes node kube-3 is not ready")
 
@@ -40,14 +41,26 @@ def test_it_says_what_will_happen_and_asks(stage: PluginStage) -> None:
     # Without an answer, as in a script, nothing happens either.
     assert stage.refusal("replace", "main", "3").startswith("Nothing was changed.")
     assert requested(stage) is None
-    assert stage.run("replace", "main", "3", stdin="y\n").returncode == 0
+    assert stage.run("replace", "main", "3", "--wait", "0", stdin="y\n").returncode == 0
     assert requested(stage) == "3"
 
 
-def test_scripts_need_no_confirmation(stage: PluginStage) -> None:
-    (line,) = stage.lines("replace", "main", "3", "--yes", "--namespace", "trading")
-    assert "`kubectl sequencer status main --watch --namespace trading`" in line
-    assert requested(stage) == "3"
+def test_it_ends_when_the_operator_has_begun(stage: PluginStage) -> None:
+    with stage.started("replace", "main", "3", "--yes", "--namespace", "trading") as process:
+        wait_for(lambda: requested(stage), "the request")
+        stage.set("sequencerclusters", "main", status={"operation": {"type": "Replace", "member": 4}})
+        said, _ = process.communicate()
+    assert (process.returncode, requested(stage)) == (0, "3")
+    assert "has begun. Watch it with `kubectl sequencer status main --watch --namespace trading`" in said
+
+
+def test_a_request_that_the_operator_does_not_carry_out_fails_and_is_withdrawn(stage: PluginStage) -> None:
+    assert "has not begun within 0.1 s" in stage.refusal("replace", "3", "--yes", "--wait", "0.1")
+    assert requested(stage) is None
+    blocked = condition("PlacementSatisfied", "False", "ReplacementBlocked", "Member 3 cannot be replaced.")
+    stage.set("sequencerclusters", "main", status={"conditions": [blocked]})
+    assert stage.refusal("replace", "3", "--yes").startswith("Member 3 cannot be replaced. The request is")
+    assert requested(stage) is None
 
 
 @pytest.mark.parametrize(
@@ -59,7 +72,7 @@ def test_scripts_need_no_confirmation(stage: PluginStage) -> None:
         (
             "3",
             {"status": {"operation": {"type": "Replace", "member": 2}}},
-            "Member 2 of main is being replaced.",
+            "A member of main is being replaced.",
         ),
         (
             "3",

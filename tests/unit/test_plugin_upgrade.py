@@ -53,7 +53,7 @@ def end(process: subprocess.Popen[str]) -> tuple[int, str, str]:
 
 def test_it_follows_an_upgrade_to_its_end(stage: PluginStage) -> None:
     with stage.started("upgrade", "main", "--image", "node:2") as process:
-        assert read(process).startswith("The image of main is now node:2.")
+        assert read(process).startswith("The requested image of main is now node:2.")
         assert read(process) == "Waiting for the operator."
         report(stage, "Restarting", operation={**STEP, "state": "Pulling"})
         assert read(process) == "Upgrade to node:2, 0 of 3 members done; member 3: Pulling."
@@ -156,3 +156,4 @@ def test_a_paused_cluster_is_not_followed(stage: PluginStage) -> None:
     done = stage.run("upgrade", "--image", "node:2")
     assert done.returncode == 1
     assert "`kubectl sequencer resume main`" in done.stderr
+    assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:1"

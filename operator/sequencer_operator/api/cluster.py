@@ -263,6 +263,10 @@ class Restore(Model):
     replace: bool = False
     """Whether this cluster replaces the old one, which then refuses all messages if it still runs. Otherwise this
     cluster is a copy, whose gateways stay inactive until `sequencer backup activate`."""
+    ignore_services: (
+        Annotated[list[Annotated[str, Field(pattern=r"^\S+$", max_length=253)]], Field(max_length=64)] | None
+    ) = None
+    """Services and gateways that need not be able to start from the backup. Any other one stops the restore."""
 
 
 class Bootstrap(Model):
@@ -473,7 +477,7 @@ class BackupState(Model):
     snapshot_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
     """Time of the newest snapshot in all stores. With several services, that of the service with the oldest one."""
     final_position: int | None = None
-    """Commit position when the deletion began. The log up to here must be stored before the data is deleted."""
+    """Commit position of the leader when the deletion began. The data is deleted once the log up to here is stored."""
 
 
 class SequencerClusterStatus(Model):

@@ -300,6 +300,21 @@ class CanaryStatus(Model):
     """First difference: position, input, and both outputs."""
 
 
+class RollbackStatus(Model):
+    """Result of the request in the annotation `sequencer.dev/return-from`."""
+
+    request: str
+    """Identity of the request. The operator never carries out a request that it has refused."""
+    phase: Literal["Checking", "Returning", "Returned", "Refused"]
+    """Summary in one word."""
+    version: int | None = None
+    """Version to which the service returns, once it is known."""
+    message: str = ""
+    """What the request waits for, or why it is refused and what to do instead."""
+    began_at: str = ""
+    """Time at which the operator first saw the request."""
+
+
 class StateMachineServiceStatus(Model):
     """Observed state of a service."""
 
@@ -318,9 +333,11 @@ class StateMachineServiceStatus(Model):
     active_gateway: str = ""
     """Pod of the active gateway."""
     active: ActiveVersion | None = None
-    """Version that answers, while or after the version changes."""
+    """Version that answers, according to the log; empty for a gateway."""
     canary: CanaryStatus | None = None
     """New version that runs beside the active one; empty if there is none."""
+    rollback: RollbackStatus | None = None
+    """Requested return to the previous version; empty without a request."""
     conditions: Annotated[
         list[Condition],
         Field(

@@ -20,7 +20,6 @@ from sequencer_operator.plan.identity import parse_identity
 from sequencer_operator.plan.names import (
     FOLLOWS_LABEL,
     PART_LABEL,
-    RETURN_ANNOTATION,
     SERVICE_LABEL,
     credentials_name,
     digest,
@@ -35,6 +34,7 @@ from sequencer_operator.plan.permissions import (
     service_identity,
     service_permissions,
 )
+from sequencer_operator.plan.rollback import is_rollback_open
 from sequencer_operator.plan.service_command import METRICS_PORT
 from sequencer_operator.plan.versions import (
     active_version,
@@ -102,6 +102,8 @@ async def observe_service(
         status=resource.status,
         now=now,
         identity=identity,
+        has_cluster=cluster is not None,
+        addresses="" if cluster is None else cluster.status.addresses,
         backup=None if cluster is None else cluster.spec.backup,
         data_path=f"{cluster.spec.storage.path}/{identity.cluster}"
         if cluster is not None and identity is not None and cluster.spec.storage.type is StorageType.HOST
@@ -126,7 +128,7 @@ async def observe_service(
         facts = replace(
             facts, tls=tls, awaits_permissions=known != digest(service_permissions(owner.name, spec))
         )
-    if cluster is None or identity is None or not (others or RETURN_ANNOTATION in owner.annotations):
+    if cluster is None or identity is None or spec.kind is not ServiceKind.MACHINE:
         return ObservedService(facts, "", {}, admin)
     secret = await api.read("Secret", owner.namespace, credentials_name(spec.cluster_ref))
     token, endpoints = admin_token(secret), admin_endpoints(cluster, identity)
@@ -142,7 +144,8 @@ async def observe_service(
     nodes = await client.read_all(endpoints if token else {}, token)
     leader = next((node for node in nodes.values() if node.leader == node.id), None)
     log = None if leader is None else next((one for one in leader.services if one.name == owner.name), None)
-    facts = replace(facts, log=log, leader=None if leader is None else leader.id)
+    followers = tuple(member for member, node in nodes.items() if node is not leader)
+    facts = replace(facts, log=log, leader=None if leader is None else leader.id, followers=followers)
     if (active := active_version(facts)) is not None:
         if held is None and spec.version > active.version:
             facts = replace(facts, lane=next_lane(owner.name, spec, active))
@@ -153,18 +156,29 @@ async def observe_service(
                 gate_arguments(spec.canary.gates),
             )
             facts = replace(facts, lane=replace(facts.lane, expected=expected, gates=gates))
-    if others:
-        conditions = canary_gates(facts)
-        reports = await asyncio.gather(
-            *(
-                _read_canary(admin.to(channel, own), one, conditions)
-                for one in sorted(own_pods, key=lambda pod: _name(pod))
-            )
-        )
-        facts = replace(facts, reports=tuple(reports))
-        if any(report.newer for report in reports if report is not None):
+    if others or is_rollback_open(facts):
+        facts = await _with_reports(admin.to(channel, own), facts, pods)
+        if any(report.newer for report in facts.reports if report is not None):
             facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
     return ObservedService(facts, token, endpoints, client)
+
+
+async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, pods: list[JsonObject]) -> ServiceFacts:
+    """Add the reports of the version in the resource, and those of the active version if it is another one."""
+    addresses = {_name(one): one.get("status", {}).get("podIP", "") for one in pods}
+    # The check of a rollback costs each replica a copy of its state.
+    query = canary_gates(facts) | ({"rollback": "true"} if is_rollback_open(facts) else {})
+
+    async def read(of: tuple[PodFacts, ...]) -> tuple[CanaryFacts | None, ...]:
+        return tuple(await asyncio.gather(*(_read_canary(admin, addresses[pod.name], query) for pod in of)))
+
+    active = active_version(facts)
+    # A first version writes no reports.
+    own, theirs = await asyncio.gather(
+        read(facts.pods), read(active.pods if active is not None and active.lane.previous else ())
+    )
+    others = tuple(replace(one, reports=theirs) if one is active else one for one in facts.others)
+    return replace(facts, reports=own, others=others)
 
 
 def _is_of(found: JsonObject, spec: StateMachineServiceSpec) -> bool:
@@ -216,9 +230,8 @@ def _name(found: JsonObject) -> str:
     return str(found["metadata"]["name"])
 
 
-async def _read_canary(admin: NodeAdmin, pod: JsonObject, gates: dict[str, str]) -> CanaryFacts | None:
-    address = pod.get("status", {}).get("podIP", "")
-    return await admin.read_canary(f"{bracketed(address)}:{METRICS_PORT}", gates) if address else None
+async def _read_canary(admin: NodeAdmin, address: str, query: dict[str, str]) -> CanaryFacts | None:
+    return await admin.read_canary(f"{bracketed(address)}:{METRICS_PORT}", query) if address else None
 
 
 async def _read_readers(

@@ -59,8 +59,8 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
             part,
             Advice(
                 "Diverged",
-                "Replicas differ: replay the log with `sequencer replay` to find the correct code, and promote its "
-                "version with `sequencer service promote`.",
+                "Replicas differ: replay the log with `sequencer replay` to find the correct code. "
+                "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
             ),
         )
         for part in ("The service halts: ", "differs from the log in ")
@@ -70,6 +70,14 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
         Advice(
             "StateDiffers",
             "Keep a copy of this member's data for analysis, and use `kubectl sequencer replace`.",
+        ),
+    ),
+    (
+        "contains no log",
+        Advice(
+            "DataLost",
+            "This member has lost its data, and must not start again with an empty log: use `kubectl sequencer "
+            "replace`.",
         ),
     ),
     (

@@ -13,6 +13,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, Reason
 from sequencer_operator.plan.conditions import Claim, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.health import committed
 from sequencer_operator.plan.names import (
     PART_LABEL,
     TEMPLATE_LABEL,
@@ -164,20 +165,22 @@ def backup_state(facts: ClusterFacts) -> BackupState | None:
     if facts.spec.backup is None:
         return None
     before = facts.status.backup or BackupState()
+    # An earlier release may have recorded the 0 of a pod that reached no member.
+    final = None if facts.owner.deleted_at is None else before.final_position or committed(facts)
     if facts.backup is None:
-        return before
+        return before.model_copy(update={"final_position": final})
     oldest = min((one.stored_at for one in facts.backup.snapshots), default=None)
-    final = None
-    if facts.owner.deleted_at is not None:
-        final = facts.backup.commit if before.final_position is None else before.final_position
     return BackupState(snapshot_at=None if oldest is None else write_time(oldest), final_position=final)
 
 
 def is_wholly_stored(facts: ClusterFacts) -> bool:
-    """Return whether a deleted cluster can be restored with everything that it had committed before its deletion."""
+    """Return whether a deleted cluster can be restored with everything that it had committed before its deletion.
+
+    Invariant: the position comes from the leader. The pod that copies the log knows only the part that it has read.
+    """
     final = None if facts.status.backup is None else facts.status.backup.final_position
     found = facts.backup
-    return found is not None and final is not None and found.is_restorable and found.position >= final
+    return found is not None and found.is_restorable and 0 < (final or 0) <= found.position
 
 
 def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
@@ -197,24 +200,25 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
             "BackupReady", False, "Unknown", "The state of the copies is unknown: see condition Archiving."
         )
         return
-    is_late = found.waiting_s > LATE_S
-    yield Claim(
-        "Archiving",
-        not is_late,
-        "StoreFails" if is_late else "UpToDate",
-        f"A store does not take the log: {found.trouble or 'it is too slow'}. The members keep the log meanwhile, "
-        "until their disks are full."
-        if is_late
-        else "All stores have the log, except for its last seconds.",
-    )
+    kept = "The members keep the log meanwhile, until their disks are full."
+    if found.waiting_s > LATE_S:
+        why = found.trouble or "a store is too slow"
+        yield Claim("Archiving", False, "StoreFails", f"The log is not copied: {why}. {kept}")
+    elif found.commit == 0 and found.position < (committed(facts) or 0):
+        # Up to release 0.2.0, such a pod does not count the time as waiting.
+        why = found.trouble or f"pod {backup_name(facts.owner.name)}-0 has not read from a member yet"
+        yield Claim("Archiving", False, "NotReading", f"The log is not copied: {why}. {kept}")
+    else:
+        yield Claim("Archiving", True, "UpToDate", "All stores have the log, except for its last seconds.")
     overdue = _overdue(facts, facts.spec.backup)
     if not found.is_restorable:
         yield Claim(
             "BackupReady",
             False,
             "Incomplete",
-            "The members had trimmed a part of the log before it was copied. The cluster can be restored as soon as a "
-            "member has saved the next snapshot of its core.",
+            found.obstacle
+            or "The members had trimmed a part of the log before it was copied. The cluster can be restored as soon "
+            "as a member has saved the next snapshot of its core.",
         )
     elif overdue:
         yield Claim(

@@ -3,7 +3,8 @@
 1. A change of `spec.version` starts replicas of the new version. They compare themselves with the log, and report the
    conditions of `spec.canary` that they do not meet.
 2. If all replicas meet all conditions, and the canary is approved, the log switches to the new version.
-3. When the old version has sent its last output, its replicas are deleted. The new ones can run its code for a return.
+3. When the old version has sent its last output, its replicas are deleted. The new ones can run its code for a return;
+   see `rollback`.
 
 Each round reads the active version from the log. So the operator may be restarted at any moment: it repeats no switch,
 because each one names the newest epoch that was observed.
@@ -15,9 +16,11 @@ from sequencer_operator.api.service import ActiveVersion, Approval, CanaryStatus
 from sequencer_operator.plan.actions import Action, DeleteObject, PatchObject, Reason, SwitchVersion
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import CanaryFacts, ServiceFacts
-from sequencer_operator.plan.names import APPROVE_ANNOTATION, RETURN_ANNOTATION
+from sequencer_operator.plan.halts import service_command
+from sequencer_operator.plan.names import APPROVE_ANNOTATION
+from sequencer_operator.plan.rollback import plan_rollback
 from sequencer_operator.plan.service_set import service_template_hash
-from sequencer_operator.plan.versions import active_version
+from sequencer_operator.plan.versions import active_version, lacks_replicas, serving
 
 _UNMET_SHOWN: Final = 8
 
@@ -56,6 +59,14 @@ def judge_canary(facts: ServiceFacts) -> CanaryStatus | None:
     unmet += _blinded(facts, reports)
     if facts.is_cluster_restarting:
         unmet.append(f"the members of {facts.spec.cluster_ref} are being restarted")
+    log = facts.log
+    assert log is not None  # noqa: S101  # it names the active version
+    if log.is_switching:
+        unmet.insert(0, f"version {log.version} has not sent its last output before a switch yet")
+    if log.halt is not None:
+        unmet.insert(
+            0, f"version {log.version} has stopped at position {log.halt.position}: see condition Ready"
+        )
     phase: Phase = "Comparing"
     if any(report.state == "failed" for report in reports):
         phase = "Failed"
@@ -90,9 +101,9 @@ def _blinded(facts: ServiceFacts, reports: list[CanaryFacts]) -> list[str]:
 
 
 def judge_active(facts: ServiceFacts) -> ActiveVersion | None:
-    """Return the version that answers; the last known one while the log is not read."""
+    """Return the version that answers; the last known one while no leader answers."""
     if facts.log is None:
-        return facts.status.active
+        return facts.status.active if facts.leader is None else None
     return ActiveVersion(version=facts.log.version, run_by=facts.log.run_by, epoch=facts.log.epoch)
 
 
@@ -102,10 +113,10 @@ def plan_versions(facts: ServiceFacts) -> list[Action]:
     if facts.spec.kind is not ServiceKind.MACHINE or log is None or leader is None or log.newest_epoch == 0:
         return []
     canary = judge_canary(facts)
-    if canary is not None:
-        if canary.phase != "Promoting":
-            return _unused_versions(facts)
-        switch = SwitchVersion(
+    if canary is None or canary.phase != "Promoting":
+        return plan_rollback(facts) or _unused_versions(facts)
+    return [
+        SwitchVersion(
             leader=leader,
             service=log.id,
             version=facts.spec.version,
@@ -113,34 +124,25 @@ def plan_versions(facts: ServiceFacts) -> list[Action]:
             epoch=log.newest_epoch,
             reason=Reason.PROMOTED,
         )
-        return [switch, *_unused_versions(facts)]
-    is_returning = facts.owner.annotations.get(RETURN_ANNOTATION) == str(log.version)
-    if is_returning and log.version == facts.spec.version and facts.lane.previous:
-        return [
-            SwitchVersion(
-                leader=leader,
-                service=log.id,
-                version=facts.lane.previous[-1].version,
-                run_by=facts.spec.version,
-                epoch=log.newest_epoch,
-                reason=Reason.RETURNED,
-            )
-        ]
-    return _unused_versions(facts)
+    ]
 
 
 def _unused_versions(facts: ServiceFacts) -> list[Action]:
     """Delete versions that are neither active nor in the resource, with their volumes.
 
-    The current epoch of the log is open, so the version before it has sent its last output. But it stays until all new
-    replicas have continued its state: if their migration fails, only the old replicas have that state.
+    Invariant: no version is deleted that may answer next, or that may be the only one with the state. So nothing is
+    deleted while a switch is pending, or while the active version has no replicas. Its predecessors stay until all its
+    replicas have continued the state, whatever version the resource names: a migration may fail.
     """
-    assert facts.log is not None  # noqa: S101  # the caller has looked
-    if facts.log.runner == facts.spec.version and facts.lane.previous and not _has_continued(facts):
+    active = serving(facts)
+    if facts.log is None or facts.log.is_switching or active is None:
         return []
+    needed = {active.spec.version}
+    if not _has_continued(active):
+        needed |= {one.version for one in active.lane.previous}
     actions: list[Action] = []
     for one in facts.others:
-        if one.version == facts.log.runner:
+        if one.version in needed:
             continue
         found = facts.objects.get(("StatefulSet", one.set.name), {}).get("spec", {})
         retention = found.get("persistentVolumeClaimRetentionPolicy") or {}
@@ -158,27 +160,19 @@ def _unused_versions(facts: ServiceFacts) -> list[Action]:
 
 def canary_claims(facts: ServiceFacts) -> list[Claim]:
     """Return the condition `Canary`; none if the resource has never had another version."""
+    if (problem := _problem(facts)) is not None:
+        return [Claim("Canary", False, *problem)]
     active, version = judge_active(facts), facts.spec.version
-    if _is_too_low(facts):
+    if facts.log is not None and facts.log.is_switching:
         text = (
-            f"Version {version} is below the active version. Return to a previous version with `kubectl sequencer "
-            f"rollback {facts.owner.name}`, or give the new code a higher version."
+            f"The log has a switch to another version, which answers once version {facts.log.version} has sent its "
+            f"last output. If its replicas cannot do that, use `{service_command(facts, 'take-over')}`."
         )
-        return [Claim("Canary", False, "VersionTooLow", text)]
-    if facts.others and (facts.log is None or facts.log.newest_epoch == 0):
-        text = "The active version is unknown, because no node answers that supports several versions."
-        return [Claim("Canary", False, "NoLeader" if facts.log is None else "NodesTooOld", text)]
+        return [Claim("Canary", True, "Switching", text)]
     canary = judge_canary(facts)
-    failed = next((one for one in facts.reports if one is not None and one.state == "failed"), None)
-    if canary is None and failed is not None:
-        text = (
-            f"Version {version} was promoted, but cannot continue the state: {'; '.join(failed.unmet)}. The previous "
-            f"version still has it. Return with `sequencer service rollback {facts.owner.name} --wait 0`, and then "
-            f"`sequencer service take-over {facts.owner.name}`."
-        )
-        return [Claim("Canary", False, "PromotionFailed", text[:2000])]
     if canary is None:
-        if active is None:
+        had_others = any(one.type == "Canary" for one in facts.status.conditions)
+        if active is None or not (had_others or facts.others or active.epoch > 1):
             return []
         runner = "" if active.run_by is None else f", run by the replicas of version {active.run_by}"
         reason = "Promoted" if active.run_by is None else "Returned"
@@ -194,8 +188,45 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
     return [Claim("Canary", canary.phase in {"AwaitingApproval", "Promoting"}, canary.phase, text[:2000])]
 
 
+def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
+    """Return reason and message if the version in the resource can neither answer nor be tried."""
+    log, version = facts.log, facts.spec.version
+    if facts.others and log is None and facts.leader is not None:
+        return "NotRegistered", (
+            f"No replica has registered the service in the log, so version {version} has no version to continue. Set "
+            f"spec.version back to {facts.others[0].version}, with an image that starts."
+        )
+    if facts.others and (log is None or log.newest_epoch == 0):
+        text = "The active version is unknown, because no node answers that supports several versions."
+        return "NoLeader" if log is None else "NodesTooOld", text
+    if log is None or log.is_switching:
+        return None
+    active = serving(facts)
+    if active is None:
+        text = (
+            f"The log names version {log.runner} as the active one, and it has no replicas, so nothing answers. Delete "
+            f"this resource, and apply it with the image and the spec.version of version {log.runner}."
+        )
+        return ("NoReplicas", text) if lacks_replicas(facts) else None
+    failed = next((one for one in active.reports if one is not None and one.state == "failed"), None)
+    running = {one.version for one in facts.others} | ({version} if facts.set is not None else set())
+    if failed is not None and any(one.version in running for one in active.lane.previous):
+        return "PromotionFailed", (
+            f"Version {log.runner} was promoted, but cannot continue the state: {'; '.join(failed.unmet)[:800]}. The "
+            f"previous version still has it. Return with `{service_command(facts, 'rollback', '--wait', '0')}`, and "
+            f"then `{service_command(facts, 'take-over')}`."
+        )
+    if not _is_too_low(facts) or log.version == version:
+        return None
+    back = f"Return to the version before it with `kubectl sequencer rollback {facts.owner.name}`, or give"
+    return "VersionTooLow", (
+        f"Version {log.version} answers, and version {version} of this resource is not started, because it is below "
+        f"version {log.runner}. {back if log.run_by is None else 'Give'} its code a version above {log.runner}."
+    )
+
+
 def _has_continued(facts: ServiceFacts) -> bool:
-    """Return whether all replicas of the new version answer with the state of the previous one."""
+    """Return whether all replicas of a version answer with the state of the previous one."""
     states = [None if report is None else report.state for report in facts.reports]
     return len(states) >= max(facts.spec.replicas, 1) and all(
         state in {"active", "returned"} for state in states

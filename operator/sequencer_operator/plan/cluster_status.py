@@ -26,7 +26,7 @@ from sequencer_operator.plan.left_data import (
     left_data,
     unwiped_members,
 )
-from sequencer_operator.plan.membership import reshape, why_no_machine
+from sequencer_operator.plan.membership import reshape, why_no_machine, why_not_replaced
 from sequencer_operator.plan.names import CLUSTER_LABEL, PART_LABEL
 from sequencer_operator.plan.node_config import link_address
 from sequencer_operator.plan.operation import as_it_runs, judge_history, judge_operation, judge_rejection
@@ -159,7 +159,7 @@ def _conditions(
             operation.message if operation is not None else "No change is in progress.",
         ),
         _blocked(facts, identity, health, operation, rejected),
-        Claim("PlacementSatisfied", *_placement(facts, identity)),
+        Claim("PlacementSatisfied", *_placement(facts, identity, health)),
         Claim(
             "Paused",
             facts.spec.paused,
@@ -245,7 +245,9 @@ def _ready(
     return Claim("Ready", True, "MembersWell", f"{count}.")
 
 
-def _placement(facts: ClusterFacts, identity: Identity) -> tuple[bool, str, str]:
+def _placement(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[bool, str, str]:
+    if why := why_not_replaced(facts, identity, health):
+        return False, "ReplacementBlocked", why
     if len(identity.members) < facts.spec.replicas and (why := why_no_machine(facts, identity)):
         return False, "TooFewNodes", why
     machines = {machine.name for machine in facts.kube_nodes}

@@ -6,7 +6,8 @@ stored log behind it, and fails if an output or a state differs. It neither read
 
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
+from typing import Final
 
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.common import JsonObject
@@ -24,9 +25,14 @@ from sequencer_operator.plan.names import (
 )
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
+from sequencer_operator.plan.times import parse_time
 from sequencer_operator.plan.versions import CODE_PATH, active_version, code_containers, previous_arguments
 
 SCRATCH_PATH = "/var/lib/sequencer"
+DRILL_S_MAX: Final = 6 * 3600
+"""Time after which a drill has failed, in s. It replays only the log behind a snapshot."""
+_DEADLINE_S: Final = DRILL_S_MAX + 600
+"""Time after which Kubernetes ends a drill. The next one may start at once, so the failure must be reported before."""
 
 
 def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
@@ -53,14 +59,19 @@ def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
             "name": drill_name(owner.name),
             "namespace": owner.namespace,
             "labels": service_labels(owner.name, spec.cluster_ref),
-            "annotations": {TEMPLATE_LABEL: digest([schedule, pod])},
+            "annotations": {TEMPLATE_LABEL: digest([schedule, pod, _DEADLINE_S])},
             "ownerReferences": owned(owner),
         },
         "spec": {
             "schedule": schedule,
             "concurrencyPolicy": "Forbid",
             "jobTemplate": {
-                "spec": {"backoffLimit": 0, "template": {"metadata": {"labels": labels}, "spec": pod}}
+                "spec": {
+                    "backoffLimit": 0,
+                    # No other drill starts while this one is active, even if its pod is never scheduled.
+                    "activeDeadlineSeconds": _DEADLINE_S,
+                    "template": {"metadata": {"labels": labels}, "spec": pod},
+                }
             },
         },
     }
@@ -99,22 +110,40 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
 
 
 def drill_claims(facts: ServiceFacts) -> Iterator[Claim]:
-    """Judge the newest drill that has ended. Without any, there is no condition."""
+    """Judge the newest drill that has ended, or that is overdue. Without any, there is no condition."""
     name = drill_name(facts.owner.name)
     status = facts.objects.get(("CronJob", name), {}).get("status") or {}
     succeeded, scheduled = _time(status, "lastSuccessfulTime"), _time(status, "lastScheduleTime")
-    if succeeded is not None and (scheduled is None or succeeded >= scheduled or status.get("active")):
+    jobs = f"`kubectl get jobs -n {facts.owner.namespace}` lists the Job, whose name begins with {name}"
+    if scheduled is not None and (succeeded is None or succeeded < scheduled):
+        drill = f"The drill of {scheduled:%Y-%m-%d %H:%M} UTC"
+        if not status.get("active"):
+            yield Claim(
+                "BackupVerified", False, "DrillFailed", f"{drill} failed. Its log has the reason: {jobs}."
+            )
+            return
+        if facts.now - scheduled > timedelta(seconds=DRILL_S_MAX):
+            text = (
+                f"{drill} has not ended after {DRILL_S_MAX // 3600} hours, and no other starts meanwhile. {jobs}. See "
+                "why its pod does not run or end, and delete the Job."
+            )
+            yield Claim("BackupVerified", False, "DrillStuck", text)
+            return
+        # The CronJob does not record failures. While a drill runs, only the condition knows the result of the last one.
+        known = next((one for one in facts.status.conditions if one.type == "BackupVerified"), None)
+        if (
+            known is not None
+            and known.status == "False"
+            and (succeeded is None or succeeded <= parse_time(known.last_transition_time))
+        ):
+            yield Claim("BackupVerified", False, known.reason, known.message)
+            return
+    if succeeded is not None:
         text = (
             f"The drill that ended at {succeeded:%Y-%m-%d %H:%M} UTC restored the service from its backup. All outputs "
             "and states were the same."
         )
         yield Claim("BackupVerified", True, "Same", text)
-    elif scheduled is not None and not status.get("active"):
-        text = (
-            f"The drill of {scheduled:%Y-%m-%d %H:%M} UTC failed. Its log has the reason: `kubectl get jobs -n "
-            f"{facts.owner.namespace}` lists the Job, whose name begins with {name}."
-        )
-        yield Claim("BackupVerified", False, "DrillFailed", text)
 
 
 def _time(status: JsonObject, key: str) -> datetime | None:

@@ -143,6 +143,14 @@ class SetFacts:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Halt:
+    """Message that a replica of the active version cannot process."""
+
+    position: int
+    error: str
+
+
+@dataclass(frozen=True, kw_only=True)
 class LoggedService:
     """A service according to the log."""
 
@@ -155,6 +163,17 @@ class LoggedService:
     epoch: int
     newest_epoch: int
     """Newest announced epoch; 0 if the node does not support versions that continue the state of others."""
+    is_open: bool = False
+    """The leader says that no switch ends the current epoch. Newer epochs were cancelled then."""
+    halt: Halt | None = None
+    """Earliest message at which a replica of the active version has stopped."""
+    is_halted: bool = False
+    """All connected replicas of the active version have stopped."""
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether the log has a switch, and the active version has not sent its last output yet."""
+        return self.newest_epoch > self.epoch and not self.is_open
 
     @property
     def runner(self) -> int:
@@ -172,6 +191,22 @@ class NewerSchema:
 
 
 @dataclass(frozen=True, kw_only=True)
+class RollbackCheck:
+    """Result of a rollback that one replica has tried on a copy of its current state."""
+
+    to: int
+    """Version that answered before the active one, according to the log; 0 if the replica does not know it."""
+    epoch: int
+    """Epoch that was checked."""
+    unmet: tuple[str, ...] = ()
+    """Why the rollback is not allowed now, as sentences without a full stop."""
+    is_final: bool = False
+    """The check has found an obstacle. Otherwise `unmet` may only say that the check has not ended."""
+    lost: tuple[str, ...] = ()
+    """Data that the older code would drop."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class CanaryFacts:
     """Report of one replica of a new version."""
 
@@ -186,6 +221,8 @@ class CanaryFacts:
     """First difference, as a sentence; empty for none."""
     newer: tuple[NewerSchema, ...] = ()
     """Outputs in a higher schema version than before."""
+    rollback: RollbackCheck | None = None
+    """None unless a rollback is requested, and for replicas of release 0.2.0, which cannot check one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -208,6 +245,8 @@ class NodeFacts:
     leader: int | None
     is_voter: bool
     is_caught_up: bool
+    commit: int = 0
+    """Commit position, as far as this member knows."""
     is_disk_low: bool = False
     is_replaced: bool = False
     """Whether a cluster that was restored from the log replaces this one."""
@@ -244,7 +283,7 @@ class BackupFacts:
     """State of the copies in object stores, as reported by the pod that copies the log."""
 
     commit: int = 0
-    """Newest known commit position."""
+    """Commit position as far as that pod knows. It may be old, and is 0 if the pod has reached no member."""
     position: int = 0
     """All stores have the log up to here."""
     waiting_s: float
@@ -252,7 +291,9 @@ class BackupFacts:
     is_restorable: bool
     """A cluster can be restored from the end of the copy."""
     trouble: str
-    """Why a store takes nothing; otherwise empty."""
+    """Why the log is not copied to a store; otherwise empty."""
+    obstacle: str = ""
+    """Why no cluster can be restored, with the next step. Releases up to 0.2.0 do not say it."""
     snapshots: tuple[StoredSnapshot, ...]
 
 
@@ -365,6 +406,8 @@ class OtherVersion:
     entrypoints: tuple[str, ...]
     set: SetFacts
     pods: tuple[PodFacts, ...]
+    reports: tuple[CanaryFacts | None, ...] = ()
+    """Reports of its pods, in their order; only read for the active version."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -377,6 +420,10 @@ class ServiceFacts:
     now: datetime
     identity: Identity | None = None
     """Identity of the cluster whose log the service reads; None if there is no such cluster."""
+    has_cluster: bool = False
+    """Whether the resource of that cluster exists, even if its identity is not recorded."""
+    addresses: str = ""
+    """Addresses of its members for clients, separated by commas."""
     is_cluster_restarting: bool = False
     """Whether its members are restarted one after another, for example with another image."""
     tls: PodTls = ""
@@ -397,8 +444,10 @@ class ServiceFacts:
     others: tuple[OtherVersion, ...] = ()
     """Other versions that still have a StatefulSet."""
     log: LoggedService | None = None
-    """The service according to the leader; only read while there are several versions, or a return is requested."""
+    """The service according to the leader; None for a gateway, without a leader, and before its registration."""
     leader: int | None = None
+    followers: tuple[int, ...] = ()
+    """Other members that have answered."""
     reports: tuple[CanaryFacts | None, ...] = ()
     """Reports of the pods of the new version, in their order; None if a pod does not answer."""
     readers: dict[str, dict[int, int]] = field(default_factory=dict)

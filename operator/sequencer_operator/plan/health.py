@@ -74,6 +74,20 @@ def roster(facts: ClusterFacts) -> dict[int, bool]:
     return max(leaders, key=lambda node: node.term).members if leaders else {}
 
 
+def committed(facts: ClusterFacts) -> int | None:
+    """Return a position behind all messages that are acknowledged so far; None unless a leader proves one.
+
+    A new leader knows the commit position once it admits messages. A deposed leader may not know that it is deposed, so
+    a majority of the voters must follow it in its term.
+    """
+    for leader in facts.nodes.values():
+        voters = {member for member, votes in leader.members.items() if votes}
+        loyal = {one.id for one in facts.nodes.values() if (one.leader, one.term) == (leader.id, leader.term)}
+        if leader.id in loyal and leader.is_caught_up and len(loyal & voters) >= quorum(len(voters)):
+            return leader.commit or None
+    return None
+
+
 def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> str:
     pod = facts.pods.get(member.id)
     node = facts.nodes.get(member.id)

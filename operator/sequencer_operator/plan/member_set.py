@@ -261,10 +261,12 @@ def _restore(spec: SequencerClusterSpec) -> list[JsonObject]:
     restore = None if spec.bootstrap is None else spec.bootstrap.restore
     if restore is None or spec.backup is None:
         return []
+    ignored = " ".join(restore.ignore_services or ())
     return [
         {"name": "SEQUENCER_RESTORE", "value": restore.at},
         {"name": "SEQUENCER_RESTORE_FROM", "value": restore.cluster},
         {"name": "SEQUENCER_REPLACE", "value": str(restore.replace).lower()},
+        *([{"name": "SEQUENCER_IGNORE_SERVICE", "value": ignored}] if ignored else []),
         *store_variables(spec.backup),
     ]
 

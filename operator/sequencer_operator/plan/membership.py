@@ -10,6 +10,9 @@ what shall be; each step compares it with the membership that the leader reports
 4. Only then does the leader remove the member that leaves, after it has handed over a leadership. Its StatefulSet is
    deleted afterwards, and its record keeps the id.
 
+If no Kubernetes node is free, a member that does not run leaves first, and the new one then takes its node: both need
+the same ports. The healthy members stay the same meanwhile, and a majority of the voters.
+
 The cluster itself refuses a change that would leave it without a majority of live voters.
 """
 
@@ -30,7 +33,7 @@ from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Memb
 from sequencer_operator.plan.health import Health, judge_health, roster
 from sequencer_operator.plan.identity import host_of
 from sequencer_operator.plan.names import REPLACE_ANNOTATION, member_name
-from sequencer_operator.plan.placement import choose_another, is_pinned
+from sequencer_operator.plan.placement import choose_another, is_pinned, why_unfit
 from sequencer_operator.plan.times import parse_time
 
 
@@ -54,10 +57,11 @@ def reshape(facts: ClusterFacts, identity: Identity) -> Identity:
     lost = _to_replace(facts, identity, health)
     if lost is not None or len(identity.members) < facts.spec.replicas:
         joining = _another(facts, identity)
-        if isinstance(joining, str):
-            return identity
         members = tuple(replace(one, is_leaving=one.id == lost) for one in identity.members)
-        return replace(identity, members=(*members, joining))
+        if not isinstance(joining, str):
+            return replace(identity, members=(*members, joining))
+        if lost is not None and not _why_not_in_place(facts, identity, health, lost):
+            return replace(identity, members=members)
     if len(identity.members) > facts.spec.replicas:
         # A healthy member stays if another one can leave. The leader would have to hand over first.
         order = sorted(
@@ -105,6 +109,33 @@ def why_no_machine(facts: ClusterFacts, identity: Identity) -> str:
     """Explain why a new member cannot be placed; empty if it can."""
     found = _another(facts, identity)
     return found if isinstance(found, str) else ""
+
+
+def why_not_replaced(facts: ClusterFacts, identity: Identity, health: Health) -> str:
+    """Explain why a replacement that is due cannot begin for lack of a Kubernetes node; empty if there is none."""
+    lost = _to_replace(facts, identity, health)
+    if lost is None or is_changing(facts, identity) or not why_no_machine(facts, identity):
+        return ""
+    why = _why_not_in_place(facts, identity, health, lost)
+    return (
+        why
+        and f"Member {lost} cannot be replaced: no other suitable Kubernetes node is free, and {why}. Add a node."
+    )
+
+
+def _why_not_in_place(facts: ClusterFacts, identity: Identity, health: Health, lost: int) -> str:
+    """Explain why a member cannot leave first to free its Kubernetes node, as a clause; empty if it can."""
+    name = next(one.kube_node for one in identity.members if one.id == lost)
+    machine = next((one for one in facts.kube_nodes if one.name == name), None)
+    if machine is None:
+        return f"its own node {name} is gone"
+    if why := why_unfit(facts.spec, machine):
+        return f"its own node {name} is among those that {why}"
+    if lost in health.healthy:
+        return "it is healthy, so its removal would leave fewer copies of the log"
+    if not health.is_safe_without(lost):
+        return "it can free its own node only while all other members are healthy and form a majority"
+    return ""
 
 
 def plan_membership(facts: ClusterFacts, identity: Identity, health: Health) -> list[Action]:

@@ -24,7 +24,7 @@ from sequencer_operator.api.cluster import (
 from sequencer_operator.plan.comparison import DIFFERS, UNCOMPARED
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.health import Health
+from sequencer_operator.plan.health import Health, committed
 from sequencer_operator.plan.member_set import template_hash
 from sequencer_operator.plan.membership import is_changing, joining_members
 from sequencer_operator.plan.preparation import PREPARING, why_unprepared
@@ -92,8 +92,9 @@ def judge_operation(facts: ClusterFacts, identity: Identity, health: Health) -> 
             state="Checking" if kind == "Upgrade" else "Restarting",
             image=facts.spec.image,
             previous_image=min(images, default=facts.spec.image),
-            log_position=None if facts.backup is None else facts.backup.commit,
         )
+    if before.log_position is None and before.state in PREPARING and facts.spec.backup is not None:
+        before = before.model_copy(update={"log_position": committed(facts)})
     updated = len(identity.members) - len(outdated)
     if (
         before.state in PREPARING
@@ -202,7 +203,9 @@ def _membership(
     now = write_time(facts.now)
     if before is None or before.type not in _OF_MEMBERSHIP:
         before = OperationStatus(
-            type="Replace" if joining and leaving else "Scale",
+            type="Replace"
+            if leaving and (joining or len(identity.members) <= facts.spec.replicas)
+            else "Scale",
             member=member,
             started_at=now,
             began_at=now,

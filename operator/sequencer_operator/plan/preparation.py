@@ -4,7 +4,7 @@
 2. No member lacks disk space.
 3. The object stores, if there are any, have the log up to the beginning of the upgrade.
 4. A pod on the Kubernetes node of each member has pulled the new image and started its program, if the namespace
-   admits such pods. After a finalization, the program must also support the version of the cluster.
+   and the kubelet admit such pods. After a finalization, the program must also support the version of the cluster.
 """
 
 from collections.abc import Iterator
@@ -66,14 +66,14 @@ def why_unprepared(
         return Unprepared("Checking", why, "DiskLow")
     if facts.spec.backup is not None and facts.spec.upgrade.needs_backup:
         wanted, stored = operation.log_position, facts.backup
-        if stored is None or not stored.is_restorable or (wanted is not None and stored.position < wanted):
+        if stored is None or not stored.is_restorable or wanted is None or stored.position < wanted:
             trouble = f": {stored.trouble}" if stored is not None and stored.trouble else ""
             why = f"Waiting until the object stores have the log up to the beginning of the upgrade{trouble}."
             hint = (
                 " Set spec.upgrade.needsBackup to false to go on without it." if has_waited or trouble else ""
             )
             return Unprepared("Backup", why + hint, "BackupLate" if has_waited or trouble else "")
-    missing = [member for member, _ in _places(facts, identity) if not _has_pulled(facts, member)]
+    missing = [member for member, _ in _places(facts, identity) if not _has_ended(facts, member)]
     if missing and not _is_refused(facts):
         troubles = {facts.pulls[member].trouble for member in missing if member in facts.pulls} - {""}
         if troubles:
@@ -139,9 +139,13 @@ def _places(facts: ClusterFacts, identity: Identity) -> Iterator[tuple[int, str]
             yield member.id, machine
 
 
-def _has_pulled(facts: ClusterFacts, member: int) -> bool:
+def _has_ended(facts: ClusterFacts, member: int) -> bool:
+    """Return whether the pod has started the image, or the kubelet has rejected or evicted it.
+
+    A container that fails is restarted. So a failed pod says nothing about the image, only that its node is full.
+    """
     pod = facts.pulls.get(member)
-    return pod is not None and pod.succeeded and pod.template == digest(facts.spec.image)
+    return pod is not None and pod.is_finished and pod.template == digest(facts.spec.image)
 
 
 def _check(version: int) -> list[str]:

@@ -9,7 +9,6 @@ A deletion needs no actions: Kubernetes deletes the objects by their owner refer
 policy of the StatefulSet.
 """
 
-from dataclasses import replace
 from typing import Literal
 
 from sequencer_operator.api.common import JsonObject
@@ -26,14 +25,16 @@ from sequencer_operator.plan.advice import Advice, advise_all
 from sequencer_operator.plan.canary import canary_claims, judge_active, judge_canary, plan_versions
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
 from sequencer_operator.plan.drills import drill_claims
-from sequencer_operator.plan.facts import OtherVersion, PodFacts, ServiceFacts
-from sequencer_operator.plan.names import SERVICE_LABEL, covers
+from sequencer_operator.plan.facts import PodFacts, ServiceFacts
+from sequencer_operator.plan.halts import describe_halt
+from sequencer_operator.plan.names import SERVICE_LABEL, covers, members_name
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
+from sequencer_operator.plan.rollback import judge_rollback
 from sequencer_operator.plan.service_objects import gateway_config, service_objects
 from sequencer_operator.plan.service_rollout import is_well, plan_replacements
 from sequencer_operator.plan.service_set import service_set, service_template_hash
-from sequencer_operator.plan.versions import active_version
+from sequencer_operator.plan.versions import active_version, as_it_is, lacks_replicas
 
 Phase = Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"]
 
@@ -120,8 +121,8 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
 
     While a new version is on trial, the status describes the replicas of the active one.
     """
-    canary, active = judge_canary(facts), judge_active(facts)
-    claims = canary_claims(facts)
+    canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
+    claims, outage = canary_claims(facts), _outage(facts)
     template = service_template_hash(facts)
     if (serving := active_version(facts)) is not None:
         facts, template = as_it_is(facts, serving), serving.set.template
@@ -130,10 +131,11 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     is_updated = len(current) == len(facts.pods) == facts.spec.replicas
     # Of several started gateways, one must be active.
     is_answering = any(pod.acts for pod in ready) or facts.spec.replicas == 0
-    is_ready = is_updated and len(ready) == facts.spec.replicas and is_answering
+    is_ready = is_updated and len(ready) == facts.spec.replicas and is_answering and not outage
+    of_pods = _claims(facts, ready, is_ready=is_ready, is_updated=is_updated, is_answering=is_answering)
     return StateMachineServiceStatus(
         observed_generation=facts.owner.generation,
-        phase=_phase(facts, ready, is_ready=is_ready, is_updated=is_updated),
+        phase=_phase(facts, is_ready=is_ready, is_updated=is_updated, has_run=bool(ready or outage)),
         replicas=len(facts.pods),
         ready_replicas=len(ready),
         ready=f"{len(ready)}/{facts.spec.replicas}",
@@ -143,32 +145,60 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         else "",
         active=active,
         canary=canary,
+        rollback=rollback,
         conditions=merge_conditions(
             facts.status.conditions,
-            [
-                *_claims(facts, ready, is_ready=is_ready, is_updated=is_updated, is_answering=is_answering),
-                *claims,
-            ],
+            [*(outage.get(one.type, one) for one in of_pods), *claims],
             facts.owner.generation,
             write_time(facts.now),
         ),
     )
 
 
-def as_it_is(facts: ServiceFacts, other: OtherVersion) -> ServiceFacts:
-    """Return the facts of another version, which has as many replicas as its StatefulSet says."""
-    spec = facts.spec.model_copy(update={"replicas": other.set.replicas, "version": other.version})
-    return replace(facts, spec=spec, set=other.set, pods=other.pods, lane=other.lane, others=())
+def _outage(facts: ServiceFacts) -> dict[str, Claim]:
+    """Return the conditions that the log makes false, by type. The pods may still look ready, or only not ready."""
+    log = facts.log
+    if log is not None and log.halt is not None:
+        reason, text, is_total = "Stopped", describe_halt(facts, log.halt), log.is_halted
+    elif log is not None and not log.is_switching and lacks_replicas(facts):
+        reason, text, is_total = (
+            "NoReplicas",
+            f"Version {log.runner} has no replicas: see condition Canary.",
+            True,
+        )
+    else:
+        return {}
+    return {
+        name: Claim(name, False, reason, text)
+        for name in (("Ready", "Available") if is_total else ("Ready",))
+    }
 
 
-def _phase(facts: ServiceFacts, ready: list[PodFacts], *, is_ready: bool, is_updated: bool) -> Phase:
+def _cluster_claim(facts: ServiceFacts) -> Claim:
+    ref = facts.spec.cluster_ref
+    if facts.identity is not None:
+        return Claim("ClusterFound", True, "Found", f"The service follows the log of SequencerCluster {ref}.")
+    if facts.has_cluster:
+        text = (
+            f"SequencerCluster {ref} exists, but its ConfigMap {members_name(ref)} does not. The operator writes it "
+            f"once the members are placed, unless the cluster is paused: see `kubectl describe seq {ref}`."
+        )
+        return Claim("ClusterFound", False, "NoRecord", text)
+    text = (
+        f"SequencerCluster {ref} does not exist in this namespace: create it, or create a service with another "
+        "spec.clusterRef."
+    )
+    return Claim("ClusterFound", False, "NoSuchCluster", text)
+
+
+def _phase(facts: ServiceFacts, *, is_ready: bool, is_updated: bool, has_run: bool) -> Phase:
     if facts.spec.paused:
         return "Paused"
     if facts.identity is None or facts.set is None:
         return "Pending"
     if is_ready:
         return "Ready"
-    if not ready:
+    if not has_run:
         return "Starting"
     return "Degraded" if is_updated else "Updating"
 
@@ -185,31 +215,21 @@ def _claims(
     reason, next_steps = advise_all(troubles.values(), facts.owner.namespace, otherwise)
     said = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items())
     rest = f"; {said}. {next_steps}".rstrip(".") if troubles else ""
+    if not is_updated and not troubles and len(ready) >= facts.spec.replicas:
+        rest = ", but the replicas do not all match the resource yet"
     ref = facts.spec.cluster_ref
     if facts.awaits_permissions:
         rest += (
             f"; the members do not have the permissions of this service yet: see `kubectl describe seq {ref}`"
         )
+    if ready and not is_answering:
+        count += ", and none is active yet (the log decides which one becomes active)"
+    text = f"{count}{rest}."
     return [
         applied_claim(facts.writes, facts.status.conditions, facts.owner.namespace),
-        Claim(
-            "ClusterFound",
-            facts.identity is not None,
-            "Found" if facts.identity is not None else "NoSuchCluster",
-            f"The service follows the log of SequencerCluster {ref}."
-            if facts.identity is not None
-            else f"SequencerCluster {ref} does not exist in this namespace: create it, or create a service with "
-            "another spec.clusterRef.",
-        ),
-        Claim("Ready", is_ready, "ReplicasReady" if is_ready else reason, f"{count}{rest}."),
-        Claim(
-            "Available",
-            is_answering,
-            "Answering" if is_answering else "NothingAnswers",
-            f"{count}{rest}."
-            if is_answering or not ready
-            else f"{count}, and none is active yet: the log decides which one becomes active.",
-        ),
+        _cluster_claim(facts),
+        Claim("Ready", is_ready, "ReplicasReady" if is_ready else reason, text),
+        Claim("Available", is_answering, "Answering" if is_answering else "NothingAnswers", text),
         Claim(
             "Progressing",
             facts.set is not None and not is_updated,

@@ -6,6 +6,7 @@ from, so that later changes of the resource, which concern the next version, res
 """
 
 import json
+from dataclasses import replace
 from typing import Final
 
 from sequencer_operator.api.common import JsonObject
@@ -45,6 +46,27 @@ def active_version(facts: ServiceFacts) -> OtherVersion | None:
     if facts.log is None or facts.log.runner == facts.spec.version:
         return None
     return next((one for one in facts.others if one.version == facts.log.runner), None)
+
+
+def serving(facts: ServiceFacts) -> ServiceFacts | None:
+    """Return the facts of the version whose replicas answer; None if it is unknown, or has no StatefulSet."""
+    if (active := active_version(facts)) is not None:
+        return as_it_is(facts, active)
+    is_own = facts.log is not None and facts.log.runner == facts.spec.version
+    return facts if is_own and facts.set is not None else None
+
+
+def as_it_is(facts: ServiceFacts, other: OtherVersion) -> ServiceFacts:
+    """Return the facts of another version, which has as many replicas as its StatefulSet says."""
+    spec = facts.spec.model_copy(update={"replicas": other.set.replicas, "version": other.version})
+    return replace(
+        facts, spec=spec, set=other.set, pods=other.pods, lane=other.lane, reports=other.reports, others=()
+    )
+
+
+def lacks_replicas(facts: ServiceFacts) -> bool:
+    """Return whether the log names an active version that neither the resource nor a StatefulSet has."""
+    return facts.log is not None and facts.log.runner != facts.spec.version and active_version(facts) is None
 
 
 def next_lane(service: str, spec: StateMachineServiceSpec, active: OtherVersion) -> Lane:

@@ -151,7 +151,7 @@ def test_data_is_deleted_only_if_the_object_stores_have_all_of_it(stores_answer:
     world.backup = copy
     world.owner = replace(world.owner, finalizers=(FINALIZER,), deleted_at=world.now)
     for commit in (900, 1000, 1100):
-        world.backup = replace(copy, commit=commit)
+        world.commit, world.backup = commit, replace(copy, commit=commit)
         assert world.plan() == []
         world.step()
     deleting = next(one for one in world.status.conditions if one.type == "DeletingData")
@@ -164,3 +164,20 @@ def test_data_is_deleted_only_if_the_object_stores_have_all_of_it(stores_answer:
     seen = end(world)
     assert [f"Pod main-{member}-wipe" in seen for member in (1, 2, 3)] == [stores_answer] * 3
     assert (("ConfigMap", "main-members") in world.objects) == (not stores_answer)
+
+
+@pytest.mark.parametrize("believed", [0, 800])
+@pytest.mark.parametrize("down", [set(), {"kube-2", "kube-3"}])
+def test_data_stays_although_the_pod_of_the_backup_believes_that_it_has_all(believed, down):
+    world = settled(deletionPolicy="SnapshotThenDelete", backup={"stores": ["s3://bucket"]})
+    # Without its followers, the first member may be a deposed leader with an old commit position.
+    world.down, world.commit = down, 800 if down else 900
+    world.backup = BackupFacts(
+        commit=believed, position=800, waiting_s=0, is_restorable=True, trouble="", snapshots=()
+    )
+    world.owner = replace(world.owner, finalizers=(FINALIZER,), deleted_at=world.now)
+    for _ in range(3):
+        assert world.plan() == []
+        world.step()
+    world.now += timedelta(minutes=10)
+    assert end(world) == ["finalizer False"]

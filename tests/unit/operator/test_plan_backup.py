@@ -43,19 +43,28 @@ def test_a_cluster_with_stores_gets_a_pod_that_copies_its_log_and_no_restart() -
 
 
 def test_members_of_a_restored_cluster_know_where_to_begin() -> None:
-    world = World(spec(backup=BACKUP, bootstrap={"restore": {"cluster": OLD, "at": "2026-05-31T14:30:00Z"}}))
+    world = World(
+        spec(
+            backup=BACKUP,
+            bootstrap={
+                "restore": {"cluster": OLD, "at": "2026-05-31T14:30:00Z", "ignoreServices": ["a", "b"]}
+            },
+        )
+    )
     settle(world)
     for manifest in world.sets.values():
         container = manifest["spec"]["template"]["spec"]["containers"][0]
         variables = {one["name"]: one.get("value") for one in container["env"]}
         assert variables["SEQUENCER_RESTORE"] == "2026-05-31T14:30:00Z"
         assert variables["SEQUENCER_RESTORE_FROM"] == OLD
+        assert variables["SEQUENCER_IGNORE_SERVICE"] == "a b"
         assert variables["SEQUENCER_STORE"] == STORES[0]
         assert container["envFrom"] == [{"secretRef": {"name": "keys"}}]
 
 
 NEW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 GOOD = BackupFacts(
+    commit=900,
     waiting_s=1.0,
     is_restorable=True,
     trouble="",
@@ -73,6 +82,7 @@ LATE = StoredSnapshot(service="risk", lag_bytes=3 << 30, stored_at=NEW)
         (GOOD, "True UpToDate", "True Restorable"),
         (None, "False NotRunning", "False Unknown"),
         (replace(GOOD, waiting_s=61, trouble="no route"), "False StoreFails", "True Restorable"),
+        (replace(GOOD, commit=0), "False NotReading", "True Restorable"),
         (replace(GOOD, is_restorable=False), "True UpToDate", "False Incomplete"),
         (replace(GOOD, snapshots=(LATE,)), "True UpToDate", "False SnapshotOverdue"),
     ],

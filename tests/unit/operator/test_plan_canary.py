@@ -5,109 +5,42 @@ promoted without the conditions and the approval, and that a repeated round repe
 """
 
 from dataclasses import replace
-from datetime import UTC, datetime
-from typing import Any
 
 import pytest
+from operator_versions import (
+    ACTIVE,
+    GOOD,
+    LOG,
+    NEW,
+    OLD,
+    among,
+    approved,
+    beginning,
+    condition,
+    facts_of,
+    pods_of,
+    running,
+    set_of,
+    switches,
+    trying,
+)
 from sequencer_operator.api.cluster import Backup
-from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import (
     Approval,
     Canary,
     ExpectedDifference,
     StateMachineServiceSpec,
-    StateMachineServiceStatus,
 )
 from sequencer_operator.plan import judge_service, plan_service
-from sequencer_operator.plan.actions import ApplyObject, DeleteObject, SwitchVersion
+from sequencer_operator.plan.actions import ApplyObject, DeleteObject
 from sequencer_operator.plan.facts import (
     CanaryFacts,
-    Identity,
-    Lane,
-    LoggedService,
+    Halt,
     NewerSchema,
     OtherVersion,
-    Owner,
-    PodFacts,
-    ServiceFacts,
-    SetFacts,
 )
-from sequencer_operator.plan.names import APPROVE_ANNOTATION, RETURN_ANNOTATION
 from sequencer_operator.plan.service_set import service_set, service_template_hash
 from sequencer_operator.plan.versions import expected_arguments, next_lane, read_lane, version_of
-
-OLD: dict[str, Any] = {"cluster_ref": "main", "image": "bank:1", "entrypoints": ["bank:Till"], "version": 1}
-NEW: dict[str, Any] = {**OLD, "image": "bank:2", "version": 2}
-GOOD = CanaryFacts(state="comparing", compared=12345, different=0, expected=7, unmet=(), difference="")
-LOG = LoggedService(id=9, name="till", version=1, run_by=None, epoch=1, newest_epoch=1)
-
-
-def facts_of(spec: dict[str, Any], **more: Any) -> ServiceFacts:  # fields of a dataclass
-    return ServiceFacts(
-        owner=Owner(kind="StateMachineService", name="till", namespace="bank", uid="u", generation=1),
-        spec=StateMachineServiceSpec(**spec),
-        status=StateMachineServiceStatus(),
-        now=datetime(2026, 1, 1, tzinfo=UTC),
-        identity=Identity(cluster="c", members=()),
-        **more,
-    )
-
-
-def pods_of(built: JsonObject) -> tuple[PodFacts, ...]:
-    """Return ready pods, as Kubernetes names them."""
-    spec, name = built["spec"], built["metadata"]["name"]
-    first = spec.get("ordinals", {}).get("start", 0)
-    template = next(iter(built["metadata"]["annotations"].values()))
-    names = [f"{name}-{first + number}" for number in range(spec["replicas"])]
-    return tuple(
-        PodFacts(name=one, uid=one, template=template, is_ready=True, has_started=True) for one in names
-    )
-
-
-def set_of(built: JsonObject) -> SetFacts:
-    template = next(iter(built["metadata"]["annotations"].values()))
-    return SetFacts(
-        name=built["metadata"]["name"], uid="s", template=template, replicas=built["spec"]["replicas"]
-    )
-
-
-def old_version() -> OtherVersion:
-    built = service_set(facts_of(OLD))
-    found = version_of(built)
-    assert found == (1, "bank:1", ("bank:Till",))
-    return OtherVersion(
-        version=1,
-        lane=Lane(),
-        image="bank:1",
-        entrypoints=("bank:Till",),
-        set=set_of(built),
-        pods=pods_of(built),
-    )
-
-
-def beginning(**spec: Any) -> ServiceFacts:  # fields of a dataclass
-    """Return the facts just after a change of the version."""
-    old = old_version()
-    facts = facts_of({**NEW, **spec}, others=(old,), log=LOG, leader=2)
-    return replace(facts, lane=next_lane("till", facts.spec, old))
-
-
-def trying(report: CanaryFacts | None = GOOD, **spec: Any) -> ServiceFacts:  # fields of a dataclass
-    """Return the facts while the new version runs beside the active one."""
-    facts = beginning(**spec)
-    built = service_set(facts)
-    objects = {("StatefulSet", "till-v2"): built, ("StatefulSet", "till"): service_set(facts_of(OLD))}
-    return replace(facts, set=set_of(built), pods=pods_of(built), objects=objects, reports=(report,) * 2)
-
-
-def switches(facts: ServiceFacts) -> list[SwitchVersion]:
-    return [action for action in plan_service(facts) if isinstance(action, SwitchVersion)]
-
-
-def approved(facts: ServiceFacts) -> ServiceFacts:
-    canary = judge_service(facts).canary
-    assert canary is not None
-    return replace(facts, owner=replace(facts.owner, annotations={APPROVE_ANNOTATION: canary.id}))
 
 
 def test_a_changed_version_starts_beside_the_active_one_with_its_code() -> None:
@@ -157,8 +90,8 @@ def test_unmet_conditions_are_shown_and_prevent_the_promotion(
     status = judge_service(facts)
     assert status.canary is not None
     assert (status.canary.phase, status.canary.unmet[0]) == (phase, reason)
-    (condition,) = (one for one in status.conditions if one.type == "Canary")
-    assert (condition.status, reason in condition.message) == ("False", True)
+    told = condition(facts, "Canary")
+    assert (told.status, reason in told.message) == ("False", True)
     assert switches(facts) == []
 
 
@@ -179,9 +112,9 @@ def test_behind_the_promotion_the_old_version_is_deleted_and_nothing_is_switched
     facts = approved(trying())
     # The new epoch is announced, but the old version has not sent its last output.
     pending = replace(facts, log=replace(LOG, newest_epoch=2))
-    assert [switch.epoch for switch in switches(pending)] == [2], (
-        "the leader refuses it while the switch is pending"
-    )
+    assert (switches(pending), condition(pending, "Canary").reason) == ([], "Switching")
+    cancelled = replace(facts, log=replace(LOG, newest_epoch=2, is_open=True))
+    assert [switch.epoch for switch in switches(cancelled)] == [2]
     done = replace(facts, log=replace(LOG, version=2, epoch=2, newest_epoch=2))
     assert switches(done) == []
     failed = replace(GOOD, state="failed", unmet=("KeyError",))
@@ -189,8 +122,8 @@ def test_behind_the_promotion_the_old_version_is_deleted_and_nothing_is_switched
     for reports in ((GOOD, GOOD), (None, replace(GOOD, state="active")), (failed, failed)):
         waiting = replace(done, reports=reports)
         assert not [action for action in plan_service(waiting) if isinstance(action, DeleteObject)]
-    (condition,) = (one for one in judge_service(waiting).conditions if one.type == "Canary")
-    assert (condition.reason, "take-over till" in condition.message) == ("PromotionFailed", True)
+    told = condition(waiting, "Canary")
+    assert (told.reason, "take-over till" in told.message) == ("PromotionFailed", True)
     done = replace(done, reports=(replace(GOOD, state="active"),) * 2)
     deleted = [action.name for action in plan_service(done) if isinstance(action, DeleteObject)]
     assert deleted == ["till"]
@@ -201,33 +134,62 @@ def test_behind_the_promotion_the_old_version_is_deleted_and_nothing_is_switched
     assert service_template_hash(settled) == settled.pods[0].template, "no replica is restarted"
 
 
-def test_a_reverted_resource_removes_the_canary_and_a_return_keeps_its_replicas() -> None:
-    canary = service_set(beginning())
-    other = OtherVersion(
-        version=2,
-        lane=read_lane(canary, "till"),
-        image="bank:2",
-        entrypoints=("bank:Till",),
-        set=set_of(canary),
-        pods=pods_of(canary),
-    )
-    old = service_set(facts_of(OLD))
-    reverted = facts_of(OLD, set=set_of(old), pods=pods_of(old), others=(other,), log=LOG, leader=2)
-    assert [one.name for one in plan_service(reverted) if isinstance(one, DeleteObject)] == ["till-v2"]
+ONE, TWO, THREE = running(1, 2, 3).values()
+SECOND = replace(LOG, version=2, epoch=2, newest_epoch=2)
+FAILED = replace(TWO, reports=(replace(GOOD, state="failed", unmet=("KeyError",)),) * 2)
 
-    facts = trying()
-    facts = replace(
-        facts,
-        others=(),
-        log=replace(LOG, version=2, epoch=2, newest_epoch=2),
-        owner=replace(facts.owner, annotations={RETURN_ANNOTATION: "2"}),
-    )
-    (switch,) = switches(facts)
-    assert (switch.version, switch.run_by, switch.epoch) == (1, 2, 2)
-    returned = replace(facts, log=replace(LOG, version=1, run_by=2, epoch=3, newest_epoch=3))
-    assert switches(returned) == []
-    (condition,) = (one for one in judge_service(returned).conditions if one.type == "Canary")
-    assert condition.message == "Version 1 answers, run by the replicas of version 2."
+
+@pytest.mark.parametrize(
+    ("facts", "deleted", "reason"),
+    [
+        pytest.param(among(1, ONE, TWO, log=LOG), ["till-v2"], "Promoted", id="aborted"),
+        pytest.param(
+            among(1, ONE, TWO, log=replace(LOG, newest_epoch=2)), [], "Switching", id="aborted too late"
+        ),
+        pytest.param(
+            among(3, ONE, TWO, THREE, log=replace(LOG, newest_epoch=2)),
+            [],
+            "Switching",
+            id="raised during a switch",
+        ),
+        pytest.param(
+            among(3, ONE, FAILED, THREE, log=SECOND), [], "PromotionFailed", id="raised after a failure"
+        ),
+        pytest.param(among(1, ONE, FAILED, log=SECOND), [], "PromotionFailed", id="reverted after a failure"),
+        pytest.param(
+            among(3, ONE, replace(TWO, reports=(ACTIVE, None)), THREE, log=SECOND),
+            [],
+            "AwaitingApproval",
+            id="one replica is silent",
+        ),
+        pytest.param(
+            among(3, ONE, TWO, THREE, log=SECOND), ["till"], "AwaitingApproval", id="raised after a success"
+        ),
+        pytest.param(among(3, ONE, THREE, log=SECOND), [], "NoReplicas", id="the active version is gone"),
+        pytest.param(replace(among(2, ONE, log=LOG), log=None), [], "NotRegistered", id="never started"),
+    ],
+)
+def test_no_version_is_deleted_that_may_answer_next_or_alone_has_the_state(facts, deleted, reason):
+    assert [one.name for one in plan_service(facts) if isinstance(one, DeleteObject)] == deleted
+    assert condition(facts, "Canary").reason == reason
+
+
+def test_ready_pods_of_another_version_than_the_active_one_do_not_make_a_service_available():
+    facts = among(1, ONE, log=SECOND)
+    assert [condition(facts, name).status for name in ("Ready", "Available")] == ["False"] * 2
+    assert judge_service(facts).active.version == 2
+
+
+@pytest.mark.parametrize("is_halted", [True, False])
+def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_halted):
+    log = replace(LOG, halt=Halt(position=1136, error="ValueError: 13"), is_halted=is_halted)
+    facts = replace(trying(canary=Canary(approval=Approval.AUTOMATIC)), log=log)
+    ready = condition(facts, "Ready")
+    assert (ready.status, ready.reason, judge_service(facts).phase) == ("False", "Stopped", "Degraded")
+    assert "at position 1136: ValueError: 13." in ready.message
+    assert "set spec.version back to 1" in ready.message
+    assert condition(facts, "Available").status == str(not is_halted)
+    assert switches(facts) == []
 
 
 def test_a_lower_version_is_refused_with_a_way_out() -> None:
@@ -241,8 +203,8 @@ def test_a_lower_version_is_refused_with_a_way_out() -> None:
         pods=pods_of(second),
     )
     facts = facts_of(OLD, others=(active,), log=replace(LOG, version=2, epoch=2, newest_epoch=2), leader=2)
-    (condition,) = (one for one in judge_service(facts).conditions if one.type == "Canary")
-    assert (condition.reason, "kubectl sequencer rollback till" in condition.message) == (
+    told = condition(facts, "Canary")
+    assert (told.reason, "kubectl sequencer rollback till" in told.message) == (
         "VersionTooLow",
         True,
     )

@@ -5,6 +5,7 @@ Input: facts from `operator_world`; only the planner is real.
 
 from datetime import timedelta
 
+import pytest
 from operator_world import World, owner, settle, spec, words
 from sequencer_operator.plan.actions import ChangeMember, DeleteObject, TransferLeadership
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
@@ -88,6 +89,52 @@ def test_without_a_free_kubernetes_node_nothing_changes_and_the_status_says_why(
     assert run(world) == []
     placed = next(one for one in world.status.conditions if one.type == "PlacementSatisfied")
     assert (placed.status, placed.reason) == ("False", "TooFewNodes")
+
+
+def test_without_a_free_node_a_member_that_has_lost_its_disk_is_replaced_on_its_own() -> None:
+    world = made(3)
+    for lost, new in ((3, 4), (1, 5)):
+        world.without_data.add(lost)
+        assert run(world, 3) == []
+        ready = next(one for one in world.status.conditions if one.type == "Ready")
+        assert (ready.reason, "`kubectl sequencer replace`" in ready.message) == ("DataLost", True)
+        world.owner = owner(annotations={REPLACE_ANNOTATION: str(lost)})
+        assert [one for one in run(world, 20) if "ConfigMap" not in one] == [
+            f"Remove member {lost}",
+            f"delete StatefulSet main-{lost}",
+            f"Add member {new}",
+            f"Promote member {new}",
+        ]
+        assert (world.status.ready, world.pods[new].machine) == ("3/3", f"kube-{lost}")
+    assert [(past.type, past.result) for past in world.status.history] == [("Replace", "Succeeded")] * 2
+
+
+@pytest.mark.parametrize(
+    ("replicas", "down", "without_data", "why"),
+    [
+        (3, {"kube-3"}, set(), "its own node kube-3 is among those that are not ready"),
+        (3, set(), set(), "it is healthy"),
+        (5, {"kube-4"}, {3}, "only while all other members are healthy"),
+    ],
+)
+def test_a_replacement_that_cannot_begin_says_why_and_follows_the_advice(replicas, down, without_data, why):
+    world = made(replicas, replicas)
+    world.down, world.without_data = down, without_data
+    world.owner = owner(annotations={REPLACE_ANNOTATION: "3"})
+    assert run(world, 5) == []
+    placed = next(one for one in world.status.conditions if one.type == "PlacementSatisfied")
+    assert (placed.status, placed.reason) == ("False", "ReplacementBlocked")
+    assert why in placed.message
+    world.machine_count += 1
+    assert "Remove member 3" in run(world, 20)
+
+
+def test_a_replacement_that_cannot_begin_does_not_block_scaling() -> None:
+    world = made(3)
+    world.owner = owner(annotations={REPLACE_ANNOTATION: "3"})
+    world.spec = spec(replicas=1)
+    run(world, 30)
+    assert world.status.ready == "1/1"
 
 
 def test_while_a_member_joins_no_other_one_is_restarted() -> None:

@@ -288,6 +288,17 @@ def test_replicas_get_the_object_stores_of_their_cluster() -> None:
     assert service_template_hash(gateway) != service_template_hash(replace(gateway, backup=None))
 
 
+def test_conditions_name_the_true_cause() -> None:
+    def message(facts: ServiceFacts, name: str) -> str:
+        return next(one.message for one in judge_service(facts).conditions if one.type == name)
+
+    facts = settled(MACHINE)
+    changed = replace(facts, spec=facts.spec.model_copy(update={"restart": "now"}))
+    assert message(changed, "Ready").endswith("do not all match the resource yet.")
+    unrecorded = replace(facts, identity=None, has_cluster=True)
+    assert message(unrecorded, "ClusterFound").startswith("SequencerCluster main exists, but its ConfigMap")
+
+
 def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:
     backup = Backup(stores=["s3://bucket"], verify_schedule="0 3 * * *")
     facts = replace(settled(MACHINE), backup=backup)
@@ -313,6 +324,19 @@ def test_drills_test_the_backup_of_a_service_and_are_reported() -> None:
     assert verified(lastScheduleTime=first, lastSuccessfulTime=first) == "True Same"
     assert verified(lastScheduleTime=second, lastSuccessfulTime=first, active=[{}]) == "True Same"
     assert verified(lastScheduleTime=second, lastSuccessfulTime=first) == "False DrillFailed"
+    # A drill that runs does not hide the failure of the one before.
+    failed = replace(facts, now=NOW + timedelta(days=1, hours=4))
+    failed.objects["CronJob", "risk-drill"] = job | {
+        "status": {"lastScheduleTime": second, "lastSuccessfulTime": first}
+    }
+    facts = replace(failed, status=judge_service(failed), now=NOW + timedelta(days=2, hours=4))
+    third = {"lastScheduleTime": "2026-01-03T03:00:00Z", "active": [{}]}
+    assert verified(**third, lastSuccessfulTime=first) == "False DrillFailed"
+    assert verified(**third, lastSuccessfulTime="2026-01-03T02:00:00Z") == "True Same"
+    # One that hangs is reported before Kubernetes ends it, because the next one may then start at once.
+    deadline_s = job["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
+    facts = replace(facts, now=NOW + timedelta(days=2, hours=3, seconds=deadline_s - 60))
+    assert verified(**third, lastSuccessfulTime="2026-01-03T02:00:00Z") == "False DrillStuck"
     # The API server drops empty lists, and writes quantities in its own way.
     del job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["tolerations"]
     container["resources"]["limits"]["cpu"] = "0.5"

@@ -3,12 +3,15 @@
 Input: facts from `operator_world`; only the planner is real.
 """
 
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 import pytest
 from operator_world import BROKEN, CRASHING, DIVERGING, LAGGING, RELEASED, World, settle, settled, spec
 from sequencer_operator.api.cluster import Versions
 from sequencer_operator.api.common import Condition
+from sequencer_operator.observe.objects import pod_facts
+from sequencer_operator.plan import judge_cluster
 from sequencer_operator.plan.actions import DeletePod
 from sequencer_operator.plan.facts import BackupFacts
 
@@ -138,14 +141,29 @@ def test_the_stores_have_the_log_before_a_member_stops() -> None:
     world.backup = stored(1000, 1000)
     settle(world)
     world.spec = spec(image="node:2", backup=STORE)
-    world.backup = stored(1000, 5000)
+    # The pod of the backup has not noticed the newer log.
+    world.commit = 5000
     run(world, 30)
     assert images(world) == ["node:1"] * 3
     assert blocked(world).reason == "BackupLate"
     # New log arrives all the time, so only that before the upgrade counts.
-    world.backup = stored(5000, 9000)
+    world.commit, world.backup = 9000, stored(5000, 9000)
     settle(world)
     assert images(world) == ["node:2"] * 3
+
+
+def test_an_upgrade_goes_on_if_a_full_node_rejects_the_pod_that_pulls_the_image() -> None:
+    world = settled()
+    world.spec = spec(image="node:2")
+    while not world.pulls:
+        for action in world.plan():
+            world.do(action)
+    status = {"phase": "Failed", "reason": "OutOfcpu", "message": "Pod was rejected"}
+    rejected = pod_facts({"metadata": world.pulls[1]["metadata"] | {"uid": "pull-1"}, "status": status})
+    facts = world.facts()
+    found = judge_cluster(replace(facts, pulls=facts.pulls | {1: rejected}))
+    assert found.operation.state == "Restarting"
+    assert next(one for one in found.conditions if one.type == "UpgradeBlocked").status == "False"
 
 
 def test_a_change_of_the_image_midway_begins_another_upgrade() -> None:

@@ -511,6 +511,15 @@ spec:
                         description: Whether this cluster replaces the old one, which then refuses all messages if it still
                           runs. Otherwise this cluster is a copy, whose gateways stay inactive until `sequencer backup activate`.
                         type: boolean
+                      ignoreServices:
+                        items:
+                          maxLength: 253
+                          pattern: ^\S+$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        description: Services and gateways that need not be able to start from the backup. Any other one stops
+                          the restore.
                     required:
                     - cluster
                     type: object
@@ -844,8 +853,8 @@ spec:
                       the oldest one.
                   finalPosition:
                     type: integer
-                    description: Commit position when the deletion began. The log up to here must be stored before the data
-                      is deleted.
+                    description: Commit position of the leader when the deletion began. The data is deleted once the log up
+                      to here is stored.
                 type: object
               tls:
                 description: State of encryption; absent if it is disabled.

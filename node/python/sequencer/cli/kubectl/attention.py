@@ -27,6 +27,16 @@ _USUAL = {
 """Status of each condition when all is well. Other conditions only describe a state."""
 _UNEXPLAINED = {"MembersUnwell", "ReplicasNotReady", "Restarting"}
 """Reasons of pods that are only not ready yet."""
+_TO_DECIDE = {
+    "AwaitingApproval",
+    "Failed",
+    "PromotionFailed",
+    "VersionTooLow",
+    "NodesTooOld",
+    "NotRegistered",
+    "NoReplicas",
+}
+"""Reasons of the condition `Canary` that do not end without a person."""
 _COMMAND = re.compile(r"`(kubectl [^`]+)`")
 
 
@@ -129,7 +139,7 @@ def _of_service(service: Service) -> Iterator[Condition]:
 
 
 def _needs_decision(service: Service, canary: Condition) -> bool:
-    if canary.reason in {"AwaitingApproval", "Failed", "PromotionFailed", "VersionTooLow", "NodesTooOld"}:
+    if canary.reason in _TO_DECIDE:
         return True
     trial = service.status.canary
     return canary.status != "True" and trial is not None and trial.different > 0
@@ -164,6 +174,8 @@ def _for_cluster(cluster: Cluster, condition: Condition) -> str:
 
 
 def _for_member(cluster: str, member: Member) -> str:
+    if "contains no log" in member.reason:
+        return f"kubectl sequencer replace {cluster} {member.id}"
     if member.kube_node and "Kubernetes node" in member.reason:
         return f"kubectl describe node {member.kube_node}"
     if member.reason.startswith("it has no pod"):
@@ -180,7 +192,11 @@ def _for_service(service: Service, condition: Condition) -> str:
         case "Canary", "AwaitingApproval":
             return f"kubectl sequencer approve {name}"
         case "Canary", "VersionTooLow":
-            return f"kubectl sequencer rollback {name}"
+            active = service.status.active
+            has_returned = active is not None and active.run_by is not None
+            return f"kubectl edit sms {name}" if has_returned else f"kubectl sequencer rollback {name}"
+        case "Ready", "Stopped":
+            return f"kubectl sequencer logs {service.spec.cluster_ref} --service {name} --level error"
         case "Canary", _:
             return f"kubectl sequencer canary {name}"
         case "BackupVerified", _:

@@ -3,6 +3,8 @@
 import re
 import shlex
 import subprocess
+import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated, TypeVar
 
@@ -11,11 +13,14 @@ import typer
 
 from sequencer.cli.exits import FailedError
 
-_TIMEOUT = "--request-timeout=20s"
+_TIMEOUT_S = 30.0
+"""Limit of one request. With its option `--request-timeout`, kubectl would ignore the service account of a pod."""
+_LOOK_EVERY_S = 0.5
 _NO_OPERATOR = (
     "This Kubernetes cluster has no resources of the sequencer operator. Install the operator, or select another "
     "cluster with `kubectl config use-context`."
 )
+NO_REACTION = "Check that the operator runs: `kubectl get pods --all-namespaces | grep sequencer-operator`."
 _NO_SERVER = "Check the selected cluster with `kubectl cluster-info`."
 _NEXT_STEPS = (
     ("doesn't have a resource type", _NO_OPERATOR),
@@ -47,6 +52,12 @@ T = TypeVar("T")
 NamespaceOption = Annotated[
     str | None, typer.Option("--namespace", "-n", help="Namespace; default: that of the current context.")
 ]
+ContextOption = Annotated[
+    str | None, typer.Option("--context", help="Context of the kubeconfig; default: the current one.")
+]
+WaitOption = Annotated[
+    float, typer.Option("--wait", help="Seconds to wait for the operator; 0 only makes the request.", min=0)
+]
 ClusterArgument = Annotated[
     str | None,
     typer.Argument(metavar="NAME", help="Name of the cluster.", show_default="the only one"),
@@ -62,10 +73,12 @@ class Kubectl:
     """`kubectl` in one namespace.
 
     Attributes:
-        namespace: None for the namespace of the current context.
+        namespace: None for the namespace of the context.
+        context: None for the current context.
     """
 
     namespace: str | None = None
+    context: str | None = None
 
     @property
     def place(self) -> str:
@@ -74,12 +87,17 @@ class Kubectl:
 
     @property
     def suffix(self) -> str:
-        """Option that selects this namespace, for commands that a message proposes; empty if they need none."""
-        return "" if self.namespace is None else f" --namespace {shlex.quote(self.namespace)}"
+        """Options that select this namespace, for commands that a message proposes; empty if they need none."""
+        return "".join(f" {shlex.quote(word)}" for word in self.command()[1:])
 
     def command(self, *words: str) -> list[str]:
         """Return a command line of `kubectl`."""
-        return ["kubectl", *([] if self.namespace is None else ["--namespace", self.namespace]), *words]
+        options = {"--context": self.context, "--namespace": self.namespace}
+        return [
+            "kubectl",
+            *(word for key, value in options.items() if value is not None for word in (key, value)),
+            *words,
+        ]
 
     def run(self, *words: str) -> str:
         """Send a request to the API server, and return the output of `kubectl`.
@@ -88,7 +106,7 @@ class Kubectl:
             NotFoundError: The resource does not exist.
             FailedError: `kubectl` is missing, or has failed.
         """
-        return self.finish(self.command(_TIMEOUT, *words))
+        return self.finish(self.command(*words), _TIMEOUT_S)
 
     def read(self, kind: type[T], *words: str) -> T:
         """Run `kubectl get`, and decode its output.
@@ -112,14 +130,18 @@ class Kubectl:
         """
         return self.finish(self.command("exec", pod, f"--container={container}", "--", *words))
 
-    def finish(self, command: list[str]) -> str:
+    def finish(self, command: list[str], timeout_s: float | None = None) -> str:
         """Run a command line of `kubectl`, and return its output.
 
         Raises:
             NotFoundError, FailedError: As for `run`.
         """
         try:
-            done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603  # the user's own kubectl
+            done = subprocess.run(  # noqa: S603  # the user's own kubectl
+                command, capture_output=True, text=True, errors="replace", check=False, timeout=timeout_s
+            )
+        except subprocess.TimeoutExpired as error:
+            raise FailedError(f"kubectl got no answer within {error.timeout:g} s. {_NO_SERVER}") from error
         except OSError as error:
             raise missing(error) from error
         if done.returncode != 0:
@@ -144,6 +166,14 @@ class Kubectl:
         )
         advice = next((advice for part, advice in _ADVICE if part in said), "")
         return FailedError(f"{text.rstrip('.')}. {advice}".rstrip())
+
+
+def watch_until(read: Callable[[], T], has_ended: Callable[[T], bool], wait_s: float) -> T:
+    """Read a resource until the operator has reacted or the time is over, and return its last state."""
+    deadline_s = time.monotonic() + wait_s
+    while not has_ended(found := read()) and time.monotonic() < deadline_s:
+        time.sleep(_LOOK_EVERY_S)
+    return found
 
 
 def missing(error: OSError) -> FailedError:

@@ -1,15 +1,17 @@
 """`kubectl sequencer finalize`: ends an upgrade of the members for good."""
 
 from sequencer.cli.exits import FailedError
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.remote import admin_options, choose_pod
 from sequencer.cli.kubectl.resources import read_cluster, read_pods
 from sequencer.cli.output import print_text
 
 
-def finalize(name: ClusterArgument = None, namespace: NamespaceOption = None) -> None:
+def finalize(
+    name: ClusterArgument = None, namespace: NamespaceOption = None, context: ContextOption = None
+) -> None:
     """Finalize the last upgrade now. The members cannot return to an older release afterwards."""
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     cluster, _ = read_cluster(kubectl, name)
     if cluster.status.operation is not None:
         raise FailedError(

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.exits import FailedError
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.log_lines import LogLine
 from sequencer.cli.kubectl.log_streams import new_lines, past_lines
 from sequencer.cli.kubectl.resources import Cluster, Pod, read_cluster, read_pods
@@ -23,6 +23,7 @@ _DURATION = re.compile(r"(\d+(h|m|s))+")
 def logs(
     name: ClusterArgument = None,
     namespace: NamespaceOption = None,
+    context: ContextOption = None,
     service: Annotated[
         list[str] | None,
         typer.Option("--service", metavar="NAME", help="Only this service or gateway; may be repeated."),
@@ -42,7 +43,7 @@ def logs(
     if _DURATION.fullmatch(since) is None:
         raise typer.BadParameter(f"--since {since} is not a duration. Write 30s, 10m or 2h.")
     end_with_reader()
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     cluster, services = read_cluster(kubectl, name)
     unknown = sorted(set(service or []) - {one.name for one in services})
     if unknown:

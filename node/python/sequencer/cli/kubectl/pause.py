@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.resources import CLUSTERS, SERVICES, read_cluster
 from sequencer.cli.output import print_text
 
@@ -13,28 +13,34 @@ ServicesOption = Annotated[bool, typer.Option("--services", help="Also its servi
 
 
 def pause(
-    name: ClusterArgument = None, namespace: NamespaceOption = None, services: ServicesOption = False
+    name: ClusterArgument = None,
+    namespace: NamespaceOption = None,
+    context: ContextOption = None,
+    services: ServicesOption = False,
 ) -> None:
     """Stop all changes that the operator makes to a cluster. The cluster continues to run."""
-    cluster, others = _set(name, namespace, services=services, paused=True)
+    kubectl = Kubectl(namespace, context)
+    cluster, others = _set(name, kubectl, services=services, paused=True)
     option = " --services" if services else ""
     print_text(
         f"The operator changes nothing of {_list(cluster, others)} until `kubectl sequencer resume {cluster}{option}"
-        f"{Kubectl(namespace).suffix}`."
+        f"{kubectl.suffix}`."
     )
 
 
 def resume(
-    name: ClusterArgument = None, namespace: NamespaceOption = None, services: ServicesOption = False
+    name: ClusterArgument = None,
+    namespace: NamespaceOption = None,
+    context: ContextOption = None,
+    services: ServicesOption = False,
 ) -> None:
     """Let the operator change a paused cluster again."""
-    cluster, others = _set(name, namespace, services=services, paused=False)
-    print_text(f"The operator manages {_list(cluster, others)} again.")
+    cluster, others = _set(name, Kubectl(namespace, context), services=services, paused=False)
+    print_text(f"The operator may change {_list(cluster, others)} again.")
 
 
-def _set(name: str | None, namespace: str | None, *, services: bool, paused: bool) -> tuple[str, list[str]]:
+def _set(name: str | None, kubectl: Kubectl, *, services: bool, paused: bool) -> tuple[str, list[str]]:
     """Set the field of the cluster and perhaps of its services, and return their names."""
-    kubectl = Kubectl(namespace)
     cluster, found = read_cluster(kubectl, name)
     others = [one.name for one in found] if services else []
     patch = json.dumps({"spec": {"paused": paused}})

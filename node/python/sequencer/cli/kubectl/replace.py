@@ -1,11 +1,19 @@
 """`kubectl sequencer replace`: replaces a member whose Kubernetes node or disk is gone for good."""
 
+import json
 from typing import Annotated
 
 import typer
 
 from sequencer.cli.exits import FailedError
-from sequencer.cli.kubectl.calls import Kubectl, NamespaceOption
+from sequencer.cli.kubectl.calls import (
+    NO_REACTION,
+    ContextOption,
+    Kubectl,
+    NamespaceOption,
+    WaitOption,
+    watch_until,
+)
 from sequencer.cli.kubectl.operations import sentence
 from sequencer.cli.kubectl.resources import CLUSTERS, PREFIX, Cluster, Member, read_cluster
 from sequencer.cli.output import print_text
@@ -17,25 +25,58 @@ def replace(
         typer.Argument(metavar="[NAME] MEMBER", help="Name of the cluster, and id of the lost member."),
     ],
     namespace: NamespaceOption = None,
+    context: ContextOption = None,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    wait: WaitOption = 60.0,
 ) -> None:
-    """Replace a member whose Kubernetes node or disk is gone for good, by a new one on another node."""
+    """Replace a member whose Kubernetes node or disk is gone for good, and wait until that has begun."""
     *names, number = words
     if len(names) > 1 or not (number.isascii() and number.isdigit()):
         raise typer.BadParameter(
             "Write the id of the member, and before it the name of the cluster if needed."
         )
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     cluster, _ = read_cluster(kubectl, names[0] if names else None)
     member = cluster.member(int(number))
     _check(cluster, member, kubectl.suffix)
     if not yes:
         _confirm(cluster, member)
-    kubectl.run("annotate", CLUSTERS, cluster.name, "--overwrite", f"{PREFIX}/replace={member.id}")
-    print_text(
-        f"The operator replaces member {member.id} of {cluster.name}. Watch it with `kubectl sequencer status "
-        f"{cluster.name} --watch{kubectl.suffix}`."
+    _request(kubectl, cluster, str(member.id))
+    watch = f"Watch it with `kubectl sequencer status {cluster.name} --watch{kubectl.suffix}`."
+    if not wait:
+        print_text(f"The replacement of member {member.id} of {cluster.name} is requested. {watch}")
+        return
+    found = watch_until(
+        lambda: read_cluster(kubectl, cluster.name)[0],
+        lambda one: _has_begun(one, member.id) or bool(_obstacle(one, member.id)),
+        wait,
     )
+    if not _has_begun(found, member.id):
+        # Otherwise the member would be replaced at some later time, even if it has recovered.
+        _request(kubectl, cluster, None)
+        why = _obstacle(found, member.id) or (
+            f"The replacement of member {member.id} has not begun within {wait:g} s. Wait until no other operation is "
+            f"in progress. {NO_REACTION}"
+        )
+        raise FailedError(f"{why} The request is withdrawn; repeat the command afterwards.")
+    print_text(f"The replacement of member {member.id} of {cluster.name} has begun. {watch}")
+
+
+def _request(kubectl: Kubectl, cluster: Cluster, member: str | None) -> None:
+    patch = {"metadata": {"annotations": {f"{PREFIX}/replace": member}}}
+    kubectl.run("patch", CLUSTERS, cluster.name, "--type=merge", "--patch", json.dumps(patch))
+
+
+def _has_begun(cluster: Cluster, member: int) -> bool:
+    operation = cluster.status.operation
+    is_gone = bool(cluster.status.members) and all(one.id != member for one in cluster.status.members)
+    return is_gone or (operation is not None and operation.type == "Replace")
+
+
+def _obstacle(cluster: Cluster, member: int) -> str:
+    """Return why the operator cannot replace the member; empty if it names no reason."""
+    blocked = (one.message for one in cluster.status.conditions if one.reason == "ReplacementBlocked")
+    return next((text for text in blocked if text.startswith(f"Member {member} ")), "")
 
 
 def _check(cluster: Cluster, member: Member, suffix: str) -> None:
@@ -51,10 +92,9 @@ def _check(cluster: Cluster, member: Member, suffix: str) -> None:
         raise FailedError(
             f"{cluster.name} is paused. Use `kubectl sequencer resume {cluster.name}{suffix}` before the replacement."
         )
-    if operation is not None and operation.type == "Replace" and operation.member != member.id:
-        raise FailedError(
-            f"Member {operation.member} of {cluster.name} is being replaced. Wait until that has ended."
-        )
+    if operation is not None and operation.type == "Replace":
+        # The operation names the member that joins, so it does not tell whether this one is leaving.
+        raise FailedError(f"A member of {cluster.name} is being replaced. Wait until that has ended.")
     healthy, quorum = sum(one.healthy for one in cluster.status.members), cluster.spec.replicas // 2 + 1
     if healthy < quorum:
         raise FailedError(
@@ -75,8 +115,8 @@ def _confirm(cluster: Cluster, member: Member) -> None:
     )
     print_text(
         f"The cluster removes member {member.id} for good, and never uses its data again. A new member starts on "
-        "another Kubernetes node, and copies the log from the others. If the old node may come back with its disk, "
-        "wait for it."
+        "a free Kubernetes node, or else on this one, and copies the log from the others. If the old node may come "
+        "back with its disk, wait for it."
     )
     try:
         is_confirmed = typer.confirm(f"Replace member {member.id}?")

@@ -80,6 +80,13 @@ class PastOperation(Part, frozen=True):
     longest_gap_ms: int | None = None
 
 
+class Rejected(Part, frozen=True):
+    """Image with which a member has failed."""
+
+    running: str
+    """Image that the members have instead."""
+
+
 class Versions(Part, frozen=True):
     """Versions of the formats and rules that the members share."""
 
@@ -136,6 +143,7 @@ class ClusterStatus(Part, frozen=True):
     members: list[Member] = []
     operation: Operation | None = None
     history: list[PastOperation] = []
+    rejected: Rejected | None = None
     versions: Versions = Versions()
     backup: BackupState | None = None
     conditions: list[Condition] = []

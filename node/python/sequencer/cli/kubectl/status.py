@@ -10,7 +10,7 @@ import typer
 from rich.console import Console, RenderableType
 
 from sequencer.cli.exits import FailedError
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.overview import Overview, make_overview, needs_pods
 from sequencer.cli.kubectl.overview_view import to_table, to_view
 from sequencer.cli.kubectl.resources import read_all, read_cluster, read_pods
@@ -24,6 +24,7 @@ _EVERY_S = 2.0
 def status(
     name: ClusterArgument = None,
     namespace: NamespaceOption = None,
+    context: ContextOption = None,
     everywhere: Annotated[
         bool,
         typer.Option("--all-namespaces", "-A", help="List the clusters of all namespaces, one line each."),
@@ -37,7 +38,7 @@ def status(
     if everywhere and (name is not None or namespace is not None):
         raise typer.BadParameter("--all-namespaces cannot be combined with a name or a namespace.")
     end_with_reader()
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     # Ctrl-C ends the display, and is not an error.
     with contextlib.suppress(KeyboardInterrupt):
         _show(kubectl, name, everywhere=everywhere, watch=watch, output=output)
@@ -88,4 +89,7 @@ def _read(kubectl: Kubectl, name: str | None) -> Overview:
 def _read_everywhere(kubectl: Kubectl) -> list[Overview]:
     clusters, services = read_all(kubectl, "--all-namespaces")
     pods = read_pods(kubectl, "--all-namespaces") if needs_pods(services) else []
-    return [make_overview(one, services, pods, Kubectl(one.metadata.namespace).suffix) for one in clusters]
+    return [
+        make_overview(one, services, pods, Kubectl(one.metadata.namespace, kubectl.context).suffix)
+        for one in clusters
+    ]

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption, missing
+from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption, missing
 from sequencer.cli.kubectl.remote import admin_options, choose_pod, client_options
 from sequencer.cli.kubectl.resources import PREFIX, Cluster, Pod, Service, read_cluster, read_pods
 from sequencer.cli.output import Output, OutputOption, print_text
@@ -19,6 +19,7 @@ _METRICS_PORT = 9464
 def top(
     name: ClusterArgument = None,
     namespace: NamespaceOption = None,
+    context: ContextOption = None,
     once: Annotated[
         bool,
         typer.Option(
@@ -29,7 +30,7 @@ def top(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Show throughput, latency and lag of each service, and the state of the members. Ctrl-C stops the command."""
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     cluster, services = read_cluster(kubectl, name)
     pods = read_pods(kubectl)
     remote = choose_pod(cluster, pods)

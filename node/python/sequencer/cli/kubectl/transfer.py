@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.exits import FailedError
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.remote import admin_options, choose_pod
 from sequencer.cli.kubectl.resources import read_cluster, read_pods
 from sequencer.cli.output import print_text
@@ -14,6 +14,7 @@ from sequencer.cli.output import print_text
 def transfer(
     name: ClusterArgument = None,
     namespace: NamespaceOption = None,
+    context: ContextOption = None,
     to: Annotated[
         int | None,
         typer.Option(
@@ -25,7 +26,7 @@ def transfer(
     ] = None,
 ) -> None:
     """Move the leadership to another member, and wait until that member accepts messages."""
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     cluster, _ = read_cluster(kubectl, name)
     if to is not None:
         member = cluster.member(to)

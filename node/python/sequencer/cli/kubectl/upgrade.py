@@ -13,7 +13,13 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.exits import FailedError
-from sequencer.cli.kubectl.calls import ClusterArgument, Kubectl, NamespaceOption, NotFoundError
+from sequencer.cli.kubectl.calls import (
+    ClusterArgument,
+    ContextOption,
+    Kubectl,
+    NamespaceOption,
+    NotFoundError,
+)
 from sequencer.cli.kubectl.operations import describe_operation, describe_past, newest, went_back
 from sequencer.cli.kubectl.resources import CLUSTERS, Cluster, PastOperation, read_cluster
 from sequencer.cli.output import print_text
@@ -28,6 +34,7 @@ INTERRUPTED = 130
 def upgrade(
     name: ClusterArgument = None,
     namespace: NamespaceOption = None,
+    context: ContextOption = None,
     image: Annotated[
         str | None,
         typer.Option(
@@ -39,16 +46,17 @@ def upgrade(
     ] = True,
 ) -> None:
     """Upgrade the members of a cluster to another image, one by one. Exit code 1: the cluster went back."""
-    kubectl = Kubectl(namespace)
+    kubectl = Kubectl(namespace, context)
     before, _ = read_cluster(kubectl, name)
     name, after = before.name, before
+    if image is not None and not image.strip():
+        raise typer.BadParameter("--image must not be empty.")
+    _check_running(kubectl, before)
     if image is not None:
-        if not image.strip():
-            raise typer.BadParameter("--image must not be empty.")
         if image != before.spec.image:
             patch = json.dumps({"spec": {"image": image}})
             kubectl.run("patch", CLUSTERS, name, "--type=merge", "--patch", patch)
-            print_text(f"The image of {name} is now {image}. The operator restarts the members one by one.")
+            print_text(f"The requested image of {name} is now {image}.")
         after, _ = read_cluster(kubectl, name)
     if not wait:
         return
@@ -101,11 +109,7 @@ def _follow(kubectl: Kubectl, cluster: Cluster, image: str | None, known: set[tu
     """
     shown, failures = "", 0
     while (past := result_of(cluster, image, known)) is None:
-        if cluster.spec.paused:
-            raise FailedError(
-                f"{cluster.name} is paused, so the operation does not continue. Use `kubectl sequencer resume "
-                f"{cluster.name}{kubectl.suffix}`."
-            )
+        _check_running(kubectl, cluster)
         text = _progress(cluster)
         if text != shown:
             print_text(text)
@@ -121,6 +125,15 @@ def _follow(kubectl: Kubectl, cluster: Cluster, image: str | None, known: set[tu
             if failures == FAILURES_MAX:
                 raise
     _report(cluster, past, image)
+
+
+def _check_running(kubectl: Kubectl, cluster: Cluster) -> None:
+    """Refuse a paused cluster, whose status does not say which image the members run."""
+    if cluster.spec.paused:
+        raise FailedError(
+            f"{cluster.name} is paused, so no member restarts. Use `kubectl sequencer resume {cluster.name}"
+            f"{kubectl.suffix}` first."
+        )
 
 
 def _progress(cluster: Cluster) -> str:
