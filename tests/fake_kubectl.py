@@ -20,6 +20,7 @@ from typing import Any, NoReturn
 
 API = {
     "pods": "/api/v1",
+    "configmaps": "/api/v1",
     "statefulsets": "/apis/apps/v1",
     "sequencerclusters.sequencer.dev": "/apis/sequencer.dev/v1alpha1",
     "statemachineservices.sequencer.dev": "/apis/sequencer.dev/v1alpha1",
@@ -64,7 +65,7 @@ def parse(words: list[str]) -> tuple[list[str], dict[str, str], list[str]]:
     options: dict[str, str] = {}
     rest = iter(words[: words.index("--")] if "--" in words else words)
     for word in rest:
-        if word in {"--context", "--namespace", "--patch", "-l"}:
+        if word in {"--context", "--namespace", "--output", "--patch", "-l"}:
             options[{"-l": "--selector"}.get(word, word)] = next(rest)
         elif word.startswith("-"):
             name, _, value = word.partition("=")
@@ -78,6 +79,10 @@ def get(names: list[str], options: dict[str, str]) -> None:
     """Print one object, or a list of objects of several kinds."""
     plurals = names[0].split(",")
     namespace = "" if "--all-namespaces" in options else options.get("--namespace", DEFAULT_NAMESPACE)
+    if plurals == ["configmap"]:
+        key = options["--output"].removeprefix("jsonpath={.data.").removesuffix("}")
+        sys.stdout.write(ask("GET", "configmaps", namespace, names[1])["data"][key])
+        return
     if len(names) > 1:
         sys.stdout.write(json.dumps(ask("GET", plurals[0], namespace, names[1])) + "\n")
         return

@@ -20,4 +20,4 @@ def finalize(
         )
     remote = choose_pod(cluster, read_pods(kubectl))
     words = ["sequencer", "finalize", *admin_options(cluster, remote)]
-    print_text(kubectl.execute(remote.pod, remote.container, *words).rstrip())
+    print_text(*kubectl.execute(remote.pod, remote.container, *words).rstrip().split("\n"))

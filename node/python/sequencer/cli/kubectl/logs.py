@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import sys
 from typing import Annotated
 
 import typer
@@ -12,7 +11,7 @@ from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl,
 from sequencer.cli.kubectl.log_lines import LogLine
 from sequencer.cli.kubectl.log_streams import new_lines, past_lines
 from sequencer.cli.kubectl.resources import Cluster, Pod, read_cluster, read_pods
-from sequencer.cli.output import print_text
+from sequencer.cli.output import print_note, print_text
 from sequencer.cli.streams import end_with_reader
 from sequencer.node.logs import LogLevel
 
@@ -59,9 +58,9 @@ def logs(
     with contextlib.suppress(KeyboardInterrupt):
         pods = list_pods()
         lines = (
-            new_lines(kubectl, list_pods, since, _complain)
+            new_lines(kubectl, list_pods, since, print_note)
             if follow
-            else past_lines(kubectl, pods, since, _complain)
+            else past_lines(kubectl, pods, since, print_note)
         )
         width = max((len(pod.name) for pod in pods), default=0)
         with contextlib.closing(lines):
@@ -71,7 +70,7 @@ def logs(
                     _print(line, width)
                     is_empty = False
         if is_empty:
-            _complain(f"There are no such lines in the last {since}. Use a longer --since.")
+            print_note(f"There are no such lines in the last {since}. Use a longer --since.")
 
 
 def _choose(pods: list[Pod], cluster: Cluster, services: list[str] | None) -> list[Pod]:
@@ -79,10 +78,5 @@ def _choose(pods: list[Pod], cluster: Cluster, services: list[str] | None) -> li
 
 
 def _print(line: LogLine, width: int) -> None:
-    text = line.format(width)
     color = None if line.level is None else _COLORS.get(line.level)
-    print_text(text if color is None else typer.style(text, fg=color))
-
-
-def _complain(text: str) -> None:
-    sys.stderr.write(f"{text}\n")
+    print_text(*line.format(width).split("\n"), color=color)

@@ -4,13 +4,11 @@ import re
 from collections.abc import Iterator, Sequence
 
 from rich.console import Group, RenderableType
-from rich.markup import escape
 from rich.table import Table
-from rich.text import Text
 
 from sequencer.cli.kubectl.operations import age, describe_operation, describe_past
 from sequencer.cli.kubectl.overview import Overview, ServicePart
-from sequencer.cli.output import make_table
+from sequencer.cli.output import make_line, make_table
 
 _REASON_MAX = 160
 _ADVICE = re.compile(r" [A-Z][^.`]* with `kubectl [^`]*`\.")
@@ -39,7 +37,7 @@ def to_table(found: Sequence[Overview]) -> Table:
             _phase(one.phase, paused=one.paused),
             one.ready,
             one.leader or "none",
-            escape(one.image),
+            one.image,
             "" if one.operation is None else one.operation.type,
             len(one.attention) or "",
         )
@@ -53,28 +51,28 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
         "there is no leader" if found.leader is None else f"member {found.leader} leads in term {found.term}"
     )
     phase = _phase(found.phase, paused=found.paused)
-    yield Text(
+    yield make_line(
         f"{found.name} in namespace {found.namespace}: {phase}; {leader}, {found.ready} members are healthy.",
         style=_STYLES.get(found.phase, "bold red"),
     )
-    yield Text(f"Image: {found.image}")
+    yield make_line(f"Image: {found.image}")
     if found.versions.supported > found.versions.finalized:
         until = found.versions.finalize_at or "the finalization"
-        yield Text(f"The members can return to an older release until {until}.")
+        yield make_line(f"The members can return to an older release until {until}.")
     if found.operation is not None:
         since = age(found.operation.began_at or found.operation.started_at)
         text = describe_operation(found.operation, found.replicas, found.members)
-        yield Text(f"In progress{f' for {since}' if since else ''}: {text}", style="yellow")
+        yield make_line(f"In progress{f' for {since}' if since else ''}: {text}", style="yellow")
     elif found.last_operation is not None:
         ended = age(found.last_operation.ended_at)
-        yield Text(
+        yield make_line(
             f"Last operation{f', {ended} ago' if ended else ''}: {describe_past(found.last_operation)}"
         )
     if found.backup is not None:
         newest = age(found.backup.snapshot_at or "")
         text = f"newest snapshot {newest} ago" if newest else "no snapshot yet"
-        yield Text(f"Backup: {text}, in {', '.join(found.backup.stores)}")
-    yield Text("")
+        yield make_line(f"Backup: {text}, in {', '.join(found.backup.stores)}")
+    yield make_line("")
     yield make_table(
         ("member", "Kubernetes node", "role", "health"),
         [
@@ -82,13 +80,13 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
                 one.id,
                 one.kube_node,
                 one.role,
-                "healthy" if one.healthy else escape(_short(one.reason, _REASON_MAX)),
+                "healthy" if one.healthy else _short(one.reason, _REASON_MAX),
             )
             for one in found.members
         ],
     )
     if found.services:
-        yield Text("")
+        yield make_line("")
         yield make_table(
             ("service", "phase", "version", "replicas", "canary"),
             [
@@ -97,7 +95,7 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
             ],
         )
     if found.gateways:
-        yield Text("")
+        yield make_line("")
         yield make_table(
             ("gateway", "phase", "replicas", "active"),
             [
@@ -105,20 +103,22 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
                 for one in found.gateways
             ],
         )
-    yield Text("")
+    yield make_line("")
     yield from _attention(found)
 
 
 def _attention(found: Overview) -> Iterator[RenderableType]:
     if not found.attention:
-        yield Text("Nothing needs attention.")
+        yield make_line("Nothing needs attention.")
         return
-    yield Text("Needs attention:", style="bold")
+    yield make_line("Needs attention:", style="bold")
     for one in found.attention:
         message = _ADVICE.sub("", one.message) or one.reason
-        yield Text(f"- {one.name}: {_short(message, _MESSAGE_MAX)}")
+        yield make_line(f"- {one.name}: {_short(message, _MESSAGE_MAX)}")
         # The terminal wraps a long command, so that it can be copied.
-        yield Text(f"  {one.command}", style="bold", no_wrap=True, overflow="ignore")
+        command = make_line(f"  {one.command}", style="bold")
+        command.no_wrap, command.overflow = True, "ignore"
+        yield command
 
 
 def _phase(phase: str, *, paused: bool) -> str:

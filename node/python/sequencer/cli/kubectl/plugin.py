@@ -3,9 +3,7 @@
 import sys
 from collections.abc import Callable
 
-import typer
-
-from sequencer.cli.exits import ExitCode, exit_code
+from sequencer.cli.app import run_app
 from sequencer.cli.kubectl.finalize import finalize
 from sequencer.cli.kubectl.logs import logs
 from sequencer.cli.kubectl.pause import pause, resume
@@ -15,8 +13,8 @@ from sequencer.cli.kubectl.top import top
 from sequencer.cli.kubectl.transfer import transfer
 from sequencer.cli.kubectl.upgrade import upgrade
 from sequencer.cli.kubectl.versions import abort, approve, canary, rollback
+from sequencer.cli.option_groups import Commands, program_options
 from sequencer.cli.streams import protect_streams
-from sequencer.errors import SequencerError
 
 _NAME = "kubectl sequencer"
 _CLUSTERS: tuple[Callable[..., None], ...] = (
@@ -33,9 +31,9 @@ _CLUSTERS: tuple[Callable[..., None], ...] = (
 _VERSIONS: tuple[Callable[..., None], ...] = (canary, approve, abort, rollback)
 
 
-def make_app() -> typer.Typer:
+def make_app() -> Commands:
     """Return the application with all commands."""
-    app = typer.Typer(
+    app = Commands(
         name=_NAME,
         no_args_is_help=True,
         pretty_exceptions_enable=False,
@@ -43,6 +41,7 @@ def make_app() -> typer.Typer:
         context_settings={"help_option_names": ["-h", "--help"]},
         help="Operate sequencer clusters on Kubernetes. If a namespace has one cluster, its name may be omitted.",
     )
+    app.callback()(program_options)
     for command in _CLUSTERS:
         app.command(rich_help_panel="Clusters")(command)
     for command in _VERSIONS:
@@ -53,22 +52,4 @@ def make_app() -> typer.Typer:
 def main() -> None:
     """Run the plugin."""
     protect_streams()
-    sys.exit(_run())
-
-
-def _run() -> int:
-    try:
-        make_app()(prog_name=_NAME)
-    except SystemExit as end:
-        code = end.code if isinstance(end.code, int) else int(ExitCode.OK)
-    except SequencerError as error:
-        sys.stderr.write(f"{error}\n")
-        return exit_code(error)
-    else:
-        code = int(ExitCode.OK)
-    try:
-        sys.stdout.flush()
-    except SequencerError as error:
-        sys.stderr.write(f"{error}\n")
-        return exit_code(error)
-    return code
+    sys.exit(run_app(make_app(), name=_NAME))

@@ -1,23 +1,21 @@
 """`kubectl sequencer status`: shows a cluster on one screen."""
 
 import contextlib
-import sys
 import time
 from collections.abc import Sequence
 from typing import Annotated
 
 import typer
-from rich.console import Console, RenderableType
+from rich.console import RenderableType
 
 from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.overview import Overview, make_overview, needs_pods
 from sequencer.cli.kubectl.overview_view import to_table, to_view
 from sequencer.cli.kubectl.resources import read_all, read_cluster, read_pods
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
 from sequencer.cli.streams import end_with_reader
 
-_WIDE = 10_000
 _EVERY_S = 2.0
 
 
@@ -51,10 +49,8 @@ def _show(kubectl: Kubectl, name: str | None, *, everywhere: bool, watch: bool, 
     def view(found: Sequence[Overview]) -> RenderableType:
         return to_table(found) if everywhere else to_view(found[0])
 
-    console = Console(highlight=False)
+    console = make_console()
     is_screen = watch and console.is_terminal and output is Output.TEXT
-    if not console.is_terminal:
-        console = Console(highlight=False, width=_WIDE)
     found: list[Overview] | None = None
     while True:
         try:
@@ -63,7 +59,7 @@ def _show(kubectl: Kubectl, name: str | None, *, everywhere: bool, watch: bool, 
             # The API server may restart while somebody watches.
             if found is None:
                 raise
-            sys.stderr.write(f"{error}\n")
+            print_note(str(error))
         else:
             if is_screen:
                 console.clear()

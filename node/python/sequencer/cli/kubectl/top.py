@@ -41,7 +41,7 @@ def top(
     ]
     # Only a terminal passes Ctrl-C on to the pod. Without one, the remote command might never end.
     if once or output is Output.JSON or not (sys.stdin.isatty() and sys.stdout.isatty()):
-        print_text(kubectl.execute(remote.pod, remote.container, *words, "--once").rstrip())
+        print_text(*kubectl.execute(remote.pod, remote.container, *words, "--once").rstrip().split("\n"))
         return
     options = ("--stdin", "--tty", f"--container={remote.container}")
     command = kubectl.command("exec", remote.pod, *options, "--", *words)

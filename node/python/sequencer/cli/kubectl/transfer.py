@@ -38,4 +38,4 @@ def transfer(
     words = ["sequencer", "leader", "transfer", *admin_options(cluster, remote)]
     if to is not None:
         words += ["--to", str(to)]
-    print_text(kubectl.execute(remote.pod, remote.container, *words).rstrip())
+    print_text(*kubectl.execute(remote.pod, remote.container, *words).rstrip().split("\n"))
