@@ -80,8 +80,9 @@ def test_the_status_follows_the_store(tmp_path):
         check.check()
         return check.obstacle
 
-    assert "not been checked" in check.obstacle
+    assert ("not been checked" in check.obstacle, check.checked_at) == (True, None)
     assert obstacle() == ""
+    assert check.checked_at is not None
     stored.path(2).unlink()
     assert "No intact snapshot of service bank" in obstacle()
     stored.save_snapshot(4)

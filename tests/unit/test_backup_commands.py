@@ -76,6 +76,11 @@ def test_verify_finds_a_damaged_part_that_no_restore_of_the_end_needs(backup, st
     assert backup("verify", "--from", OLD)[0] == ExitCode.FAILED
 
 
+def test_a_cluster_is_named_by_a_uuid_in_any_spelling(backup, stored):
+    assert restore(backup, "new", "--from", "\x1b")[0] == ExitCode.USAGE
+    assert restore(backup, "new", "--from", OLD.upper())[0] == ExitCode.OK
+
+
 def test_verify_needs_the_key_of_old_log(backup, tmp_path, monkeypatch):
     monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
     StoredLog(tmp_path / "store")

@@ -90,9 +90,9 @@ def test_a_point_is_restored_exactly_if_core_and_service_can_reach_it(
     [
         (0, "latest", "gap at 0, up to"),
         (3, "latest", "gap at .* can be restored to any time from"),
-        (None, "2020-01-01T00:00:00Z", "begins behind that point. It can be restored"),
-        (None, "1969-01-01T00:00:00Z", "begins behind that point"),
-        (None, "0", "begins behind that point"),
+        (None, "2020-01-01T00:00:00Z", "begins after that point. It can be restored"),
+        (None, "1969-01-01T00:00:00Z", "begins after that point"),
+        (None, "0", "begins after that point"),
         (None, "2035-01-01T00:00:00Z", "ends before that time; `latest`"),
         (None, "9999-12-31T23:59:59-12:00", "ends before that time"),
     ],

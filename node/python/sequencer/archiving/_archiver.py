@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import datetime
 from typing import Final, NamedTuple
 
 from sequencer import _native
@@ -112,6 +113,11 @@ class Archiver:
     def obstacle(self) -> str:
         """Why no cluster can be restored from the end of the copy; empty if one can."""
         return self._check.obstacle if self._has_begun else "The store has not been read yet."
+
+    @property
+    def checked_at(self) -> datetime | None:
+        """Time of the check that `obstacle` reports; None before the first one."""
+        return self._check.checked_at
 
     @property
     def waiting_s(self) -> float:

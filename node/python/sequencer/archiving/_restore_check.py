@@ -4,6 +4,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 from typing import Final
 
 from sequencer import _native
@@ -13,10 +14,10 @@ from sequencer.errors import SequencerError
 _LOG = logging.getLogger(__name__)
 _UNCHECKED: Final = "The store has not been checked yet."
 _NO_STATE: Final = (
-    "The stored log has a gap, and no state of the core lies behind it. The archiver stores one as soon as a node has "
+    "The stored log has a gap, and no state of the core lies after it. The archiver stores one as soon as a node has "
     "saved its next snapshot."
 )
-_PAUSE_S: Final = {True: 20.0, False: 2.0}
+_PAUSE_S: Final = {True: 5.0, False: 2.0}
 _PAUSE_FACTOR: Final = {True: 100, False: 10}
 """A check lists the whole stored log, so the pause behind it grows with its duration. By result of the check."""
 
@@ -26,6 +27,9 @@ class RestoreCheck:
 
     Args:
         state: Returns the state of the core at the end of the stored log; None if it is unknown.
+
+    Attributes:
+        checked_at: Time at which the last check began; None before the first one.
     """
 
     def __init__(self, archive: LogArchive, state: Callable[[], _native.CoreState | None]) -> None:
@@ -33,6 +37,7 @@ class RestoreCheck:
         self._state = state
         self._result: tuple[_native.CoreState | None, str] = (None, _UNCHECKED)
         self._wake = threading.Event()
+        self.checked_at: datetime | None = None
 
     @property
     def obstacle(self) -> str:
@@ -62,6 +67,7 @@ class RestoreCheck:
         """Check once. A check that cannot run has failed."""
         if (state := self._state()) is None:
             return
+        began_at = datetime.now(UTC)
         try:
             # The archiver goes on changing its state.
             obstacle = self._judge(_native.CoreState(state.encode()))
@@ -70,7 +76,7 @@ class RestoreCheck:
         except Exception as error:  # noqa: BLE001  # the last result must not outlive this thread
             _LOG.exception("the check of a store failed")
             obstacle = f"The check of the store failed: {error!r}."
-        before, self._result = self._result[1], (state, obstacle)
+        before, self._result, self.checked_at = self._result[1], (state, obstacle), began_at
         facts = {"store": str(self._archive.store.location), "position": state.position}
         if obstacle != before and not obstacle:
             _LOG.info("clusters can be restored from here on", extra={"facts": facts})

@@ -50,6 +50,8 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the last check found that the core, the services and the gateways can be restored to `position`."""
     obstacle: str
     """Why they cannot; otherwise empty."""
+    checked_at: datetime | None
+    """Time of that check; None before the first one."""
     trouble: str
     """Why the store takes nothing, or gets nothing; otherwise empty."""
 
@@ -136,6 +138,7 @@ class BackupMonitor(Collector):
             waiting_s=round(waiting_s, 1),
             is_restorable=not obstacle,
             obstacle=obstacle,
+            checked_at=archiver.checked_at,
             trouble=trouble,
         )
 

@@ -136,7 +136,7 @@ class StoredCluster:
         if not is_at_time and state.position < limit:
             raise StorageError(f"{self._gap(state.position)} {self._advice()}")
         if state.position == 0:
-            raise self._outside("The stored log begins behind that point.")
+            raise self._outside("The stored log begins after that point.")
         if point.time_ns is not None and not is_at_time:
             raise self._outside("The stored log ends before that time; `latest` restores all of it.")
         starts = self._starts(state, state.position, reads_all=reads_all)
@@ -339,7 +339,7 @@ def _is_intact(snapshot: StoredSnapshot, place: SnapshotStore) -> bool:
 
 def _lacking(readers: Sequence[_Reader]) -> str:
     return (
-        f"No intact snapshot of {', '.join(map(str, readers))} lies behind that, so the state would be lost. If the "
+        f"No intact snapshot of {', '.join(map(str, readers))} was stored after that, so the state would be lost. If the "
         "cluster still runs, store a snapshot of a service with `sequencer service snapshot NAME`. To restore the "
         "rest, use `--ignore-service NAME`."
     )

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup_stores import existing_stores
+from sequencer.cli.backup_stores import cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption
@@ -27,6 +27,7 @@ def drill(
         typer.Option(
             "--from",
             metavar="UUID",
+            parser=cluster_uuid,
             help="Cluster whose backup is tested.",
             envvar="SEQUENCER_CLUSTER",
             show_default="the only one in the stores",

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import typer
 
-from sequencer.cli.backup_stores import IgnoreOption, existing_stores
+from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.local_setup import Beginning, NewCluster, Wishes
@@ -36,7 +36,11 @@ def restore(
     source: Annotated[
         str | None,
         typer.Option(
-            "--from", metavar="UUID", help="Cluster to restore.", show_default="the only one in the stores"
+            "--from",
+            metavar="UUID",
+            parser=cluster_uuid,
+            help="Cluster to restore.",
+            show_default="the only one in the stores",
         ),
     ] = None,
     replace: ReplaceOption = False,
@@ -107,6 +111,7 @@ def fetch(
         typer.Option(
             "--from",
             metavar="UUID",
+            parser=cluster_uuid,
             help="Cluster whose log is read.",
             show_default="the only one in the stores",
         ),

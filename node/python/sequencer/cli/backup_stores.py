@@ -1,8 +1,9 @@
-"""What the commands that read a backup share: their stores, and the option `--ignore-service`."""
+"""What the commands that read a backup share: their stores, the cluster, and `--ignore-service`."""
 
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
+from uuid import UUID
 
 import typer
 
@@ -20,6 +21,16 @@ IgnoreOption = Annotated[
         envvar="SEQUENCER_IGNORE_SERVICE",
     ),
 ]
+
+
+def cluster_uuid(text: str) -> str:
+    """Parse the value of an option, and return the UUID as the names of stored objects spell it."""
+    try:
+        return str(UUID(text))
+    except ValueError:
+        raise typer.BadParameter(
+            f"{text!r} is no UUID. `sequencer backup show` lists the stored clusters."
+        ) from None
 
 
 def existing_stores(given: list[str] | None, directory: Path | None) -> list["ObjectStore"]:

@@ -8,7 +8,7 @@ import msgspec
 import typer
 
 from sequencer.cli.backup_snapshots import ServiceNameArgument, snapshot_record, stored_snapshots
-from sequencer.cli.backup_stores import IgnoreOption, existing_stores, places_text
+from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores, places_text
 from sequencer.cli.connection import DirOption
 from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
@@ -28,7 +28,8 @@ _SHOWN_MAX: Final = 10
 def verify(
     name: ServiceNameArgument = None,
     source: Annotated[
-        str | None, typer.Option("--from", metavar="UUID", help="Cluster; all clusters by default.")
+        str | None,
+        typer.Option("--from", metavar="UUID", parser=cluster_uuid, help="Cluster; all clusters by default."),
     ] = None,
     ignored: IgnoreOption = None,
     stores: StoresOption = None,
@@ -144,7 +145,8 @@ def _verify_log(
 
 def show(
     source: Annotated[
-        str | None, typer.Argument(metavar="[UUID]", help="Cluster; all clusters by default.")
+        str | None,
+        typer.Argument(metavar="[UUID]", parser=cluster_uuid, help="Cluster; all clusters by default."),
     ] = None,
     stores: StoresOption = None,
     directory: DirOption = DEFAULT_DIRECTORY,

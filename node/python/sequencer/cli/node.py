@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup_stores import IgnoreOption, existing_stores
+from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores
 from sequencer.cli.connection import secret_warning
 from sequencer.cli.exits import FailedError
 from sequencer.cli.log_level import LogLevelOption
@@ -49,6 +49,7 @@ def node(
         typer.Option(
             "--restore-from",
             metavar="UUID",
+            parser=cluster_uuid,
             help="Cluster to restore.",
             envvar="SEQUENCER_RESTORE_FROM",
             show_default="the only one in the stores",
