@@ -59,5 +59,21 @@ class Drifter(StateMachine):
         self.host = PROCESS
 
 
+@message(schema=805)
+class Pay(msgspec.Struct, frozen=True):
+    """Has a text that the client chooses."""
+
+    account: str
+
+
+class Strict(StateMachine):
+    """Halts with the client's text in its exception."""
+
+    @handles(Pay)
+    def pay(self, pay: Pay, ctx: Context) -> None:
+        """Fail."""
+        raise ValueError(f"no account {pay.account}")
+
+
 class Idle(StateMachine):
     """Handles nothing."""

@@ -143,3 +143,13 @@ def test_a_closed_standard_input_is_named():
     result = subprocess.run(["sh", "-c", command], stderr=subprocess.PIPE, check=False, timeout=WAIT_S)
     assert result.returncode == ExitCode.FAILED
     assert result.stderr.startswith(b"Standard input is closed.")
+
+
+def test_tracebacks_and_unhandled_log_records_are_escaped():
+    code = (
+        "import logging; from sequencer.cli.streams import protect_streams; protect_streams(); "
+        "logging.getLogger('a').warning('\\x1b[2J'); raise ValueError('\\x1b[3J')"
+    )
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, check=False, timeout=WAIT_S)
+    lines = result.stderr.splitlines()
+    assert (result.returncode, lines[0], lines[-1]) == (1, rb"\u001b[2J", rb"  ValueError: \u001b[3J")

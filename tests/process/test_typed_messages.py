@@ -19,7 +19,7 @@ from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client, Positions
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.types import FrameKind
-from typed_machines import Divide, Drift, Quotient, Rest
+from typed_machines import Divide, Drift, Pay, Quotient, Rest
 
 
 @pytest.fixture(scope="module")
@@ -177,6 +177,21 @@ def test_the_printed_command_repairs_a_halted_service_also_after_an_election(clu
         assert command in sequencer(*words, "--dir", cluster.directory).stdout
     assert sequencer(*shlex.split(command)[1:]).returncode == 0
     assert health(cluster, "divider", "up")["replicas"] == [1]
+
+
+def test_the_name_of_a_service_and_the_text_of_a_client_stay_text(cluster):
+    name, account = "pay[/eu]", "x\x1b]0;title\x07\nSecond line"
+    with ReplicaProcess(
+        cluster, "pay", 1, "--name", name, machine="typed_machines:Strict", schemas=(805,)
+    ) as one:
+        one.wait_for_text("ready: ")
+        with Client.from_directory(cluster.directory) as client, client.open_session("text") as session:
+            session.publish(Pay(account))
+        assert account in health(cluster, name, "halted")["why"]
+        for words in (["status"], ["service", "status"], ["top", "--once", "--every", "0.1"]):
+            shown = sequencer(*words, "--dir", cluster.directory).stdout
+            assert r"no account x\u001b]0;title\u0007\nSecond line" in shown
+            assert f"Service {name}" in shown
 
 
 def test_a_divergence_is_traced_to_its_attribute(cluster: Cluster) -> None:

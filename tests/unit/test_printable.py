@@ -1,6 +1,7 @@
 """Text of users stays text in sentences, errors, tables and other views, and JSON keeps its value."""
 
 import json
+import logging
 import unicodedata
 
 import pytest
@@ -8,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from rich.text import Text
 from sequencer._printable import printable
-from sequencer.cli.output import make_table, print_json, print_note, print_table
+from sequencer.cli.output import make_table, print_json, print_note, print_table, print_text
+from sequencer.node.logs import LineFormatter
 
 CONTROLS = "x\x1b]0;title\x07\x9b2J\u202e\r\nSecond line"
 SHOWN = r"x\u001b]0;title\u0007\u009b2J\u202e\r\nSecond line"
@@ -25,6 +27,22 @@ def test_escaped_text_is_one_line_and_escaped_json_keeps_its_value(text):
 def test_other_text_stays_as_it_is():
     text = "5\xa0€ für Zoë, 東京, 👩\u200d💻, C:\\new"
     assert printable(text) == text
+
+
+def test_each_argument_is_one_line(capsys):
+    print_text(CONTROLS, "next")
+    assert capsys.readouterr().out == f"{SHOWN}\nnext\n"
+
+
+def test_a_log_record_with_a_traceback_is_escaped_on_a_terminal():
+    error = ValueError(CONTROLS)
+    record = logging.makeLogRecord(
+        {"msg": CONTROLS, "levelname": "ERROR", "name": "a", "exc_info": (ValueError, error, None)}
+    )
+    first, *others = LineFormatter({}, is_terminal=True).format(record).split("\n")
+    assert first.endswith(f'message="{SHOWN}"')
+    assert others[-1] == "  Second line"
+    assert all(line.isprintable() for line in others)
 
 
 def test_a_note_indents_its_further_lines(capsys):

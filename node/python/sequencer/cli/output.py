@@ -43,8 +43,8 @@ def print_json(value: object) -> None:
 
 
 def print_text(*lines: str, color: str | None = None) -> None:
-    """Print each argument as a line."""
-    text = "\n".join(lines)
+    """Print each argument as one line. A line end within an argument is escaped."""
+    text = "\n".join(map(printable, lines))
     typer.echo(text if color is None else typer.style(text, fg=color))
 
 

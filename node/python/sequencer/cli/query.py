@@ -45,6 +45,7 @@ def query(
     """
     request = parse_message(load_message_class(message), fields)
     from sequencer.client.messages import encode_message
+    from sequencer.state_machine.json_values import json_fields, json_value
 
     encoded = encode_message(request)
     with access.client() as client:
@@ -58,7 +59,7 @@ def query(
     known = import_types([message.partition(":")[0]]).decode(
         answer.schema_id, answer.schema_version, answer.payload
     )
-    value = msgspec.msgpack.decode(answer.payload) if known is None else msgspec.structs.asdict(known)
+    value = json_value(msgspec.Raw(answer.payload)) if known is None else json_fields(known)
     found = {"position": answer.position, "version": answer.version, "replica": answer.replica}
     if output is Output.JSON:
         print_json({"answer": value, **found})

@@ -6,17 +6,21 @@ r"""Protects a command from failures of its standard streams.
 - **Characters that the encoding lacks** are written as escapes, such as `\u20ac` for the euro sign.
 - **Not writable**, as on a full disk: a command whose output is lost fails; lost diagnostics do not matter.
 - **Closed from the start**, as with `<&-` or `>&-`: the null device takes its place.
+- **Tracebacks and log records that nobody handles** may contain text of clients; their control characters are escaped.
 """
 
 import io
+import logging
 import os
 import select
 import stat
 import sys
 import threading
+import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
+from sequencer._printable import printable_lines
 from sequencer.cli.exits import ExitCode, FailedError
 
 if TYPE_CHECKING:
@@ -29,6 +33,11 @@ def protect_streams() -> None:
         sys.stdin = Path(os.devnull).open(encoding="utf-8")  # noqa: SIM115  # open until the process ends
     sys.stdout = _protect(sys.stdout, may_be_lost=False)
     sys.stderr = _protect(sys.stderr, may_be_lost=True)
+    sys.excepthook = lambda *raised: sys.stderr.write(
+        printable_lines("".join(traceback.format_exception(*raised)))
+    )
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(_PrintableFormatter())
 
 
 def end_with_reader() -> None:
@@ -47,6 +56,11 @@ def end_with_reader() -> None:
         threading.Thread(target=_await_reader, args=(descriptor,), name="reader", daemon=True).start()
     else:
         os.close(descriptor)
+
+
+class _PrintableFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return printable_lines(super().format(record))
 
 
 class _Descriptor(io.FileIO):
