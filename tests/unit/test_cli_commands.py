@@ -106,7 +106,7 @@ def test_status_for_programs(admin: str, nobody: str, capsys: pytest.CaptureFixt
 
 def test_status_of_nobody_is_unavailable(nobody: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["status", "--node", nobody]) == ExitCode.UNAVAILABLE
-    assert capsys.readouterr().err == "No node responds.\n"
+    assert capsys.readouterr().err.startswith("No node responds: ")
 
 
 def test_the_cluster_is_found_by_its_directory(

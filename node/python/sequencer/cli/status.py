@@ -9,8 +9,9 @@ from sequencer.cli.target import (
     Asked,
     ask_all,
     leader_of,
+    nobody_leads,
 )
-from sequencer.errors import UnavailableError
+from sequencer.node.clock_offset import describe_clock
 from sequencer.node.status import Holder, NodeStatus
 
 MIB = 1 << 20
@@ -48,7 +49,7 @@ def status(
             print_text("")
             print_health(services)
     if all(one.status is None for one in asked):
-        raise UnavailableError("No node responds.", retry_after_s=1.0)
+        raise nobody_leads(asked)
 
 
 def to_json(asked: list[Asked]) -> dict[str, object]:
@@ -110,6 +111,8 @@ def headlines(asked: list[Asked]) -> list[str]:
         for found in statuses
         if found.claim is not None
     ]
+    lines += filter(None, map(describe_clock, statuses))
+    lines += [one.error for one in asked if one.error and one.is_certificate_refused and statuses]
     return lines
 
 

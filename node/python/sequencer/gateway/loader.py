@@ -1,11 +1,12 @@
 """Imports the gateway class that a command line names, and reads its configuration."""
 
 import logging
+from datetime import date, datetime, time
 from pathlib import Path
 
 import msgspec
 
-from sequencer._text_files import read_text_file
+from sequencer._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.gateway._gateway import Gateway
 from sequencer.service import load_class
@@ -42,16 +43,14 @@ def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct
         ConfigError: The file cannot be read, or does not match the struct.
     """
     try:
-        text = read_text_file(path)
-        config = msgspec.toml.decode(text, type=config_type)
+        tree = parse_toml(read_text_file(path))
+        config = msgspec.convert(tree, config_type, builtin_types=(datetime, date, time), str_keys=True)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}.", path="config") from error
-    except RecursionError:
-        raise ConfigError(f"{path} is nested too deeply.", path="config") from None
     except (msgspec.MsgspecError, ValueError) as error:
         raise ConfigError(f"{path}: {error}.", path="config") from error
     try:
-        check_nothing_ignored(msgspec.toml.decode(text), config)
+        check_nothing_ignored(tree, config)
     except msgspec.ValidationError as error:
         _LOG.warning("%s has a setting that is ignored: %s.", path, error)
     return config
