@@ -128,6 +128,8 @@ def healthy() -> dict[str, str]:
             member("disk_is_filling", number): always(0),
             member("disk_is_low", number): always(0),
             member("disk_is_full", number): always(0),
+            member("clock_held_back_seconds", number): always(0),
+            member("clock_ahead_seconds", number): always(0),
             member("commit_position_bytes", number): always(10_000_000),
             member("log_start_position_bytes", number): always(0),
             member("log_held_bytes", number, kind="service", holder="risk"): always(1_000_000),

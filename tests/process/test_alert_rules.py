@@ -93,6 +93,12 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "The disk of member main-2-0 of cluster trading/main is full up to its reserve.",
     ),
     (
+        "SequencerClockOff",
+        {member("clock_held_back_seconds", "1"): always(60)},
+        CLUSTER,
+        "The timestamps in the log of cluster trading/main differ from the leader's clock by more than 5 s.",
+    ),
+    (
         "SequencerServiceStopped",
         {
             **{replica("is_stopped", one): always(1) for one in REPLICAS},

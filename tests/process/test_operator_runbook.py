@@ -1,7 +1,8 @@
 """The operator's verdicts on real replicas, and the commands that its conditions and the runbook name.
 
 Input: three nodes with TLS, and a service that stops at a message twice. The commands run as in the pod of a member,
-with its certificate; see `plugin_stage`. Checked: each advice gets the service going again.
+with its certificate; see `plugin_stage`. Checked: each advice gets the service going again, and
+the operator understands the check of a rollback.
 """
 
 import asyncio
@@ -13,11 +14,12 @@ from pathlib import Path
 
 import aiohttp
 from dev_cluster import WAIT_S, wait_for
-from operator_versions import LOG, among, condition, running
+from operator_versions import LOG, among, condition, running, switches
 from operator_world import World, spec
 from plugin_stage import plugin_stage
 from process.secure_cluster import SecureCluster
 from process.service_processes import Asker, ReplicaProcess
+from sequencer.cli.local_setup import free_ports
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import Identity
 from sequencer_operator.plan.health import committed
@@ -27,7 +29,7 @@ RUNBOOK = Path(__file__).parents[2] / "docs" / "guides" / "alerts.md"
 ONE, TWO = running(1, 2).values()
 
 
-def ask_as_operator(cluster, request):
+def ask_as_operator(cluster, request, of="members"):
     """Send a request with the operator's client and certificate."""
     folder = cluster.certificates.directory / "operator"
     context = ssl.create_default_context(cafile=folder / "ca.crt")
@@ -36,7 +38,7 @@ def ask_as_operator(cluster, request):
     async def send():
         async with aiohttp.ClientSession() as session:
             return await request(
-                NodeAdmin(session, (("https", {"ssl": context, "server_hostname": "members.test"}),))
+                NodeAdmin(session, (("https", {"ssl": context, "server_hostname": f"{of}.test"}),))
             )
 
     return asyncio.run(send())
@@ -117,11 +119,24 @@ def test_the_advice_for_a_stopped_service_works_in_the_pod_of_a_member(tmp_path,
             shell("at_members status")
 
             stop()
-            options = ("--version", "2", "--previous", "1=service_machines:Echo")
-            with ReplicaProcess(cluster, "till", 64, *options, machine="Next") as new:
+            metrics = f"127.0.0.1:{free_ports(1)[0]}"
+            options = ("--version", "2", "--previous", "1=service_machines:Echo", "--metrics", metrics)
+            with ReplicaProcess(cluster, "till", 64, *options, machine="Mended") as new:
                 new.wait_for_text("stopped at an input")
                 (take_over,) = blocks
                 shell(take_over)
                 asker.until(lambda: asker.answers[-1][0].number == asker.asked, "the answer of version 2")
                 log = observe(cluster, 2, ONE, TWO).log
                 assert (log.version, log.is_switching, log.halt) == (2, False, None)
+
+                def plan_rollback():
+                    query = {"rollback": "true"}
+                    report = ask_as_operator(
+                        cluster, lambda admin: admin.read_canary(metrics, query), "operator"
+                    )
+                    facts = observe(cluster, 2, replace(TWO, reports=(report, report)))
+                    facts.owner.annotations["sequencer.dev/return-from"] = "2"
+                    return next(iter(switches(facts)), None)
+
+                switch = wait_for(plan_rollback, "the replica's check of a rollback")
+                assert (switch.version, switch.run_by, switch.epoch) == (1, 2, 2)

@@ -85,7 +85,7 @@ def test_it_fails_if_the_cluster_went_back(stage: PluginStage, history: list[dic
     old = {**PAST, "beganAt": "2026-05-30T08:00:00Z", "result": "Succeeded"}
     stage.set("sequencerclusters", "main", status={"history": [old]})
     with stage.started("upgrade", "--image", "node:2") as process:
-        assert read(process).startswith("The image")
+        assert read(process).startswith("The requested image")
         assert read(process) == "Waiting for the operator."
         report(stage, "Ready", history=[*history, old])
         code, _, error = end(process)

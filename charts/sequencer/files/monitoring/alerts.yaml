@@ -99,6 +99,16 @@ groups:
             {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} is full up to its reserve.
           runbook_url: docs/guides/alerts.md#sequencerdiskfull
 
+      - alert: SequencerClockOff
+        expr: max by (namespace, sequencer_cluster) (sequencer_clock_held_back_seconds + sequencer_clock_ahead_seconds) > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The timestamps in the log of cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} differ from the
+            leader's clock by more than 5 s.
+          runbook_url: docs/guides/alerts.md#sequencerclockoff
+
   - name: sequencer-services
     rules:
       - alert: SequencerServiceStopped
