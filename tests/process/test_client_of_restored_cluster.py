@@ -4,6 +4,7 @@ Input: a message in a real cluster, which the real commands copy to a directory 
 """
 
 import asyncio
+import json
 import subprocess
 import sys
 
@@ -11,6 +12,11 @@ from dev_cluster import WAIT_S, running, sequencer, wait_for
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.types import FrameKind
+
+
+def copied_end(cluster):
+    shown = cluster.run("backup", "show", "-o", "json")
+    return max((one["end"] for one in json.loads(shown.stdout or "[]")), default=0)
 
 
 def test_both_clients_read_the_log_from_before_the_restore(tmp_path):
@@ -21,10 +27,7 @@ def test_both_clients_read_the_log_from_before_the_restore(tmp_path):
         command = [sys.executable, "-m", "sequencer.cli", "backup", "log", "--delay", "0.1", "--dir", old]
         with subprocess.Popen(command) as copy:
             try:
-                wait_for(
-                    lambda: any(one["end"] > position for one in cluster.ask("backup", "show")) or None,
-                    "the copy",
-                )
+                wait_for(lambda: copied_end(cluster) > position or None, "the copy")
             finally:
                 copy.terminate()
                 copy.wait(WAIT_S)

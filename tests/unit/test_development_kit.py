@@ -161,7 +161,7 @@ def test_tracebacks_suit_their_reader() -> None:
         raise KeyError("cy") from OSError("first")
     record = logging.makeLogRecord({"levelname": "ERROR", "exc_info": (KeyError, raised.value, raised.tb)})
     assert "\n" not in LineFormatter({}).format(record)
-    assert LineFormatter({}, is_terminal=True).format(record).endswith("\nKeyError: 'cy'")
+    assert LineFormatter({}, is_terminal=True).format(record).endswith("\n  KeyError: 'cy'")
     found = json.loads(JsonFormatter({}).format(record))["exception"]
     assert (found["type"], found["frames"][0]["file"], found["cause"]["message"]) == (
         "KeyError",
