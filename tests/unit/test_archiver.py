@@ -3,7 +3,10 @@
 The store is a directory. The client is a script, so that frames can arrive without any pause.
 """
 
+import time
+
 import pytest
+from dev_cluster import WAIT_S
 from sequencer._native import CoreState
 from sequencer.archiving import Archiver
 from sequencer.archiving._restore_check import RestoreCheck
@@ -30,17 +33,21 @@ class BusyNodes:
         return [("frames", at, 1, self.log.end, self.log.data[at:])]
 
     def saved_state(self):
-        """Return the newest state, which is ahead of the stored log."""
+        """Return the newest state, which is ahead of the stored log. There is none at first."""
+        if self.now_s < 5:
+            return None
         state = CoreState()
         state.follow(self.log.data)
         return state.encode()
 
 
-def archive(stored, nodes, polls):
+def archive(stored, nodes, is_done):
     archiver = Archiver(
         nodes, [], stored.archive, delay_s=3, saved_state=nodes.saved_state, clock=lambda: nodes.now_s
     )
-    archiver.run(lambda: nodes.now_s >= polls)
+    until_s = time.monotonic() + WAIT_S
+    archiver.run(lambda: is_done(archiver) or time.monotonic() > until_s)
+    assert is_done(archiver)
     assert archiver.position == stored.log.end
 
 
@@ -51,7 +58,7 @@ def test_a_store_becomes_restorable_although_the_archiver_is_never_idle(tmp_path
         damage(stored.path(3))
     for part in range(PARTS) if harm == "trimmed" else ():
         stored.path(part).unlink()
-    archive(stored, BusyNodes(stored, start=stored.at[2]), polls=100)
+    archive(stored, BusyNodes(stored, start=stored.at[2]), lambda archiver: archiver.is_restorable)
     assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
 
 
@@ -59,7 +66,8 @@ def test_a_store_becomes_restorable_although_the_archiver_is_never_idle(tmp_path
 def test_an_empty_last_part_is_stored_again(tmp_path, polls):
     stored = StoredLog(tmp_path / "store")
     stored.path(PARTS - 1).write_bytes(b"")
-    archive(stored, BusyNodes(stored), polls)
+    nodes = BusyNodes(stored)
+    archive(stored, nodes, lambda _: nodes.now_s >= polls)
     assert stored.archive.empty_objects() == []
     assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
 

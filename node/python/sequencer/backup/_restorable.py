@@ -339,7 +339,7 @@ def _is_intact(snapshot: StoredSnapshot, place: SnapshotStore) -> bool:
 
 def _lacking(readers: Sequence[_Reader]) -> str:
     return (
-        f"No intact snapshot of {', '.join(map(str, readers))} was stored after that, so the state would be lost. If the "
-        "cluster still runs, store a snapshot of a service with `sequencer service snapshot NAME`. To restore the "
-        "rest, use `--ignore-service NAME`."
+        f"No intact snapshot of {', '.join(map(str, readers))} was stored after that, so the state would be lost. "
+        "If the cluster still runs, store a snapshot of a service with `sequencer service snapshot NAME`. To "
+        "restore the rest, use `--ignore-service NAME`."
     )
