@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from dev_cluster import wait_for
-from released.build import CURRENT, FIRST, LATEST, Build
+from released.build import CURRENT, FIRST, Build
 from released.mixed_cluster import MixedCluster, run, run_command, with_each_release
 from released.scene import Scene, audit
 from sequencer.cli.exits import ExitCode
@@ -55,7 +55,7 @@ def test_each_member_leads_whichever_build_has_the_majority(
     let_each_member_lead(tmp_path, [released] * (3 - newer) + [CURRENT] * newer)
 
 
-@with_each_release(LATEST)
+@with_each_release()
 def test_members_are_upgraded_and_downgraded_one_after_another(tmp_path: Path, released: Build) -> None:
     with scene(tmp_path, [released] * 3, (released, CURRENT)) as found:
         cluster = found.cluster

@@ -52,7 +52,7 @@ def test_a_cluster_of_the_release_goes_on_in_this_build_and_back(tmp_path: Path,
     assert blake2b(log[: facts["end"]]).hexdigest() == facts["log"]
 
 
-@with_each_release(FIRST, LATEST)
+@with_each_release(FIRST)
 def test_a_member_far_behind_is_given_a_snapshot_by_the_other_build(tmp_path: Path, released: Build) -> None:
     facts = unpack(released, "cluster", "trimmed", tmp_path)
     with cluster_of(tmp_path, {1: released, 2: CURRENT, 3: CURRENT}, start=False) as cluster:
