@@ -9,6 +9,7 @@ import pytest
 from sequencer.client.messages import encode_message
 from sequencer.errors import RejectedError
 from sequencer.state_machine import MisuseError, message
+from sequencer.testing import MemoryLog
 
 
 class Leg(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
@@ -91,6 +92,14 @@ def test_values_that_decode_as_their_field_are_published_unchanged():
         anything={"a": (1, {2: 3})},
     )
     assert encode_message(order) == (811, 1, msgspec.msgpack.encode(order))
+
+
+def test_the_log_of_tests_refuses_what_a_client_refuses():
+    log = MemoryLog()
+    end = log.end
+    with pytest.raises(RejectedError, match="Expected `int`, got `str`"):
+        log.publish(Order(count="1"))
+    assert log.end == end
 
 
 def test_a_class_that_nobody_can_decode_is_a_misuse():

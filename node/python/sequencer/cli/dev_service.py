@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._printable import printable
 from sequencer.cli.dev_code import CodeRecord, read_code_record, record_path
 from sequencer.cli.dev_project import emitters, project_files
 from sequencer.cli.exits import FailedError, RefusedError
@@ -186,7 +187,7 @@ class DevService:
                     )
                 elif health.state in ("halted", "diverged"):
                     self._reported = news
-                    self._say(health.state, "\n".join(health.lines()))
+                    self._say(health.state, "\n".join(map(printable, health.lines())))
 
     def _end_view(self) -> None:
         if self._view is not None:

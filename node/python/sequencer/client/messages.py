@@ -166,15 +166,6 @@ def decode_answer(answer: "TypeForm[S]", schema_id: int, version: int, payload: 
     return decode_message(classes.get(schema_id) or next(iter(classes.values())), schema_id, version, payload)
 
 
-def schema_id_of(struct: type[msgspec.Struct]) -> int:
-    """Return the schema id of a message class.
-
-    Raises:
-        MisuseError: The class is not a message.
-    """
-    return _schema_of(struct).schema_id
-
-
 @cache
 def _decoder(struct: type[Any]) -> msgspec.msgpack.Decoder[Any]:
     return msgspec.msgpack.Decoder(struct)
