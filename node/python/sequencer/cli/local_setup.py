@@ -167,7 +167,10 @@ class NewCluster:
                 (self._directory / ".gitignore").write_text("*\n", encoding="utf-8")
             for path in self._files(0 if self.unfinished is None else self.unfinished.nodes):
                 for one in path.iterdir() if path.is_dir() else (path,):
-                    shutil.rmtree(one) if one.is_dir() else one.unlink(missing_ok=True)
+                    if one.is_dir():
+                        shutil.rmtree(one)
+                    else:
+                        one.unlink(missing_ok=True)
             note = Unfinished(cluster=cluster, nodes=self._count, request=request)
             self._note.write_bytes(msgspec.json.encode(note))
 
