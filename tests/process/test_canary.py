@@ -42,7 +42,7 @@ def compared(replica: ReplicaProcess, count: int) -> None:
 
     def look() -> bool | None:
         report = read_report(replica.state / REPORT)
-        return True if report is not None and report.compared >= count else None
+        return True if report and report.state == "comparing" and report.compared >= count else None
 
     wait_for(look, f"{count} compared messages")
 

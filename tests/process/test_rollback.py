@@ -154,7 +154,9 @@ def test_each_rollback_is_judged_on_the_current_state_and_goes_to_the_version_th
     service.deposit(9000)
     assert "version 1 would lose Books.held" in service.refusal("canary", "rollback")
     service.deposit(11)
-    assert "timer 'remind'" in service.refusal("canary", "rollback", "--may-lose")
+    assert "no method for the pending timers Books.remind" in service.refusal(
+        "canary", "rollback", "--may-lose"
+    )
     assert service.deposit(-11) == 9000
     service.rollback(1, "--may-lose")
     assert "has returned to version 1 already" in service.refusal("canary", "rollback")

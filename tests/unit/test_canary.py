@@ -24,6 +24,7 @@ from sequencer.canary import (
     read_expectation,
     unmet,
 )
+from sequencer.canary.decoding import Decoding
 from sequencer.errors import ConfigError
 from sequencer.replay import What
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, migrates
@@ -247,6 +248,11 @@ def test_a_declaration_hides_only_the_values_that_it_names(
         assert (difference.computed.name, difference.ordinal) == (type(new).__name__, 1), (
             "the one that is not declared"
         )
+
+
+def test_a_payload_that_is_nested_too_deeply_has_no_fields() -> None:
+    decoding, payload = Decoding([Till], {}), b"\x91" * 5000 + b"\x01"
+    assert (decoding.read(7, 1, payload).fields, decoding.leaves(7, 1, payload)) == (None, None)
 
 
 def test_the_modules_of_all_versions_are_searched_once_and_not_for_each_message(tmp_path: Path) -> None:

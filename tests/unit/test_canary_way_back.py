@@ -112,18 +112,21 @@ def promoted(tmp_path, new, deposits, old=First, before=(5,)) -> Kernel:
     ("cents", "obstacle"),
     [
         (LARGE, "First.books: its value does not fit"),
-        (REMINDED, "a timer 'remind', but no method"),
+        (REMINDED, "no method for the pending timers Books.remind"),
         (RENOTED, "timer 'note' has a payload of another type"),
     ],
 )
 def test_what_the_previous_version_cannot_take_is_an_obstacle(tmp_path, cents, obstacle):
-    (found,), _ = try_state(promoted(tmp_path, [Second], [7, cents]), 1)
+    (found,), _ = try_state(promoted(tmp_path, [Second], [7, cents]), [First], 1)
     assert obstacle in found
 
 
 def test_what_it_would_drop_is_named(tmp_path):
-    assert try_state(promoted(tmp_path, [Second], [HELD]), 1) == ([], ["Books.held"])
-    assert try_state(promoted(tmp_path, [Second, Auditor], [7]), 1) == ([], ["pending timers Auditor.audit"])
+    assert try_state(promoted(tmp_path, [Second], [HELD]), [First], 1) == ([], ["Books.held"])
+    assert try_state(promoted(tmp_path, [Second, Auditor], [7]), [First], 1) == (
+        [],
+        ["pending timers Auditor.audit"],
+    )
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -131,7 +134,7 @@ def test_a_rollback_is_allowed_exactly_if_it_is_harmless_and_never_empties_the_b
     harmful = [LARGE, HELD, REMINDED, RENOTED]
     deposits = random.Random(seed).choices([1, 2, 3, *harmful], [8, 8, 8, 1, 1, 1, 1], k=6)  # noqa: S311
     kernel = promoted(tmp_path, [Second], deposits)
-    assert (try_state(kernel.copy(), 1) == ([], [])) == set(deposits).isdisjoint(harmful)
+    assert (try_state(kernel.copy(), [First], 1) == ([], [])) == set(deposits).isdisjoint(harmful)
     if {LARGE, REMINDED} & set(deposits):
         with pytest.raises(HandoverError):
             kernel.switch(LogVersion(1, 2))
@@ -175,7 +178,7 @@ def test_a_migration_may_assign_the_initial_value_or_fill_in_place_but_not_forge
     assert vars(promoted(tmp_path, [Filled], [1], Text).machine(Filled)) == {"total": 0, "items": [5]}
     assert "__setattr__" not in vars(Filled)
     assert promoted(tmp_path, [Untouched], [1], Text, before=()).machine(Untouched).items == []
-    with pytest.raises(HandoverError, match=r"Untouched\.items: .* does not assign it"):
+    with pytest.raises(HandoverError, match=r"Untouched\.items: .* no migration assigns it"):
         promoted(tmp_path, [Untouched], [1], Text)
 
 

@@ -1,5 +1,6 @@
 """Decodes payloads to named fields, as far as their types are known: as text for display, and exactly."""
 
+import contextlib
 import sys
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,6 +13,7 @@ from sequencer.state_machine import StateMachine, schema_of
 from sequencer.state_machine.message_types import MessageTypes
 
 _TEXT_MAX = 200
+_UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 
 
 class Leaf(NamedTuple):
@@ -58,17 +60,15 @@ class Decoding:
 
     def leaves(self, schema_id: int, schema_version: int, payload: bytes) -> list[Leaf] | None:
         """Return everything that a payload contains, also what its class ignores; None if it is not msgpack."""
-        try:
-            found = msgspec.msgpack.decode(payload)
-        except (msgspec.MsgspecError, ValueError):
-            return None
-        try:
+        typed = None
+        with contextlib.suppress(*_UNREADABLE):
             typed = msgspec.msgpack.decode(
                 payload, type=self._classes.get((schema_id, schema_version), object)
             )
-        except (msgspec.MsgspecError, ValueError):
-            typed = None
-        return list(_leaves(found, typed, "", ()))
+        try:
+            return list(_leaves(msgspec.msgpack.decode(payload), typed, "", ()))
+        except _UNREADABLE:
+            return None
 
     def read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
         """Decode a payload."""
@@ -86,9 +86,9 @@ class Decoding:
 def _fields(payload: bytes, known: type[msgspec.Struct] | None) -> dict[str, str] | None:
     try:
         value = msgspec.msgpack.decode(payload, type=object if known is None else known)
-    except (msgspec.MsgspecError, ValueError):
+        return dict(_flatten(value, ""))
+    except _UNREADABLE:
         return None
-    return dict(_flatten(value, ""))
 
 
 def _leaves(found: object, typed: object, path: str, keys: tuple[str, ...]) -> Iterator[Leaf]:

@@ -21,11 +21,16 @@ class Findings(NamedTuple):
     lost: list[str]
 
 
-def try_state(kernel: Kernel, version: int) -> Findings:
+def try_state(kernel: Kernel, previous: Sequence[type[StateMachine]], version: int) -> Findings:
     """Return to a previous version on a copy of a kernel, which must not be used again."""
     attributes = kernel.attributes()
     try:
         timers = kernel.pending_timers()
+        if unknown := _without_method(set(timers.values()), previous):
+            why = (
+                f"version {version} has no method for the pending timers {unknown}; wait until they have run"
+            )
+            return Findings([why], [])
         kernel.switch(LogVersion(version, kernel.version))
         kept_timers = kernel.pending_timers()
     except (HandoverError, MisuseError) as error:
@@ -40,6 +45,13 @@ def try_state(kernel: Kernel, version: int) -> Findings:
     lost = {name for name, data in attributes.items() if found.get(name) != data}
     lost |= {f"pending timers {name}" for number, name in timers.items() if number not in kept_timers}
     return Findings([], sorted(lost))
+
+
+def _without_method(timers: set[str], machines: Sequence[type[StateMachine]]) -> str:
+    """Return the timers, of those named `Machine.timer`, that belong to these state machines and have no method."""
+    names = tuple(f"{cls._spec.name}." for cls in machines)
+    known = {f"{cls._spec.name}.{timer}" for cls in machines for timer in cls._spec.timers}
+    return ", ".join(sorted(timer for timer in timers - known if timer.startswith(names)))
 
 
 def try_messages(

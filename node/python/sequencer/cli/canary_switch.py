@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 _SETTLED_S = 2.0
 """Time after which each replica has reported the newest epoch."""
-_END_WAIT_S_MIN = 1.0
-"""Time for reading the end of an epoch from the log, if it is there already."""
+_STEP_S_MIN = 2.0
+"""Time for a step of the wait that needs only an answer of the cluster."""
 _HINTS = {
     "malformed": "The leader's release cannot promote a version with the state of the previous one. Upgrade the nodes."
 }
@@ -43,9 +43,9 @@ def switch(
     start = max(frame.at, at)
     told: dict[str, Any] = {**done, "epoch": frame.epoch, "start": start, "end": None}
     where = f"from position {start} on, in epoch {frame.epoch}"
-    text = (
-        f"{target.name}: the switch to version {to.version} {where}, is in the log. It has not been awaited."
-    )
+    lines = [
+        f"{target.name}: the log switches to version {to.version} {where}. The command has not waited for it."
+    ]
     try:
         if wait_s:
             deadline_s = time.monotonic() + wait_s
@@ -55,21 +55,25 @@ def switch(
                     position,
                     lambda frame: frame.kind == FrameKind.OUTPUT_END and frame.cause == start,
                     "The end of the previous epoch",
-                    max(round(deadline_s - time.monotonic()), _END_WAIT_S_MIN),
+                    _left_s(deadline_s),
                 )
             except UnavailableError as error:
                 raise _unended(error, target.name, to) from error
             told["end"] = end.at
-            text = (
-                f"{target.name}: version {to.version} answers all messages {where}.\n"
-                f"The previous epoch has ended: {end.source_sequence - 1} outputs in epoch {end.epoch}."
-            )
+            target.wait_until_answering(_left_s(deadline_s))
+            lines = [
+                f"{target.name}: version {to.version} answers all messages {where}.",
+                f"The previous epoch has ended: {end.source_sequence - 1} outputs in epoch {end.epoch}.",
+            ]
     finally:
         if output is Output.JSON:
             print_json(told)
     if output is Output.TEXT:
-        for line in text.splitlines():
-            print_text(line)
+        print_text(*lines)
+
+
+def _left_s(deadline_s: float) -> float:
+    return max(round(deadline_s - time.monotonic()), _STEP_S_MIN)
 
 
 def _send(

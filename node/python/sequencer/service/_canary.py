@@ -136,7 +136,7 @@ class Canary:
             # After a skip. After its promotion, the replica needs the kept outputs for a take-over.
             if isinstance(self.trial, Recount) and not self._has_answered:
                 self._recount(kernel)
-        self._has_caught_up |= lag_bytes == 0 and self._host.commit > 0 and kernel.is_registered
+        self._has_caught_up |= self._host.reader.has_read_all and kernel.is_registered
         if (
             isinstance(self.trial, Trial)
             and self._has_caught_up

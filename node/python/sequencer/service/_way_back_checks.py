@@ -101,7 +101,7 @@ class WayBackChecks:
             # The replica registers these itself, also after a rollback.
             admitted |= dict.fromkeys(self._settings.client_schemas, _ANY_VERSION)
             messages = try_messages(self._machines, self._previous[version], version, admitted)
-            state = try_state(kernel, version)
+            state = try_state(kernel, self._previous[version], version)
             found = Findings(state.obstacles + messages.obstacles, state.lost + messages.lost)
             outcome.result = msgspec.json.encode(found).decode()
 

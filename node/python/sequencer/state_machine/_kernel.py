@@ -411,11 +411,16 @@ class Kernel(Applying):
         return kernel
 
     def _load(self, body: ExactBody) -> None:
+        saved = LogVersion.read(body.version)
+        if self._versions is None and saved.version != saved.runner == self.version:
+            raise RejectedError(
+                f"this snapshot contains the state of {saved}, whose code this replica lacks: restart it with "
+                f"`--previous {saved.version}=DIRECTORY`"
+            )
         if self._versions is not None:
             if not self._versions.is_known(body.version):
                 raise RejectedError(
-                    f"this snapshot contains the state of {LogVersion.read(body.version)}, whose code this replica "
-                    "lacks"
+                    f"this snapshot contains the state of {saved}, whose code this replica lacks"
                 )
             self._act_as(body.version, self._versions)
         owed = self._native.start_at(
@@ -430,7 +435,7 @@ class Kernel(Applying):
         if owed is not None:
             raise RejectedError(
                 f"epoch {owed} of version {self.version} had begun at {body.position} and not ended, so the snapshot "
-                f"of version {body.version} lacks pending outputs of that epoch: use an older snapshot, or one of "
+                f"of {saved} lacks pending outputs of that epoch: use an older snapshot, or one of "
                 f"version {self.version}"
             )
         self._machines.restore(KeptMachines(body.machines, body.exact))

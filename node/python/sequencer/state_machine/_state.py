@@ -223,8 +223,8 @@ class StateCodec:
             is_assigned = bool(assigned) if self._has_hooks else name in assigned
             if not is_assigned and encoded(name) == initial[name]:
                 raise MisuseError(
-                    f"its value does not fit the type in this version ({why}), and the method marked with `@migrates` "
-                    "does not assign it; assign it there",
+                    f"its value does not fit the type in this version ({why}), and no migration assigns it; keep the "
+                    "declared type",
                     path=self._path(name),
                 )
 
