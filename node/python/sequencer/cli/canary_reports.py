@@ -100,7 +100,8 @@ class Replicas(NamedTuple):
         return reasons + self.missing(found, is_active=is_active, allows_unseen=allows_unseen)
 
     def _directories(self) -> list[Path]:
-        return sorted((self.access.directory / "services").glob(f"{self.name}-*"))
+        places = (self.access.directory / "services").glob("*")
+        return sorted(place for place in places if place.name.startswith(f"{self.name}-"))
 
     def _read(self, place: Path) -> Found | None:
         from sequencer.service.canary_report import REPORT, read_report

@@ -73,8 +73,8 @@ class Canary:
             known = None
         self._starts = 1 + (0 if known is None else known.starts)
         self._continues = 0 if known is None else known.continues
-        self._rehearsal = None if known is None else known.rehearsal
-        """Last rehearsal before the restart."""
+        self._rehearsal = None if known is None or self._code.has_changed else known.rehearsal
+        """Last rehearsal of the same code before the restart."""
         self._has_answered = False
         self.trial: Trial | Recount = Trial(
             settings.service, self._machines, expectations, apply=self._own_timing.apply_frames
