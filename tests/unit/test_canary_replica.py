@@ -96,7 +96,7 @@ def test_only_an_equal_digest_since_the_start_allows_a_promotion(stage):
         assert (FrameKind.SNAPSHOT_MARKER, wanted_body()) in stage.leader.commands
         stage.answer(1, beside=host)
         assert "not compared with a digest" in reasons(host)
-    # Its snapshot has the wrong state, although the code is right now.
+    # No output shows the wrong state in its snapshot.
     with stage.canary(Miscounting, {1: [Miscounting]}) as host:
         stage.answer(1, beside=host, has_marker=True)
         assert "differs from the log in the state" in reasons(host)
