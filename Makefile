@@ -126,7 +126,7 @@ test-released: released-builds  ## Run the releases together with this build: in
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --seconds 90 $(CHAOS)
 
-chaos-released: setup  ## Run the chaos suite with nodes that change between the released build and this one at each restart.
+chaos-released: setup  ## Run the chaos suite with nodes that change between the latest release and this build at each restart.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --released --seconds 40 $(CHAOS)
 
 sim: setup  ## Simulate SEEDS=2000 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
@@ -161,7 +161,9 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/test_example_gateway.py
 	PYTHONPATH=.:tests $(BIN)/python scripts/bench_backup.py transfer --mib 2048
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
-	"$(MAKE)" chaos-released CHAOS="--seconds 300"
+	"$(MAKE)" released-builds
+	$(BIN)/pytest -n 2 --dist loadfile -m soak tests/released
+	for release in 0.1.0 0.2.0; do "$(MAKE)" chaos-released CHAOS="--released $$release --seconds 300" || exit 1; done
 	$(BIN)/python -m e2e -m soak
 
 replay: setup  ## Replay one seed of the simulator, SEED=1, and print every event.

@@ -28,7 +28,12 @@ def start_canaries(dev: Dev) -> "list[subprocess.Popen[str]]":
     started = [start_replica(dev, number, *options) for number in CANARIES]
     for number in CANARIES:
         path = dev.directory / "services" / f"{NAME}-2-{number}" / REPORT
-        while (report := read_report(path)) is None or report.state != "comparing" or report.lag_bytes:
+        while (
+            (report := read_report(path)) is None
+            or report.state != "comparing"
+            or report.lag_bytes
+            or report.awaits_digest
+        ):
             time.sleep(0.1)
     return started
 
