@@ -15,7 +15,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.cli.local_cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.cli.output import Output
 from sequencer.cli.service_target import ServiceAccess
-from sequencer.service.bodies import continue_body
+from sequencer.service.bodies import ABANDON, continue_body, promote_body
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 
@@ -96,3 +96,12 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         run(cluster, ExitCode.OK, "take-over", "till")
         answers()
         assert remedies(cluster, "up") == ""
+
+        # After a take-over, connected replicas of the replaced version no longer count.
+        new.pause()
+        target.send(FrameKind.PROMOTE, promote_body(version=8, at=0), Output.TEXT)
+        target.send(FrameKind.OUTPUT_END, b"", Output.TEXT, sequence=ABANDON)
+        new.resume()
+        assert "--version 8 --replica 3" in remedies(cluster, "down")
+        start(3, "--version", "8")
+        answers()

@@ -3,10 +3,12 @@
 import msgspec
 import pytest
 from log_builder import LogBuilder
+from sequencer.canary import CanaryReport, CanaryState
 from sequencer.cli.service_status import judge
 from sequencer.errors import SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.service.bodies import NOBODY, divergence_body, promote_body, rollback_body
+from sequencer.service.canary_report import REPORT
 from sequencer.service.rollback_check import find_rollback_harm
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
@@ -99,6 +101,18 @@ def harm(log, directory, start=0):
 def test_a_rollback_is_refused_only_if_it_would_lose_state(tmp_path, story, words):
     found = harm(write(story), tmp_path)
     assert found is None if words is None else words in found
+
+
+def test_a_rollback_is_refused_if_a_local_canary_was_promoted_without_saying_so(tmp_path):
+    numbers = dict.fromkeys(("replica", "position", "lag_bytes", "since", "seconds", "starts"), 0)
+    report = CanaryReport(
+        service="till", version=2, state=CanaryState.ACTIVE, continues=1, epoch=2, **numbers
+    )
+    state = tmp_path / "services" / "till-2-0"
+    state.mkdir(parents=True)
+    (state / REPORT).write_bytes(msgspec.json.encode(report))
+    assert "continues the state" in harm(write("2 output"), tmp_path)
+    assert harm(write("2 output 3 output"), tmp_path) is None
 
 
 def test_a_rollback_is_refused_if_the_promotion_was_trimmed(tmp_path):

@@ -31,6 +31,8 @@ pub(crate) struct Engine {
     pub(crate) outputs: Option<Outputs>,
     pub(crate) queries: Queries,
     pub(crate) serving: Option<Serving>,
+    /// Number with which the outputs were opened first; every offer names it.
+    offering_replica: u32,
     pub(crate) subscription: Option<Subscription>,
     /// The leader still serves a subscription that the caller has ended.
     pub(crate) has_to_unsubscribe: bool,
@@ -53,6 +55,7 @@ impl Engine {
             outputs: None,
             queries: Queries::default(),
             serving: None,
+            offering_replica: 0,
             subscription: None,
             has_to_unsubscribe: false,
             connections,
@@ -129,7 +132,7 @@ impl Engine {
         settings.validate()?;
         // A replica that finishes the epoch of another version changes only its number, and the leader keeps its offer.
         if self.outputs.as_ref().is_none_or(|before| before.settings.service != settings.service) {
-            self.serving = None;
+            (self.serving, self.offering_replica) = (None, settings.replica);
         }
         self.outputs = Some(Outputs::new(settings));
         Ok(())
@@ -146,7 +149,7 @@ impl Engine {
 
     pub(crate) fn open_queries(&mut self, version: u64) -> Result<(), ClientError> {
         let Some(outputs) = &self.outputs else { return Err(ClientError::NoOutputs) };
-        let OutputSettings { service, replica, .. } = outputs.settings;
+        let (service, replica) = (outputs.settings.service, self.offering_replica);
         self.serving = Some(Serving::new(Serve { service, replica, version, is_open: true }));
         Ok(())
     }

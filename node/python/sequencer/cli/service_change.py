@@ -109,7 +109,9 @@ def rollback(
 
 def cancel(
     name: NameArgument,
-    epoch: Annotated[int, typer.Option("--epoch", help="Planned epoch, as printed by `promote`.", min=1)],
+    epoch: Annotated[
+        int, typer.Option("--epoch", help="Planned epoch, as printed by `promote`.", min=1, max=2**32 - 1)
+    ],
     access: ServiceAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:

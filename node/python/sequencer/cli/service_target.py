@@ -24,7 +24,12 @@ NameOption = Annotated[str | None, typer.Option("--name", help="Service name, wh
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Service name.")]
 ServiceOption = Annotated[
     int | None,
-    typer.Option("--service", help="Service id; required only if it was not derived from the name.", min=1),
+    typer.Option(
+        "--service",
+        help="Service id; required only if it was not derived from the name.",
+        min=1,
+        max=2**32 - 1,
+    ),
 ]
 
 

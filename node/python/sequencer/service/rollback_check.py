@@ -87,7 +87,7 @@ def find_rollback_harm(
 
 def _is_local_canary(name: str, directory: Path, epoch: int) -> bool:
     """Return whether a local replica continues a state in this epoch; `service promote` does not record that."""
-    reports = (read_report(place / REPORT) for place in (directory / "services").glob(f"{name}-*"))
+    reports = (read_report(path) for path in (directory / "services").glob(f"*/{REPORT}"))
     return any(
         one is not None and (one.service, one.epoch) == (name, epoch) and one.continues for one in reports
     )
