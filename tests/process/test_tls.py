@@ -261,6 +261,25 @@ def test_a_withdrawn_permission_ends_on_open_connections_and_broken_rules_change
             session.publish(b"no more")
 
 
+def test_members_say_that_they_refuse_each_other(cluster: SecureCluster, tmp_path: Path) -> None:
+    """Files of another CA fit together, so only a connection shows the mistake."""
+    away = next(node for node in cluster.configs if node != cluster.leader())
+    directory = cluster.certificates.directory / str(away)
+    cluster.kill(away)
+    directory.unlink()
+    directory.symlink_to(Certificates(tmp_path / "other").write("members", cluster.rules))
+    cluster.start(away)
+    line = "TLS with a member fails"
+    wait_for(lambda: any(line in cluster.log_text(node) for node in cluster.configs) or None, line)
+    cluster.renew(away)
+    cluster.wait_until_all_agree()
+
+    def is_forgotten() -> bool | None:
+        return not any(cluster.admin(node).status().tls.refusals for node in cluster.configs) or None
+
+    wait_for(is_forgotten, "the end of the refusals")
+
+
 def test_the_ca_changes_under_load_and_an_expired_renewal_changes_nothing(tmp_path: Path) -> None:
     with SecureCluster(tmp_path, "") as cluster:
         cluster.wait_until_all_agree()

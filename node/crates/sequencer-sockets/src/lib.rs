@@ -57,6 +57,11 @@ pub trait Stream: Read + Write {
     fn transport(&self) -> Transport {
         Transport::Plain
     }
+
+    /// Returns why TLS has failed, if the other side uses it.
+    fn tls_failure(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// Opens connections, and registers them with the poll of their owner.

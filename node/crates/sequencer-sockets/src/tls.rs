@@ -33,6 +33,7 @@ struct Session {
     input: Box<[u8]>,
     unread: Range<usize>,
     is_unsupported: bool,
+    failure: Option<String>,
 }
 
 impl Connection {
@@ -60,6 +61,7 @@ impl Session {
             input: vec![0; BUFFER_BYTES].into(),
             unread: 0..0,
             is_unsupported: false,
+            failure: None,
         })))
     }
 
@@ -76,7 +78,8 @@ impl Session {
                         self.is_unsupported =
                             self.tls.is_handshaking() && matches!(error, rustls::Error::InvalidMessage(_));
                         *filled = 0;
-                        return Err(io::Error::new(ErrorKind::InvalidData, explain(&error)));
+                        let failure = self.failure.insert(explain(&error)).clone();
+                        return Err(io::Error::new(ErrorKind::InvalidData, failure));
                     }
                 }
                 // Without any bytes to return, the end of the stream must not be missed.
@@ -171,6 +174,11 @@ impl Stream for Connection {
 
     fn is_connected(&self) -> io::Result<bool> {
         self.socket.is_connected()
+    }
+
+    fn tls_failure(&self) -> Option<&str> {
+        let Layer::Tls(session) = &self.layer else { return None };
+        session.failure.as_deref().filter(|_| !session.is_unsupported)
     }
 
     fn transport(&self) -> Transport {

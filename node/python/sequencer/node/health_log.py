@@ -126,6 +126,15 @@ def changes(before: NodeStatus | None, after: NodeStatus) -> Iterator[Change]:
         yield Change(logging.WARNING, message, facts)
     if before and before.claim and not after.claim:
         yield Change(logging.INFO, "the claim of this node has ended, so it may lead again", {})
+    refused = before.tls.refusals if before and before.tls else {}
+    for member, why in (after.tls.refusals if after.tls else {}).items():
+        # The reason may contain the current time.
+        if member not in refused:
+            yield Change(
+                logging.ERROR,
+                "TLS with a member fails: check both certificates",
+                {"member": member, "why": why},
+            )
     was_off, offset = before is not None and describe_clock(before), describe_clock(after)
     if offset and not was_off:
         yield Change(logging.WARNING, "the log's clock differs from this host's", {"why": offset})

@@ -53,7 +53,13 @@ class NodeEndedError(Exception):
     """The node stopped without a request. The message gives the reason."""
 
 
-def run_node(config: NodeConfig, *, stop_at_end_of: int | None = None, lifeline: Path | None = None) -> None:
+def run_node(
+    config: NodeConfig,
+    *,
+    stop_at_end_of: int | None = None,
+    lifeline: Path | None = None,
+    prepare: Callable[[], None] = lambda: None,
+) -> None:
     """Run a node until it receives a request to stop. Must be called in the main thread.
 
     Args:
@@ -61,6 +67,7 @@ def run_node(config: NodeConfig, *, stop_at_end_of: int | None = None, lifeline:
         stop_at_end_of: File descriptor, such as 0 for standard input, whose end has the same effect as SIGTERM. The
             node then stops together with its parent process.
         lifeline: Unix socket for the gateways on this host; see `lifelines`.
+        prepare: Initialises or restores the directory. It runs only if token, certificates and rules are valid.
 
     Raises:
         ConfigError: A setting is invalid.
@@ -73,6 +80,7 @@ def run_node(config: NodeConfig, *, stop_at_end_of: int | None = None, lifeline:
     hangup_signals()
     token = read_admin_token(config)
     access = Access(config.tls_directory) if config.tls_directory else None
+    prepare()
     with contextlib.ExitStack() as stack:
         # The admin endpoint binds its port first, because a node that cannot be monitored must not start.
         admin_socket = stack.enter_context(bind_admin(config.admin)) if config.admin else None

@@ -282,6 +282,10 @@ class TlsStatus(Struct, frozen=True, kw_only=True):
     plain_programs: Annotated[
         dict[str, int], Meta(description="Other connections without TLS, by credentials.")
     ]
+    refusals: Annotated[
+        dict[str, str],
+        Meta(description="Reason why TLS fails, by the id of a member that this node connects to."),
+    ] = {}
 
 
 class WaitBucket(Struct, frozen=True, kw_only=True):

@@ -37,6 +37,8 @@ pub(crate) struct Access {
     certificates: Arc<Certificates>,
     /// Members that have answered the last attempt without TLS.
     pub(crate) without_tls: BTreeSet<NodeId>,
+    /// Reason of the last failure of TLS with each member that has not been connected since.
+    pub(crate) refusals: BTreeMap<NodeId, String>,
 }
 
 impl Access {
@@ -51,7 +53,7 @@ impl Access {
             );
             return Err(NodeError::config("tls_directory", text));
         }
-        Ok(Self { rules, certificates, without_tls: BTreeSet::new() })
+        Ok(Self { rules, certificates, without_tls: BTreeSet::new(), refusals: BTreeMap::new() })
     }
 
     /// Whether the next attempt to reach a member is plain. Each plain attempt follows one with TLS.
@@ -124,7 +126,8 @@ impl<N: Listener, D: Disk> Hot<N, D> {
 
     /// The field `tls` of the status.
     pub(crate) fn tls_status(&self) -> Option<Value> {
-        let digest = &self.access.as_ref()?.rules.digest;
+        let Access { rules, refusals, .. } = self.access.as_ref()?;
+        let refusals: BTreeMap<u32, &String> = refusals.iter().map(|(id, why)| (id.0, why)).collect();
         let (mut members, mut programs) = (0, BTreeMap::<&str, u32>::new());
         for (_, link) in self.links.iter() {
             match &link.stage {
@@ -135,6 +138,8 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                 _ => {}
             }
         }
-        Some(json!({"digest": digest, "plain_members": members, "plain_programs": programs}))
+        Some(
+            json!({"digest": rules.digest, "plain_members": members, "plain_programs": programs, "refusals": refusals}),
+        )
     }
 }

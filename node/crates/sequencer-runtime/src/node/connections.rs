@@ -343,6 +343,10 @@ impl<T: Stream> Link<T> {
         self.stream.transport()
     }
 
+    pub(crate) fn tls_failure(&self) -> Option<&str> {
+        self.stream.tls_failure()
+    }
+
     /// Whether an attempt to connect has failed.
     pub(crate) fn has_failed(&self) -> bool {
         !matches!(self.stream.take_error(), Ok(None))

@@ -41,6 +41,9 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             let Some(link) = self.links.get(index) else { continue };
             if link.traffic.is_heard {
                 self.peers.works(id);
+                if let Some(access) = &mut self.access {
+                    access.refusals.remove(&id);
+                }
             }
             match link.pulse.look(&mut link.traffic, &self.timing, now.monotonic_ns) {
                 Finding::Alive => {}
@@ -83,13 +86,16 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         }
     }
 
-    /// Before a connection is closed: notes whether a member has answered TLS with something else.
+    /// Before a connection is closed: notes whether a member has answered TLS with something else, or a certificate was refused.
     pub(super) fn note_missing_tls(&mut self, index: usize) {
         if let (Some(access), Some(link)) = (&mut self.access, self.links.get(index))
             && let Stage::Dialing { target, .. } = link.stage
-            && link.transport() == Transport::Unsupported
         {
-            access.without_tls.insert(target);
+            if link.transport() == Transport::Unsupported {
+                access.without_tls.insert(target);
+            } else if let Some(why) = link.tls_failure() {
+                access.refusals.insert(target, why.to_owned());
+            }
         }
     }
 
