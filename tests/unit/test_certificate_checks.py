@@ -194,7 +194,7 @@ def ask(tmp_path):
     return lambda step: asyncio.run(serve_during(step))
 
 
-@pytest.mark.parametrize("command", [["leader", "transfer"]])
+@pytest.mark.parametrize("command", [["status"], ["leader", "transfer"]])
 @pytest.mark.parametrize(
     ("issuer", "fields", "why"),
     [

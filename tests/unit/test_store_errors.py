@@ -167,3 +167,22 @@ def test_a_private_ca_is_named_and_can_be_trusted(tmp_path, monkeypatch):
 def test_a_name_that_no_object_can_have_is_refused():
     with pytest.raises(ConfigError, match="the name is invalid"):
         ObjectStore(f"s3://books?endpoint={NOBODY}").list("clusters/\x1b")
+
+
+def test_azure_and_google_take_their_variables_without_line_ends(monkeypatch):
+    monkeypatch.setenv("AZURE_STORAGE_ACCOUNT_KEY", "a2V5\n")
+    with serving(lambda _: (404, "ContainerNotFound", "None here")) as server:
+        store = ObjectStore(server.url.replace("s3:", "az:") + "&account=me")
+        with pytest.raises(ConfigError, match="ContainerNotFound: None here"):
+            store.read("a")
+    path, headers, _ = server.requests[0]
+    assert (path, headers["authorization"].partition(":")[0]) == ("/books/main/a", "SharedKey me")
+    monkeypatch.setenv("GOOGLE_SERVICE_ACCOUNT", "/absent.json\n")
+    with pytest.raises(ConfigError, match=r"/absent\.json: No such file"):
+        ObjectStore("gs://books/main")
+
+
+def test_a_rare_variable_that_breaks_the_request_is_an_error_too(monkeypatch):
+    monkeypatch.setenv("AWS_TOKEN", "a\nb")
+    with pytest.raises(ConfigError, match="environment variables"):
+        ObjectStore(f"s3://books?endpoint={NOBODY}").read("a")
