@@ -1,14 +1,16 @@
 """Takes the bank from version 1 to version 2, which continues the state and charges a fee, and back."""
 
 import contextlib
+from collections import Counter
 from collections.abc import Sequence
 
 from dev_cluster import wait_for
 from process.service_processes import ReplicaProcess
-from released.build import Build
+from released.build import CURRENT, Build
 from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
-from released.scene import service_command
 from sequencer.cli.exits import ExitCode
+
+_STARTED = "following the log"
 
 
 def second_version(previous: str = "Bank") -> tuple[str, ...]:
@@ -42,6 +44,7 @@ class Rollout:
         self._builds = builds
         self._first = first
         self._options = options or {}
+        self._starts: Counter[int] = Counter()
         self.old: list[ReplicaProcess] = []
         self.new: list[ReplicaProcess] = []
 
@@ -56,12 +59,11 @@ class Rollout:
 
     def promote(self, build: Build) -> None:
         """Promote the canaries with the command of one build as soon as they are ready, and stop version 1."""
-        command = ["service", "canary", "promote", SERVICE, *self._states(), *self._cluster.access]
         refusal = ""
 
         def look() -> bool | None:
             nonlocal refusal
-            done = run_command(build, command)
+            done = run_command(build, self._command("promote"))
             refusal = done.stderr
             assert done.returncode == ExitCode.OK or "not ready" in refusal
             return True if done.returncode == ExitCode.OK else None
@@ -72,14 +74,23 @@ class Rollout:
             raise AssertionError(refusal) from error
         stop_replicas(self.old)
 
-    def roll_back(self, build: Build) -> None:
-        """Return to the code of version 1 with the command of one build."""
-        service_command(self._cluster, build, "canary", "rollback", SERVICE, *self._states())
+    def roll_back(self, build: Build) -> str:
+        """Return to the code of version 1 with the command of one build; return its error, or nothing."""
+        done = run_command(build, self._command("rollback"))
+        return "" if done.returncode == ExitCode.OK else done.stderr or f"exit code {done.returncode}"
 
-    def _states(self) -> list[str]:
-        return [word for replica in self.new for word in ("--state", str(replica.state))]
+    def upgrade_new(self) -> None:
+        """Restart all replicas of version 2 with the current build."""
+        stop_replicas(self.new)
+        self._builds = [CURRENT] * len(self.new)
+        self.start_new()
+
+    def _command(self, name: str) -> list[str]:
+        states = [word for replica in self.new for word in ("--state", str(replica.state))]
+        return ["service", "canary", name, SERVICE, *states, *self._cluster.access]
 
     def _start(self, first_number: int, machine: str, *options: str) -> list[ReplicaProcess]:
+        """Start a replica of each build, and wait until each is ready. A restarted replica appends to its log."""
         replicas = [
             self._stack.enter_context(
                 start_replica(
@@ -88,8 +99,9 @@ class Rollout:
             )
             for number, build in enumerate(self._builds, first_number)
         ]
+        self._starts[first_number] += 1
         for replica in replicas:
-            replica.wait_for_text("ready: ")
+            replica.wait_for_text(f"(?s)(?:{_STARTED}.*){{{self._starts[first_number]}}}ready: ")
         return replicas
 
 

@@ -29,7 +29,6 @@ from sequencer.object_store import new_key
 def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_restores_the_result(
     tmp_path: Path, latest: Build, monkeypatch: pytest.MonkeyPatch, *, is_promoted_by_release: bool
 ) -> None:
-    promoting, returning = (latest, CURRENT) if is_promoted_by_release else (CURRENT, latest)
     monkeypatch.setenv(KEY_VARIABLE, "" if is_promoted_by_release else new_key())
     books = Books(**unpack(latest, "canary", "observing", tmp_path)["books"])
     # Only processes of the current build write to the store.
@@ -48,11 +47,11 @@ def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_r
         assert "snapshot stored" in store.run_teller(cluster, CURRENT)
         books.pay(cluster)
         cluster.hand_over(1)
-        rollout.promote(promoting)
+        rollout.promote(latest if is_promoted_by_release else CURRENT)
         books.pay(cluster, fee=FEE)
         store.snapshot(cluster, CURRENT)
         cluster.hand_over(2)
-        rollout.roll_back(returning)
+        assert rollout.roll_back(latest) == ""
         books.pay(cluster)
         compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
         store.snapshot(cluster, CURRENT)
@@ -65,7 +64,7 @@ def test_observers_of_the_release_are_promoted_and_rolled_back_and_the_release_r
         store.run_teller(restored, latest)
 
 
-def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted(
+def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted_and_return_after_an_upgrade(
     tmp_path: Path, latest: Build
 ) -> None:
     books = Books()
@@ -89,4 +88,10 @@ def test_canaries_of_both_builds_take_over_from_a_version_that_has_halted(
             replica.kill()
         books.pay(cluster, fee=FEE)
         compare_snapshots(cluster, CURRENT, SERVICE, rollout.new)
+        # A replica of the release cannot check a rollback, so the command of this build asks for its upgrade.
+        assert "restart the replica with this release" in rollout.roll_back(CURRENT)
+        books.pay(cluster, fee=FEE)
+        rollout.upgrade_new()
+        assert rollout.roll_back(CURRENT) == ""
+        books.pay(cluster)
         stop_replicas(rollout.new)

@@ -131,7 +131,7 @@ def fill_store(
         store.snapshot(cluster, released)
         books.pay(cluster, fee=FEE)
         if is_rolled_back:
-            rollout.roll_back(released)
+            assert rollout.roll_back(released) == ""
             books.pay(cluster)
         store.snapshot(cluster, released)
         books.pay(cluster, fee=0 if is_rolled_back else FEE)
