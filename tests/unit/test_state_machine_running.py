@@ -212,7 +212,12 @@ def test_an_old_version_of_a_message_is_upcast() -> None:
 
 @pytest.mark.parametrize(
     ("payload", "version", "reason"),
-    [(b"\xc1", 2, "undecodable"), (b"\x80", 3, "too_new"), (b"\x80", 0, "no_upcaster")],
+    [
+        (b"\xc1", 2, "undecodable"),
+        (msgspec.msgpack.encode(Deposit("??", 1, "")).replace(b"??", b"\xff\xff"), 2, "undecodable"),
+        (b"\x80", 3, "too_new"),
+        (b"\x80", 0, "no_upcaster"),
+    ],
 )
 def test_what_cannot_be_decoded_is_named_and_skipped_or_stops(
     payload: bytes, version: int, reason: str

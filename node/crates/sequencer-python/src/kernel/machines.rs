@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use pyo3::exceptions::{PyException, PyRuntimeError};
+use pyo3::exceptions::{PyException, PyRuntimeError, PyUnicodeDecodeError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
 use sequencer_service::{BadInputReason, Epoch, Head, Outbox, Program, Schema, Timer, Timers, Trouble};
@@ -128,7 +128,10 @@ impl Machines {
             &older
         };
         decode.call1((PyBytes::new(py, payload),)).map_err(|error| {
-            if error.is_instance(py, self.undecodable.bind(py)) {
+            // msgspec reports text that is not UTF-8 with the interpreter's own exception.
+            if error.is_instance(py, self.undecodable.bind(py))
+                || error.is_instance_of::<PyUnicodeDecodeError>(py)
+            {
                 Trouble::BadInput(BadInputReason::Undecodable, error.value(py).to_string())
             } else {
                 Trouble::Failed(error)
