@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from dev_cluster import wait_for
+from dev_cluster import sequencer, wait_for
 from fake_node import CLUSTER, DATA, FakeNode
 from prometheus_client import CollectorRegistry
 from sequencer._probes import serve_probes
@@ -101,6 +101,18 @@ def test_a_node_neither_starts_with_it_nor_takes_it_as_a_renewal(tmp_path, caplo
     CA.write(tmp_path, "members.main")
     access.refresh(applied.append)
     assert len(applied) == 1
+
+
+def test_a_refused_node_has_not_initialised_its_directory(tmp_path):
+    tls = CA.write(tmp_path / "members", "members.main", end=-DAY / 2)
+    (tmp_path / "node.toml").write_text(
+        f'cluster = "{CLUSTER}"\nnode = 1\ndata = "{DATA[0]}"\nfounders = [{{id = 1, data = "{DATA[0]}"}}]\n'
+        f'directory = "data"\nlisten = "127.0.0.1:0"\nadmin = ""\ntls_directory = "{tls}"\n',
+        encoding="utf-8",
+    )
+    done = sequencer("node", "--init", "--stop-with-stdin", "--config", str(tmp_path / "node.toml"))
+    assert (done.returncode, "expired" in done.stderr) == (ExitCode.CONFIGURATION, True)
+    assert not (tmp_path / "data").exists()
 
 
 @pytest.mark.parametrize(("issuer", "fields", "why"), FLAWS_OF_ALL)

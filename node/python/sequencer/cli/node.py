@@ -89,13 +89,17 @@ def node(
     # Import the admin endpoint's libraries only here: they load slowly, and other commands do not need them.
     from sequencer.node.process import NodeEndedError, run_node
 
-    if init and restore is not None:
-        _restore(settings, restore, restore_from, stores or [], is_replacement=replace, ignored=ignored or [])
-    elif init:
-        init_node(settings)
+    def prepare() -> None:
+        if init and restore is not None:
+            _restore(
+                settings, restore, restore_from, stores or [], is_replacement=replace, ignored=ignored or []
+            )
+        elif init:
+            init_node(settings)
+
     try:
         stdin = sys.stdin.fileno() if stop_with_stdin else None
-        run_node(settings, stop_at_end_of=stdin, lifeline=lifeline)
+        run_node(settings, stop_at_end_of=stdin, lifeline=lifeline, prepare=prepare)
     except NodeEndedError as error:
         raise FailedError(f"The node stopped unexpectedly: {error}") from error
 
