@@ -116,6 +116,15 @@ def with_lost_member() -> World:
     return world
 
 
+def with_lost_disk() -> World:
+    world = World(spec())
+    settle(world)
+    world.without_data.add(1)
+    world.step()
+    world.owner = replaced(1)
+    return world
+
+
 def rolled() -> World:
     world = World(spec())
     settle(world)
@@ -133,8 +142,8 @@ def deleted() -> World:
 
 @pytest.mark.parametrize(
     "begin",
-    [lambda: World(spec()), rolled, deleted, scaled_up, scaled_down, with_lost_member],
-    ids=["apply", "roll", "delete", "up", "down", "replace"],
+    [lambda: World(spec()), rolled, deleted, scaled_up, scaled_down, with_lost_member, with_lost_disk],
+    ids=["apply", "roll", "delete", "up", "down", "replace", "replace in place"],
 )
 def test_a_cut_after_every_action(begin: Any) -> None:  # returns a World
     """Interrupt the operator once, after each of its actions from start to end."""

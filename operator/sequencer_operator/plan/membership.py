@@ -13,7 +13,7 @@ what shall be; each step compares it with the membership that the leader reports
 If no Kubernetes node is free, a member that does not run leaves first, and the new one then takes its node: both need
 the same ports. The healthy members stay the same meanwhile, and a majority of the voters.
 
-The cluster itself refuses a change that would leave it without a majority of live voters.
+A removal waits while it would leave no majority of live voters. The cluster itself refuses such a change, too.
 """
 
 import uuid
@@ -28,6 +28,7 @@ from sequencer_operator.plan.actions import (
     Reason,
     TransferLeadership,
 )
+from sequencer_operator.plan.cluster_objects import quorum
 from sequencer_operator.plan.conditions import PLACED
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
 from sequencer_operator.plan.health import Health, judge_health, roster
@@ -159,7 +160,10 @@ def plan_membership(facts: ClusterFacts, identity: Identity, health: Health) -> 
                 else [DeleteObject(kind="StatefulSet", name=name, uid=held.uid, reason=Reason.UNUSED)]
             )
         if member.id != health.leader:
-            return [_change(MemberChange.REMOVE, health.leader, member)]
+            # Another member may have failed since this one was chosen.
+            rest = health.voters - {member.id}
+            has_majority = len(rest & facts.nodes.keys()) >= quorum(len(rest))
+            return [_change(MemberChange.REMOVE, health.leader, member)] if has_majority else []
         others = health.successors(member.id)
         return [TransferLeadership(leader=member.id, to=min(others), reason=Reason.CHANGED)] if others else []
     return []

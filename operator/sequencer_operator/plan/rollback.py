@@ -173,12 +173,14 @@ def _judge_reports(active: ServiceFacts, log: LoggedService) -> _Verdict:
     if len(checks) < max(active.spec.replicas, len(active.pods), 1):
         silent = ", ".join(pod.name for pod in active.pods if pod.name not in checks) or "pods are missing"
         return _Verdict("Checking", f"Not all replicas run and have read the log: {silent}.")
-    current = {pod: one for pod, one in checks.items() if one is not None}
-    for pod, check in current.items():
+    current = {replica: one for replica, one in checks.items() if one is not None}
+    for replica, check in current.items():
         if check.epoch == log.epoch and check.is_final:
             return _Verdict("Refused", f"There is no way back: {'; '.join(check.unmet)}. {_FORWARD}")
         if check.epoch != log.epoch or check.unmet:
-            return _Verdict("Checking", f"{pod}: {'; '.join(check.unmet) or 'it has checked another epoch'}.")
+            return _Verdict(
+                "Checking", f"{replica}: {'; '.join(check.unmet) or 'it has checked another epoch'}."
+            )
     targets = {check.to for check in current.values()}
     carried = [one.version for one in active.lane.previous]
     if options.unchecked_to is not None:

@@ -137,6 +137,17 @@ def test_a_replacement_that_cannot_begin_does_not_block_scaling() -> None:
     assert world.status.ready == "1/1"
 
 
+def test_a_member_does_not_leave_if_another_one_has_failed_since_it_was_chosen() -> None:
+    world = made(3)
+    world.spec = spec(replicas=1)
+    record, *_ = world.plan()
+    world.do(record)
+    world.down.add("kube-2")
+    assert run(world, 5) == []
+    world.down.clear()
+    assert run(world, 5)[0] == "Remove member 3"
+
+
 def test_while_a_member_joins_no_other_one_is_restarted() -> None:
     world = made(5)
     world.spec = spec(replicas=5, restart="again")
