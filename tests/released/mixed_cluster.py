@@ -145,7 +145,10 @@ def run(build: Build, *arguments: str | Path) -> str:
 def running(build: Build, log: Path, *arguments: str) -> Iterator[None]:
     """Run a command for the duration of the body. After a failure, the error includes the command's output."""
     command = [str(build.python), "-m", "sequencer.cli", *arguments]
-    with log.open("ab") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+    with (
+        log.open("ab") as output,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=output) as process,
+    ):
         try:
             yield
         except BaseException as error:

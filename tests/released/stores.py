@@ -42,7 +42,15 @@ class Store:
     def copying(self, cluster: MixedCluster, build: Build) -> Iterator[None]:
         """Run `sequencer backup log` during the body, and then until the store has the committed log."""
         metrics = f"127.0.0.1:{free_ports(1)[0]}"
-        options = ("--delay", "0.5", "--metrics", metrics, *cluster.access, *cluster.admin_access)
+        options = (
+            "--stop-with-stdin",
+            "--delay",
+            "0.5",
+            "--metrics",
+            metrics,
+            *cluster.access,
+            *cluster.admin_access,
+        )
         with running(build, cluster.directory / "copy.log", "backup", "log", *options, *self.option):
             yield
             end = cluster.wait_until_all_agree()

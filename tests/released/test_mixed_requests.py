@@ -78,6 +78,8 @@ def test_top_serves_the_metrics_of_the_latest_release(cluster: MixedCluster, lat
         options = (
             "--listen",
             address,
+            "--count",
+            "600",
             "--every",
             "0.1",
             "-o",
