@@ -5,6 +5,7 @@ from fake_node import CLUSTER, DATA
 from sequencer.cli.admin_client import AdminClient, read_token
 from sequencer.cli.connection import read_secret
 from sequencer.cli.exits import FailedError
+from sequencer.cli.typed_messages import _project_types
 from sequencer.errors import ConfigError
 from sequencer.node.access import parse_rules
 from sequencer.node.config_file import parse_config, read_config
@@ -65,3 +66,10 @@ def test_a_huge_file_is_refused(tmp_path, read):
 def test_a_wrong_admin_address_is_refused(address):
     with pytest.raises(FailedError, match="not the address of an admin endpoint"):
         AdminClient(address)
+
+
+def test_a_project_file_that_is_nested_too_deeply_is_refused(tmp_path, monkeypatch):
+    (tmp_path / "pyproject.toml").write_text("a = " + "[" * 5000 + "]" * 5000, encoding="utf-8")
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ConfigError, match="nested more than 100 levels"):
+        _project_types()

@@ -13,6 +13,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._stop_requests import hangup_signals
 from sequencer.cli.admin_client import AdminClient
 from sequencer.cli.examples import run_example
 from sequencer.cli.exits import FailedError
@@ -329,9 +330,9 @@ def _sole(directory: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _stopping() -> Iterator[threading.Event]:
-    """Convert SIGINT and SIGTERM to an event, so that the nodes are always stopped in an orderly way."""
+    """Convert the signals that stop a process to an event, so that the nodes are always stopped in an orderly way."""
     event = threading.Event()
-    taken = (signal.SIGINT, signal.SIGTERM)
+    taken = (signal.SIGINT, signal.SIGTERM, *hangup_signals())
     before = [signal.signal(number, lambda *_: event.set()) for number in taken]
     try:
         yield event

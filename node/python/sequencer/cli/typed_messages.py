@@ -3,14 +3,13 @@
 The functions import the SDK when they need it, because it loads slowly.
 """
 
-import tomllib
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
 
-from sequencer._text_files import EncodingError, read_text_file
+from sequencer._text_files import parse_toml, read_text_file
 from sequencer.cli.exits import FailedError
 from sequencer.cli.output import print_note
 from sequencer.errors import ConfigError
@@ -81,17 +80,11 @@ def load_message_class(name: str) -> type[msgspec.Struct]:
 
 def _project_types() -> list[str]:
     try:
-        settings = tomllib.loads(read_text_file(_PROJECT))
+        settings = parse_toml(read_text_file(_PROJECT))
         return msgspec.convert(settings.get("tool", {}).get("sequencer", {}).get("types", []), list[str])
     except FileNotFoundError:
         return []
-    except (
-        OSError,
-        EncodingError,
-        AttributeError,
-        tomllib.TOMLDecodeError,
-        msgspec.ValidationError,
-    ) as error:
+    except (OSError, ValueError, AttributeError, msgspec.ValidationError) as error:
         raise ConfigError(
             f"tool.sequencer.types in {_PROJECT} cannot be read: {error}.", path="types"
         ) from error
