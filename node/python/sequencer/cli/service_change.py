@@ -1,5 +1,6 @@
 """`sequencer service promote|rollback|cancel|take-over|skip|snapshot|delete`: an operator changes a service."""
 
+import contextlib
 import time
 from typing import Annotated, Any
 
@@ -14,7 +15,7 @@ from sequencer.cli.service_target import (
     ServiceTarget,
 )
 from sequencer.cli.store_option import StoresOption
-from sequencer.errors import SubscriptionEndedError, UnavailableError
+from sequencer.errors import RetryableError, SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position
 
 AtOption = Annotated[
@@ -32,6 +33,7 @@ WaitOption = Annotated[
 
 
 _LOOK_EVERY_S = 0.2
+_BEYOND_ANY_LOG = 1 << 63
 
 _TAKE_OVER_HINTS = {
     "no_switch": "No replicas of another version wait for the end of this epoch. Promote a version first with "
@@ -174,7 +176,7 @@ def skip(
             "name the service once, and then the position: `sequencer service skip ledger 1136`."
         )
     position, target = int(last), access.target(names[0] if names else name)
-    _check_frame(target, position)
+    _check_frame(target, position, output)
     done = target.send(FrameKind.SKIP, b"", output, cause=position)
     if output is Output.JSON:
         print_json(done)
@@ -182,12 +184,16 @@ def skip(
         print_text(f"Replicas of {target.name} skip the message at {position} if they fail at it.")
 
 
-def _check_frame(target: ServiceTarget, position: int) -> None:
+def _check_frame(target: ServiceTarget, position: int, output: Output) -> None:
     """Refuse a position at which no frame begins. Replicas may still read a trimmed part from a store."""
     try:
         next(target.read_to_end(position))
     except SubscriptionEndedError as error:
         if error.reason == "no_such_position":
+            # A wrong name or a missing permission is the more useful error. The leader checks both, and then refuses a
+            # skip beyond its log.
+            with contextlib.suppress(RetryableError):
+                target.send(FrameKind.SKIP, b"", output, cause=_BEYOND_ANY_LOG)
             raise FailedError(
                 f"No message begins at position {position}. `sequencer service status` shows where {target.name} has "
                 "halted."
