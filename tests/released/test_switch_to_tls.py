@@ -71,6 +71,6 @@ def test_members_switch_first_and_programs_when_the_administrator_says_so(
         cluster.start(1, 2, 3)
         cluster.wait_until_all_agree()
         assert run_command(released, publish).returncode == 0
-        allow("")
+        allow("[identities]")
         cluster.wait_for_log(3, certificates.digest)
         assert "requires TLS" in run_command(released, publish).stderr
