@@ -68,7 +68,7 @@ def judge_canary(facts: ServiceFacts) -> CanaryStatus | None:
             0, f"version {log.version} has stopped at position {log.halt.position}: see condition Ready"
         )
     phase: Phase = "Comparing"
-    if any(report.state == "failed" for report in reports):
+    if log.halt is not None or any(report.state == "failed" for report in reports):
         phase = "Failed"
     elif len(reports) < max(facts.spec.replicas, 1):
         phase = "Starting"
@@ -166,7 +166,7 @@ def canary_claims(facts: ServiceFacts) -> list[Claim]:
     if facts.log is not None and facts.log.is_switching:
         text = (
             f"The log has a switch to another version, which answers once version {facts.log.version} has sent its "
-            f"last output. If its replicas cannot do that, use `{service_command(facts, 'take-over')}`."
+            "last output. If this lasts, its replicas do not run: see condition Ready."
         )
         return [Claim("Canary", True, "Switching", text)]
     canary = judge_canary(facts)
@@ -205,16 +205,17 @@ def _problem(facts: ServiceFacts) -> tuple[str, str] | None:
     if active is None:
         text = (
             f"The log names version {log.runner} as the active one, and it has no replicas, so nothing answers. Delete "
-            f"this resource, and apply it with the image and the spec.version of version {log.runner}."
+            f"this resource, and apply it with the image and the spec.version of version {log.runner}. If that version "
+            "has continued another one, it needs a stored snapshot: see Known risks in docs/guides/kubernetes.md first."
         )
         return ("NoReplicas", text) if lacks_replicas(facts) else None
     failed = next((one for one in active.reports if one is not None and one.state == "failed"), None)
     running = {one.version for one in facts.others} | ({version} if facts.set is not None else set())
     if failed is not None and any(one.version in running for one in active.lane.previous):
         return "PromotionFailed", (
-            f"Version {log.runner} was promoted, but cannot continue the state: {'; '.join(failed.unmet)[:800]}. The "
-            f"previous version still has it. Return with `{service_command(facts, 'rollback', '--wait', '0')}`, and "
-            f"then `{service_command(facts, 'take-over')}`."
+            f"Version {log.runner} was promoted, but has stopped: {'; '.join(failed.unmet)[:800]}. The previous "
+            "version still has the state from before the promotion. If the new one has answered nothing, return with "
+            f"`{service_command(facts, 'rollback', '--wait', '0')}`, and then `{service_command(facts, 'take-over')}`."
         )
     if not _is_too_low(facts) or log.version == version:
         return None

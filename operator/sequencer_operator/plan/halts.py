@@ -10,6 +10,8 @@ from sequencer_operator.plan.names import member_name
 from sequencer_operator.plan.node_config import SECRETS_PATH
 
 _ERROR_MAX: Final = 500
+_NO_SKIP: Final = "a skip does not help"
+"""Beginning of the error of a replica that a skip would not get going."""
 
 
 def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
@@ -30,12 +32,13 @@ def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
 
 
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
-    """Return position and error of a halt, and both ways out, as sentences."""
+    """Return position and error of a halt, and the ways out, as sentences."""
     assert facts.log is not None  # noqa: S101  # it has the halt
     runner = facts.log.runner
     version = "keep spec.version" if runner == facts.spec.version else f"set spec.version back to {runner}"
+    skip = f", or skip the message with `{service_command(facts, 'skip', str(halt.position))}`"
     return (
         f"Version {facts.log.version} has stopped at the message at position {halt.position}: "
-        f"{halt.error[:_ERROR_MAX].rstrip('.')}. Set spec.image to corrected code and {version}, or skip the message "
-        f"with `{service_command(facts, 'skip', str(halt.position))}`."
+        f"{halt.error[:_ERROR_MAX].rstrip('.')}. Set spec.image to corrected code and {version}"
+        f"{'' if halt.error.startswith(_NO_SKIP) else skip}."
     )

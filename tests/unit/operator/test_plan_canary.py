@@ -24,6 +24,7 @@ from operator_versions import (
     switches,
     trying,
 )
+from sequencer.service.bodies import NO_SKIP
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.service import (
     Approval,
@@ -190,6 +191,14 @@ def test_a_halt_is_reported_with_position_and_error_and_prevents_a_promotion(is_
     assert "set spec.version back to 1" in ready.message
     assert condition(facts, "Available").status == str(not is_halted)
     assert switches(facts) == []
+
+
+@pytest.mark.parametrize(
+    ("error", "helps"), [("KeyError", True), (f"{NO_SKIP}: the migration failed", False)]
+)
+def test_a_skip_is_advised_unless_the_replica_says_that_it_cannot_help(error, helps):
+    facts = among(2, TWO, log=replace(SECOND, halt=Halt(position=80, error=error)))
+    assert ("service skip till 80" in condition(facts, "Ready").message) == helps
 
 
 def test_a_lower_version_is_refused_with_a_way_out() -> None:

@@ -301,9 +301,12 @@ def _check_promotable(name: str, found: _Service) -> None:
     Raises:
         FailedError: The reason, and the next step.
     """
-    for kind, reason in (("Canary", "PromotionFailed"), ("Ready", "Stopped"), ("Canary", "Failed")):
-        if (told := found.condition(kind))["reason"] == reason:
-            raise FailedError(f"The new version of {name} cannot answer. {told['message']}")
+    ready, told = found.condition("Ready"), found.condition("Canary")
+    # `Ready` becomes true only some seconds after a recovery, so a new version that is on trial decides alone.
+    has_stopped = ready["reason"] == "Stopped" and (told["reason"] == "Failed" or not found.part("canary"))
+    if has_stopped or told["reason"] in {"Failed", "PromotionFailed"}:
+        why = ready if has_stopped and told["reason"] != "PromotionFailed" else told
+        raise FailedError(f"The new version of {name} cannot answer. {why['message']}")
 
 
 def _code_of(kubectl: Kubectl, name: str, version: int | None) -> dict[str, Any]:
