@@ -42,7 +42,7 @@ def measure(directory: Path, messages: int, rounds: int) -> Iterator[dict[str, A
         return kernel.divergence is None
 
     def verify() -> bool:
-        walk = files.walk_from_segment(None)
+        walk = files.walk_from_segment(files.start)
         list(files.skip_valid(walk))
         return walk.position >= survey.end
 
