@@ -155,6 +155,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
 		cargo run --features mutations $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire -p sequencer-protocol --test 'fuzz_*'
+	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \
 		PYTHONPATH=examples/exchange $(BIN)/python -m exchange.run --orders 200000 --rate 4000 --kills 8 --seed "$$seed" || exit 1; done

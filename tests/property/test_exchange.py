@@ -80,6 +80,9 @@ changes = st.one_of(
     st.builds(CancelOrder, accounts, numbers),
     st.builds(ReplaceOrder, accounts, numbers, quantities, prices),
 )
+fewer = settings(max_examples=settings().max_examples // 4)
+"""An example is a whole day of trading."""
+
 steps = st.lists(st.one_of(orders, orders, orders, markets, changes, changes, wrong), max_size=60)
 
 
@@ -117,6 +120,7 @@ def run(commands: Sequence[Command]) -> Exchange:
     return exchange
 
 
+@fewer
 @given(steps)
 def test_no_money_and_no_lots_are_made_or_lost(commands: Sequence[Command]) -> None:
     exchange = run(commands)
@@ -137,6 +141,7 @@ def test_no_money_and_no_lots_are_made_or_lost(commands: Sequence[Command]) -> N
     assert found == balances_of(frame.message for frame in exchange.log.frames)
 
 
+@fewer
 @given(steps)
 def test_what_is_held_is_what_open_orders_need(commands: Sequence[Command]) -> None:
     exchange = run(commands)
@@ -158,6 +163,7 @@ def test_what_is_held_is_what_open_orders_need(commands: Sequence[Command]) -> N
             assert position.held == held[number, key]
 
 
+@fewer
 @given(steps)
 def test_books_are_never_crossed_and_hold_what_their_orders_have_left(commands: Sequence[Command]) -> None:
     exchange = Exchange()
@@ -183,6 +189,7 @@ def test_books_are_never_crossed_and_hold_what_their_orders_have_left(commands: 
     assert resting == len(matching.orders)
 
 
+@fewer
 @given(steps)
 def test_matching_says_what_a_slow_twin_says(commands: Sequence[Command]) -> None:
     exchange, twin = run(commands), ListBook()
@@ -197,6 +204,7 @@ def test_matching_says_what_a_slow_twin_says(commands: Sequence[Command]) -> Non
     assert {key: (it.price, it.leaves) for key, it in orders.items()} == resting
 
 
+@fewer
 @given(steps)
 def test_every_command_is_answered_and_every_order_ends_in_a_known_state(commands: Sequence[Command]) -> None:
     exchange = run(commands)
@@ -218,6 +226,7 @@ def test_every_command_is_answered_and_every_order_ends_in_a_known_state(command
     assert still_open == exchange.matching.machine(Matching).orders.keys()
 
 
+@fewer
 @given(steps, changes)
 def test_cancel_and_replace_change_no_order_but_their_own(
     commands: Sequence[Command], change: CancelOrder | ReplaceOrder
@@ -237,7 +246,7 @@ def test_cancel_and_replace_change_no_order_but_their_own(
             assert after[key] == order
 
 
-@settings(max_examples=60)
+@fewer
 @given(steps, st.lists(st.tuples(st.integers(0, 60), st.booleans()), max_size=4))
 def test_restarts_from_snapshots_change_nothing(
     commands: Sequence[Command], restarts: Sequence[tuple[int, bool]]

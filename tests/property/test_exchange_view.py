@@ -27,7 +27,7 @@ from exchange.risk import Risk
 from exchange.ws.client import Market
 from exchange.ws.protocol import Execution, Level, Snapshot, Trade
 from exchange.ws.view import INCREMENTS_MAX, View, new_view
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from sequencer.gateway import LogMessage
 from sequencer.testing import MemoryLog
@@ -67,6 +67,8 @@ changes = st.one_of(
     st.builds(ReplaceOrder, accounts, numbers, quantities, prices, st.one_of(st.just(0), keys)),
 )
 steps = st.lists(st.one_of(limits, limits, limits, markets, changes), max_size=60)
+fewer = settings(max_examples=settings().max_examples // 4)
+"""An example is a whole day of trading."""
 
 
 def run(commands: Sequence[Command]) -> tuple[MemoryLog, Matching]:
@@ -118,6 +120,7 @@ def fold(view: View, frames: Sequence[LoggedFrame], listener: Listener) -> View:
     return view
 
 
+@fewer
 @given(steps)
 def test_the_books_are_those_of_matching_and_a_client_who_follows_has_them_too(
     commands: Sequence[Command],
@@ -145,6 +148,7 @@ def test_the_books_are_those_of_matching_and_a_client_who_follows_has_them_too(
     assert sum(isinstance(it, Trade) for one in listener.increments.values() for it in one) == matching.trades
 
 
+@fewer
 @given(steps)
 def test_executions_are_numbered_and_each_key_is_decided_once(commands: Sequence[Command]) -> None:
     log, _ = run(commands)
@@ -169,6 +173,7 @@ def test_executions_are_numbered_and_each_key_is_decided_once(commands: Sequence
     assert told + view.accounts.repeated == sent.total()
 
 
+@fewer
 @given(steps, st.data())
 def test_a_snapshot_changes_nothing(commands: Sequence[Command], data: st.DataObject) -> None:
     log, _ = run(commands)
@@ -181,6 +186,7 @@ def test_a_snapshot_changes_nothing(commands: Sequence[Command], data: st.DataOb
     assert (halves.executions, halves.increments) == (whole.executions, whole.increments)
 
 
+@fewer
 @given(steps, st.integers(1, 5), st.integers(0, 40))
 def test_whoever_comes_back_is_sent_what_follows_or_a_snapshot(
     commands: Sequence[Command], kept: int, after: int

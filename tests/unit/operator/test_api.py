@@ -131,8 +131,9 @@ def sentences() -> set[str]:
 
 def test_every_invalid_resource_has_its_sentence() -> None:
     assert len(TABLE) >= 20
+    of_rules = sentences()
     for case in TABLE:
-        known = any(case["says"] in sentence for sentence in sentences())
+        known = any(case["says"] in sentence for sentence in of_rules)
         assert known or SCHEMA_WORDS.search(case["says"]), case["what"]
 
 

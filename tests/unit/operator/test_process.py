@@ -10,7 +10,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from operator_stage import LEASE_S, Stage, free_port, run, until
+from operator_stage import LEASE_S, WAIT_S, Stage, free_port, run, until
 
 
 def has_ipv6() -> bool:
@@ -52,17 +52,17 @@ def test_a_cluster_and_its_service_are_made_and_then_nothing_is_written(tmp_path
         assert ("main", "Ready is True") in names
 
         await until(lambda: stage.kube.quiet_s() > 2.0, "it writes no more")
-        writes, before = (
-            stage.kube.writes.total(),
-            await operator.metric("sequencer_operator_reconciles_total"),
-        )
-        for _ in range(3):
+        writes = stage.kube.writes.total()
+        for look in range(3):
+            before = await operator.metric("sequencer_operator_reconciles_total")
             # An irrelevant change wakes the loops.
             pod = stage.kube.get("pods", "main-2-0")
-            stage.kube.put("pods", {**pod, "metadata": {**pod["metadata"], "annotations": {"looked": "at"}}})
-            await asyncio.sleep(0.3)
-        looks = await operator.metric("sequencer_operator_reconciles_total") - before
-        assert looks >= 3
+            stage.kube.put(
+                "pods", {**pod, "metadata": {**pod["metadata"], "annotations": {"look": str(look)}}}
+            )
+            async with asyncio.timeout(WAIT_S):
+                while await operator.metric("sequencer_operator_reconciles_total") == before:  # noqa: ASYNC110
+                    await asyncio.sleep(0.02)
         assert stage.kube.writes.total() == writes
         assert "acting" in await operator.get("/healthz")
         assert await operator.stop() == 0
