@@ -125,6 +125,14 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         "backup", "drill", "service_machines:Next", "--name", "both", "--store", store, *CONTINUED
     )
     assert "All equal" in drill.stdout, drill.stderr
+    # Before the rollback, a drill without --version would test code that no longer answers.
+    LogArchive(ObjectStore(f"{store}-early"), cluster=cluster.name).save(
+        cluster.read_from_disk(1, back["start"]), Position(0), Term(0)
+    )
+    drill = sequencer(
+        "backup", "drill", "service_machines:Echo", "--name", "both", "--store", f"{store}-early"
+    )
+    assert (drill.returncode, "no longer active" in drill.stderr) == (ExitCode.FAILED, True), drill
 
 
 def test_a_version_that_answers_differently_is_shown_and_not_promoted(cluster: Cluster) -> None:

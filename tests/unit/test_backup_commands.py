@@ -1,20 +1,22 @@
 """`sequencer backup` on stores that are damaged, mistyped or read-only, and on directories with files of the user.
 
-The commands run in this process. The stores are directories.
+The commands run in this process, except for founders. The stores are directories.
 """
 
 import json
 import re
 import shutil
+from uuid import uuid4
 
 import pytest
+from dev_cluster import sequencer
 from sequencer.cli import backup_restore, local_setup
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import Wishes, prepare
+from sequencer.cli.local_setup import Wishes, free_ports, prepare
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
 from sequencer.object_store import ObjectStore, new_key
-from stored_log import OLD, StoredLog, damage
+from stored_log import NEW, OLD, PARTS, StoredLog, damage
 
 
 @pytest.fixture
@@ -173,3 +175,56 @@ def test_fetch_overwrites_nothing_leaves_no_half_log_and_names_a_gap(backup, sto
     stored.path(2).unlink()
     code, said = backup("fetch", "--into", "log")
     assert (code, "is left out" in said) == (ExitCode.OK, True)
+
+
+def test_deleting_a_damaged_snapshot_keeps_its_intact_copy(backup, stored, tmp_path):
+    manifest = stored.save_snapshot(4)
+    shutil.copytree(stored.directory, tmp_path / "second")
+    damage(next(manifest.with_suffix("").iterdir()))
+    both = ("--store", tmp_path / "second")
+    code, said = backup("delete", "bank", stored.at[4], *both)
+    assert (code, "repeat the command" in said) == (ExitCode.OK, True)
+    assert backup("verify", *both)[1].endswith("Intact snapshots: 1. Restorable logs: 2.\n")
+    assert backup("delete", "bank", stored.at[4], *both)[0] == ExitCode.OK
+    assert not list(tmp_path.rglob("*.data"))
+
+
+def test_a_snapshot_behind_the_stored_log_shows_that_its_end_is_missing(backup, stored, caplog):
+    stored.save_snapshot(PARTS)
+    assert "went on" not in backup("verify")[1]
+    stored.path(PARTS - 1).unlink()
+    warning = f"went on at least to {stored.log.end}"
+    assert warning in backup("verify")[1]
+    assert restore(backup, "new")[0] == ExitCode.OK
+    assert warning in caplog.records[-1].facts["why"]
+
+
+def test_a_restored_cluster_finds_its_store_from_any_directory(backup, stored, tmp_path, monkeypatch):
+    assert run(["backup", "restore", "--into", "new", "--nodes", "1", "--store", "store"]) == ExitCode.OK
+    monkeypatch.chdir(tmp_path / "new")
+    assert run(["backup", "verify", "--dir", "."]) == ExitCode.OK
+
+
+def found(tmp_path, directory, *options):
+    """Run a founder that must end before it serves, and return the finished process."""
+    (listen, admin), data = free_ports(2), uuid4()
+    config = tmp_path / "node.toml"
+    config.write_text(
+        f'cluster="{NEW}"\nnode=1\ndata="{data}"\ndirectory="{directory}"\ninsecure=true\n'
+        f'listen="127.0.0.1:{listen}"\nadmin="127.0.0.1:{admin}"\nfounders=[{{id=1,data="{data}"}}]\n'
+    )
+    return sequencer("node", "--config", str(config), "--init", "--stop-with-stdin", *options)
+
+
+def test_a_founder_that_lacks_the_point_to_restore_does_not_begin_empty(stored, tmp_path):
+    done = found(tmp_path, "data", "--restore-from", OLD, "--store", stored.url)
+    assert (done.returncode, "--restore latest" in done.stderr) == (ExitCode.CONFIGURATION, True)
+    assert not (tmp_path / "data").exists()
+
+
+def test_a_founder_without_a_usable_directory_closes_nothing(stored, tmp_path):
+    (tmp_path / "file").touch()
+    before = stored.files()
+    done = found(tmp_path, "file/data", "--restore", "latest", "--replace", "--store", stored.url)
+    assert done.returncode != ExitCode.OK
+    assert stored.files() == before

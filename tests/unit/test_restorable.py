@@ -21,7 +21,7 @@ from sequencer.backup import (
     write_time,
 )
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnavailableError
-from sequencer.object_store import ObjectStore
+from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import Position, service_id
 from stored_log import NEW, OLD, PARTS, StoredLog, damage
 
@@ -221,3 +221,29 @@ def test_a_summary_names_the_ranges_on_both_sides_of_a_gap(stored):
     found = summarize(stored.archive)
     assert [one.end for one in found.ranges] == [stored.at[2], stored.log.end]
     assert (found.start, found.end) == (stored.at[4], found.log_end)
+
+
+def test_a_replacement_that_the_second_store_refuses_closes_nothing(stored, tmp_path):
+    second = StoredLog(tmp_path / "second")
+    restore_cluster([second.store], cluster=NEW, is_replacement=True)
+    before = stored.files()
+    with pytest.raises(ConfigError, match=f"{NEW} has already replaced"):
+        restore_cluster([stored.store, second.store], cluster=str(uuid4()), is_replacement=True)
+    assert stored.files() == before
+
+
+def test_a_service_needs_the_key_of_its_newest_snapshot(stored, monkeypatch):
+    stored.save_snapshot(2)
+    with monkeypatch.context() as patch:
+        patch.setenv("SEQUENCER_STORE_KEY", new_key())
+        stored.store = ObjectStore(stored.url)
+        stored.save_snapshot(4)
+    stored.store = ObjectStore(stored.url)
+    with pytest.raises(ConfigError, match=r"service bank would not start.* is encrypted with the key"):
+        restore_cluster([stored.store], cluster=NEW)
+    with pytest.raises(ConfigError, match="is encrypted with the key"):
+        StoredCluster([stored.store], OLD).obstacle(stored.state(PARTS))
+    assert reached(stored, LogPoint(position=stored.at[3])) == stored.at[3]
+    restore_cluster([stored.store], cluster=NEW, ignored=["bank"])
+    stored.save_snapshot(5)
+    assert reached(stored, LogPoint()) == stored.log.end

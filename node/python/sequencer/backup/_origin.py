@@ -97,6 +97,16 @@ def supersede(store: ObjectStore, cluster: str, *, by: str) -> str | None:
     return _successor(store.create(_name(cluster), msgspec.json.encode(_Superseded(superseded_by=by))))
 
 
+def successor_of(store: ObjectStore, cluster: str, *, by: str) -> str | None:
+    """Return what `supersede` would return, and change nothing.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not return the object.
+    """
+    data = store.read(_name(cluster))
+    return by if data is None else _successor(data)
+
+
 def _successor(data: bytes) -> str | None:
     with suppress(msgspec.DecodeError):
         return msgspec.json.decode(data, type=_Superseded).superseded_by

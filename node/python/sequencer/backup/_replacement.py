@@ -11,12 +11,13 @@ Invariant: of all clusters that replace one ancestor in a store, at most one get
 first that tried. If its restore is unfinished, the next one supersedes it (see `_origin`), and so on.
 """
 
+from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final
 
 import msgspec
 
-from sequencer.backup._origin import supersede
+from sequencer.backup._origin import successor_of, supersede
 from sequencer.errors import ConfigError, CorruptionError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -37,6 +38,12 @@ def _name(cluster: str) -> str:
     return f"clusters/{cluster}/replaced.json"
 
 
+def check_replacement(store: ObjectStore, cluster: str, *, by: str) -> None:
+    """Raise what `replace_cluster` would raise because of an earlier replacement, and change nothing."""
+    holder = replacement_of(store, cluster) or by
+    _take_over(cluster, holder, by, lambda one: successor_of(store, one, by=by))
+
+
 def replace_cluster(store: ObjectStore, cluster: str, *, by: str) -> None:
     """Record that another cluster replaces this one. Repeating it changes nothing.
 
@@ -47,10 +54,15 @@ def replace_cluster(store: ObjectStore, cluster: str, *, by: str) -> None:
     """
     wanted = msgspec.json.encode(_Replacement(by=by, at=datetime.now(UTC)))
     holder = _decode(store.create(_name(cluster), wanted), store, cluster).by
+    _take_over(cluster, holder, by, lambda one: supersede(store, one, by=by))
+
+
+def _take_over(cluster: str, holder: str, by: str, next_of: Callable[[str], str | None]) -> None:
+    """Follow the unfinished replacements from the first one up to `by`."""
     seen = set[str]()
     while holder != by:
         seen.add(holder)
-        successor = supersede(store, holder, by=by)
+        successor = next_of(holder)
         if successor is None or successor in seen:
             raise ConfigError(
                 f"Cluster {holder} has already replaced cluster {cluster}. Restore that one. If it has never run, "

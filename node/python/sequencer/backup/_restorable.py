@@ -139,6 +139,7 @@ class StoredCluster:
             raise self._outside("The stored log begins after that point.")
         if point.time_ns is not None and not is_at_time:
             raise self._outside("The stored log ends before that time; `latest` restores all of it.")
+        self._check_keys(state)
         starts = self._starts(state, state.position, reads_all=reads_all)
         if (why := self._stranded(starts, state.position)) is not None:
             raise StorageError(f"{why} {self._advice()}")
@@ -159,7 +160,22 @@ class StoredCluster:
         newest = newest_state(self._stores, self._cluster, LogPoint(position=state.position))
         if (reach := self._reach(newest.position)) < state.position or state.position > self.end:
             return self._gap(min(reach, self.end))
+        self._check_keys(state)
         return self._stranded(self._starts(state, state.position), state.position) or ""
+
+    def missing_end(self) -> str:
+        """Return what shows that the cluster has committed more log than is stored; empty if nothing does.
+
+        This is no obstacle: a cluster can be lost between a snapshot and the next part of the log.
+        """
+        newest = self._snapshots[0][0] if self._snapshots else None
+        if newest is None or newest.position <= self.end:
+            return ""
+        return (
+            f"The stored log of {self._cluster} ends at {self.end}, but went on at least to {newest.position}, where "
+            f"a snapshot of {newest.name} was stored at {write_time(newest.stored_at)}. A restore lacks the rest. If "
+            "the cluster still runs, check its `sequencer backup log`."
+        )
 
     def ranges(self, upto: Position | None = None) -> list[RestorableRange]:
         """Return the points that can be restored, oldest first. Only the parts at their ends are read.
@@ -230,6 +246,20 @@ class StoredCluster:
                         for one in place.newest(at_most=end):
                             found += [(one, place)] if isinstance(one, StoredSnapshot) else []
         return sorted(found, key=lambda one: one[0].position, reverse=True)
+
+    def _check_keys(self, state: CoreState) -> None:
+        """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one."""
+        for service, name, _ in state.services():
+            for store in () if self._is_ignored(name) else self._stores:
+                found = SnapshotStore(store, cluster=self._cluster, service=service).usable(
+                    at_most=state.position
+                )
+                try:
+                    next((one for one in found if isinstance(one, StoredSnapshot)), None)
+                except ConfigError as error:
+                    raise ConfigError(
+                        f"Replicas of service {name} would not start. {error}", path=error.path
+                    ) from error
 
     def _starts(
         self, state: CoreState, position: Position, *, reads_all: bool = False

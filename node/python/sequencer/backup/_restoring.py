@@ -25,7 +25,7 @@ from sequencer.backup._core_states import CoreStates, StoredState
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._origin import Origin, create_origin, read_origin
 from sequencer.backup._points import LogPoint
-from sequencer.backup._replacement import replace_cluster
+from sequencer.backup._replacement import check_replacement, replace_cluster
 from sequencer.backup._restorable import StoredCluster
 from sequencer.errors import (
     ConfigError,
@@ -87,7 +87,11 @@ def restore_cluster(
             source = source or only_cluster(stores, but=cluster)
             stored = StoredCluster(stores, source, is_ignored=ignored.__contains__)
             state = stored.state_at(point, on_progress, reads_all=reads_all)
+            for store in stores if is_replacement else ():
+                check_replacement(store, source, by=cluster)
             _warn_of_empty_parts(stores, source)
+            if point == LogPoint() and (why := stored.missing_end()):
+                _LOG.warning("the end of the log is missing", extra={"facts": {"why": why}})
         on_checked()
         with _writing():
             if is_replacement:

@@ -266,6 +266,29 @@ class SnapshotStore:
                 deleted.append(position)
         return sorted(deleted)
 
+    def is_stored_at(self, position: Position) -> bool:
+        """Return whether a manifest of this position exists, whether it can be used or not.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not list them.
+        """
+        return any(found == position for found, _ in self._places())
+
+    def is_damaged_at(self, position: Position) -> bool:
+        """Read the snapshots of a position, and return whether one is damaged. A missing key is no damage.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not return them.
+        """
+        try:
+            with suppress(ConfigError, UnsupportedError):
+                for found, version in self._places():
+                    if found == position and (manifest := self._read(position, version)) is not None:
+                        self.verify(manifest)
+        except (CorruptionError, StorageError):
+            return True
+        return False
+
     def delete_at(self, position: Position) -> bool:
         """Delete the snapshots of a position without reading their manifests; return whether there was one.
 

@@ -8,6 +8,7 @@ import typer
 
 from sequencer.cli.backup_stores import cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
+from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
@@ -21,7 +22,10 @@ from sequencer.errors import ConfigError
 def drill(
     machines: MachinesArgument,
     name: Annotated[str, typer.Option("--name", help="Service name.", show_default=False)],
-    version: Annotated[int, typer.Option("--version", help="Service version.", min=1)] = 1,
+    version: Annotated[
+        int | None,
+        typer.Option("--version", help="Service version.", min=1, show_default="1, as long as it is active"),
+    ] = None,
     source: Annotated[
         str | None,
         typer.Option(
@@ -56,6 +60,7 @@ def drill(
     from sequencer.backup import LogPoint, StoredCluster, fetch_log, fetch_older_snapshot, only_cluster
     from sequencer.service import service_id
 
+    tested = version or 1
     places = existing_stores(stores, directory)
     if scratch is not None and not scratch.is_dir():
         raise ConfigError(f"{scratch} is not a directory.", path="--scratch")
@@ -65,23 +70,28 @@ def drill(
             cluster = source or only_cluster(places)
             stored = StoredCluster(places, cluster, is_ignored=lambda other: other != name)
             stored.state_at(LogPoint(), lambda done, whole: show("core", done, whole), reads_all=False)
-            begin = fetch_older_snapshot(places, cluster, state, service=service_id(name), version=version)
+            begin = fetch_older_snapshot(places, cluster, state, service=service_id(name), version=tested)
             found = fetch_log(places, cluster, log, lambda done, whole: show("log", done, whole), since=begin)
         if begin is None and found.start > 0:
             raise ConfigError(
-                f"The stored log begins at {found.start}, and there is no snapshot of version {version} of {name} "
+                f"The stored log begins at {found.start}, and there is no snapshot of version {tested} of {name} "
                 "behind that. Take one with `sequencer service snapshot`.",
                 path="name",
             )
-        replay(
+        is_active = replay(
             machines,
             Inspection(),
             log=log,
             service=name,
-            version=version,
+            version=tested,
             state=None if begin is None else state,
             from_position=begin,
             bad_input=bad_input,
             previous=previous,
             output=output,
+        )
+    if version is None and not is_active:
+        raise FailedError(
+            f"Version 1 of {name} is no longer active, so this says nothing about a restore. Run the drill with the "
+            "code of the active version, and name it with --version."
         )

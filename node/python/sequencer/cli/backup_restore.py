@@ -83,7 +83,12 @@ def restore(
             ignored=ignored or (),
             on_checked=lambda: new.begin(cluster, request),
         )
-    made = new.finish(Beginning(snapshot, urls))
+    # Later commands may run in another directory.
+    lasting = (
+        url if "://" in url else Path(place.location.folder).as_uri()
+        for url, place in zip(urls, places, strict=True)
+    )
+    made = new.finish(Beginning(snapshot, tuple(lasting)))
     if output is Output.JSON:
         print_json(
             {

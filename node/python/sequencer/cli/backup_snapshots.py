@@ -93,14 +93,22 @@ def delete(
     directory: DirOption = DEFAULT_DIRECTORY,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Delete one snapshot of a service from all stores, also if it is damaged."""
-    folders = _folders(existing_stores(stores, directory), name, None)
-    deleted = [str(one.store.location) for one in folders if one.delete_at(Position(position))]
+    """Delete one snapshot of a service from all stores. If some of its copies are damaged, delete only those."""
+    at = Position(position)
+    copies = [one for one in _folders(existing_stores(stores, directory), name, None) if one.is_stored_at(at)]
+    # The intact copy may be the only state of the service behind a gap in the log.
+    doomed = [one for one in copies if len(copies) > 1 and one.is_damaged_at(at)] or copies
+    deleted = [str(one.store.location) for one in doomed if one.delete_at(at)]
+    kept = [str(one.store.location) for one in copies if one not in doomed]
     if not deleted:
         raise FailedError(
             f"No store has a snapshot of {name} at {position}. See `sequencer backup list {name}`."
         )
     if output is Output.JSON:
-        print_json({"name": name, "position": position, "stores": deleted})
+        print_json({"name": name, "position": position, "stores": deleted, "kept": kept})
     else:
         print_text(f"Deleted the snapshot of {name} at {position} from {', '.join(deleted)}.")
+        if kept:
+            print_text(
+                f"The copy in {', '.join(kept)} is not damaged, and stays. To delete it, repeat the command."
+            )

@@ -12,7 +12,15 @@ from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_sto
 from sequencer.cli.connection import DirOption
 from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_note,
+    print_table,
+    print_text,
+)
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.store_option import StoresOption
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError, UnsupportedError
@@ -59,6 +67,8 @@ def verify(
             print_text(f"The log of {record['cluster']} in {record['store']}: intact and restorable")
         else:
             print_text(record["error"])
+        if output is Output.TEXT and record.get("warning"):
+            print_note(record["warning"])
     failures = []
     if damaged := sum(not record["is_intact"] for record in snapshots):
         failures.append(
@@ -127,9 +137,11 @@ def _verify_log(
     from sequencer.backup import CoreStates, LogPoint, StoredCluster
 
     errors: list[str] = []
+    warning = None
     with _noting(errors):
         stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
         stored.state_at(LogPoint(), show)
+        warning = stored.missing_end() or None
     states, parts = CoreStates(archive.store, cluster=archive.cluster), archive.own_parts()
     for state in states.all():
         with _noting(errors):
@@ -140,7 +152,9 @@ def _verify_log(
         show(part.end - parts[0].first, parts[-1].end - parts[0].first)
     if errors:
         errors[0] = f"The log of {archive.cluster} in {archive.store.location}: {errors[0]}"
-    return {"cluster": archive.cluster, "store": str(archive.store.location)} | _verdict(errors)
+    return {"cluster": archive.cluster, "store": str(archive.store.location), "warning": warning} | _verdict(
+        errors
+    )
 
 
 def show(

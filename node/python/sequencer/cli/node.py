@@ -84,6 +84,12 @@ def node(
     docs/reference/node-config.md explains the configuration.
     """
     settings = read_config(config)
+    if init and restore is None and (restore_from or replace or ignored) and not is_initialised(settings):
+        raise ConfigError(
+            "Without --restore, the node would begin with an empty log. Add `--restore latest`, or leave out "
+            "--restore-from, --replace and --ignore-service.",
+            path="--restore",
+        )
     start_logging({"node": settings.node}, level=log_level)
     _check_secrets(settings)
     # Import the admin endpoint's libraries only here: they load slowly, and other commands do not need them.
@@ -129,6 +135,8 @@ def _restore(
         ignored=ignored,
         # A founder does not listen yet, and its supervisor does not wait for the hours that this may take.
         reads_all=False,
+        # A mistyped directory must show before the old cluster is closed.
+        on_checked=lambda: Path(settings.directory).mkdir(parents=True, exist_ok=True),
     )
     init_restored_node(settings, restored.snapshot)
 

@@ -114,7 +114,7 @@ def replay(
     previous: PreviousOption = None,
     stores: LogStoresOption = None,
     output: OutputOption = Output.TEXT,
-) -> None:
+) -> bool:
     """Run recorded traffic through state machines, and compare their outputs with the log, byte for byte.
 
     The command reads the log from a node's disk, whether the node is running or not, and changes nothing.
@@ -170,18 +170,21 @@ def replay(
             on_progress=watch,
             on_end=kernels.append,
         )
+    # For drills: whether the replayed version answers at the end of the log.
+    is_active = not report.epochs or report.epochs[-1].is_own
     if inspection.is_wanted:
         if report.difference is not None:
             print_note(f"This code differs from the log at {report.difference.position}.")
         elif not all(share.is_own for share in report.epochs) and not previous:
             print_note("Another version answered a part of this log, so it may have had another state.")
         inspection.run(kernels[0], found, output)
-        return
+        return is_active
     if output is Output.JSON:
         print_json(report_facts(report, name))
     else:
         print_report(report, name)
     _end(report, name)
+    return is_active
 
 
 def _choose_service(

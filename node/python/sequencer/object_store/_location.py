@@ -32,6 +32,7 @@ _ENDPOINT: Final = re.compile(
 )
 _NEARLY_URL: Final = re.compile(r"[\w+.-]+:|(s3|gs|az|file)\W?//|[\"'$%~]|.*\?\w+=", re.IGNORECASE)
 """Beginning of a relative path that is rather a mistyped URL, or something that a shell should have replaced."""
+_SECOND_STORE: Final = re.compile(r"[,;] ?([.~]*/|\w+://)")
 _EXAMPLES: Final = "s3://bucket/folder, gs://bucket/folder, az://container/folder or file:///directory"
 
 
@@ -52,10 +53,16 @@ class Location(NamedTuple):
         Raises:
             ConfigError: The URL names no store, or has an unknown or invalid option.
         """
-        if not url or url != url.strip() or re.search(r"[\x00-\x1f\x7f]", url):
+        if not url or url != url.strip() or re.search(r"[\x00-\x1f\x7f]|://.*%00", url):
             fault = "has a space at an end, or an invisible character" if url else "is empty"
             raise ConfigError(
                 f"The name of the store {_shown(url)!r} {fault}. Write {_EXAMPLES}.", path="store"
+            )
+        if _SECOND_STORE.search(url):
+            raise ConfigError(
+                f"{_shown(url)!r} seems to name several stores. Repeat --store, or separate them with spaces in "
+                "SEQUENCER_STORE. In a URL, write %2C for a comma and %3B for a semicolon.",
+                path="store",
             )
         unknown = f"{_shown(url)!r} is not the URL of an object store. Write {_EXAMPLES}."
         if url.startswith("/") or "://" not in url:
