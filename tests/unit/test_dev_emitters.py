@@ -18,6 +18,13 @@ from sequencer.cli.dev_project import emitters, project_files
             "class Cash:\n @handles(Filled)\n def on(s, c): s.last = Filled(0); c.emit(Held())",
             False,
         ),
+        ("book.py", "def make(): return Filled(1)\nclass Book:\n def on(s, c): c.emit(make())", True),
+        ("book.py", "class Book:\n def on(s, c): c.emit(rules.fill(1))", True),
+        ("book.py", "class Book:\n def on(s, c): c.emit(Filled.of(1))", True),
+        ("book.py", "class Book:\n def on(s, c): c.emit(Matcher().cross())", True),
+        ("book.py", "DONE = Filled(0)\nclass Book:\n def on(s, c): c.emit(DONE)", True),
+        ("cash.py", "class Cash:\n @handles(Filled)\n def on(s, c): c.emit(Held(rules.fill(1)))", False),
+        ("pay.py", "def main(): call(Filled(1))\nclass Cash:\n def on(s, c): c.emit(Held())", False),
         ("door.py", "class Door:\n def on(s): s.publish(Filled(1))  # emit", False),
         ("test_book.py", "def fake(ctx): ctx.emit(Filled(1))", False),
         ("venv/book.py", "def fill(ctx): ctx.emit(Filled(1))", False),
@@ -26,7 +33,10 @@ from sequencer.cli.dev_project import emitters, project_files
 )
 def test_an_emitter_is_found_without_an_import(tmp_path, monkeypatch, name, source, is_emitted):
     monkeypatch.chdir(tmp_path)
-    for file, text in {name: source, "venv/pyvenv.cfg": ""}.items():
+    rules = (
+        "def fill(n): return fill(n - 1) if n else Matcher()\nclass Matcher:\n def cross(s): return Filled(1)"
+    )
+    for file, text in {name: source, "rules.py": rules, "venv/pyvenv.cfg": ""}.items():
         Path(file).parent.mkdir(parents=True, exist_ok=True)
         Path(file).write_text(text)
     Path("loop").symlink_to(".")

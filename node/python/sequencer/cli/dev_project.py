@@ -3,16 +3,31 @@
 import ast
 import contextlib
 import os
+import re
 import sys
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import sequencer
 
 _ENTRIES_MAX = 20_000
 """Limit for the directory entries of one search, because the command may run in a home directory."""
 _FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
+_DEFINED = re.compile(rb"^(?:def +|class +)?(\w+)", re.MULTILINE)
+"""Finds the names that a file may define, much faster than parsing it."""
+
+
+class _Definition(NamedTuple):
+    """A class, function or constant of a module, with the names that it calls, reads and handles."""
+
+    name: str
+    is_constant: bool
+    called: set[str]
+    read: set[str]
+    handled: set[str]
 
 
 def is_own(path: Path) -> bool:
@@ -53,35 +68,71 @@ def project_files(imported: Iterable[str]) -> dict[Path, object]:
 def emitters(files: Iterable[Path]) -> dict[str, str]:
     """Return the names of the classes that state machines in these files may emit, each with the place.
 
-    A message may travel through variables and helpers before `emit`. So every class counts that is called in a class or
-    function that emits anything, unless that class handles it. Tests do not count.
+    A message may travel through variables and helpers before `emit`. So every class counts that is called by a class or
+    function that emits anything, or by its helpers and constants in any file, unless that class handles it. Tests do
+    not count. In doubt a class counts, because a schema that clients have got cannot be released.
     """
-    found: dict[str, str] = {}
+    sources: dict[Path, bytes] = {}
+    homes: dict[str, set[Path]] = defaultdict(set)
     for file in sorted(files):
-        if file.name.startswith("test_") or file.name.endswith(("_test.py", "conftest.py")):
-            continue
-        with contextlib.suppress(OSError, SyntaxError, ValueError, RecursionError):
-            if file.is_file() and (b"emit" in (source := file.read_bytes()) or b"Reject" in source):
-                for name, scope in _emitted(ast.parse(source)):
-                    found.setdefault(name, f"{scope} in {os.path.relpath(file)}")
+        with contextlib.suppress(OSError):
+            if file.is_file() and not (
+                file.name.startswith("test_") or file.name.endswith(("_test.py", "conftest.py"))
+            ):
+                sources[file] = file.read_bytes()
+                for name in _DEFINED.findall(sources[file]):
+                    homes[name.decode()].add(file)
+
+    @cache
+    def definitions(file: Path) -> list[_Definition]:
+        try:
+            return list(_definitions(ast.parse(sources[file])))
+        except (SyntaxError, ValueError, RecursionError):
+            return []
+
+    def reached(start: _Definition) -> set[str]:
+        waiting, seen, called = [start], {id(start)}, set()
+        while waiting:
+            user = waiting.pop()
+            called |= user.called
+            for name in user.called | user.read:
+                for one in (one for file in homes.get(name, ()) for one in definitions(file)):
+                    if one.name == name and id(one) not in seen and (one.is_constant or name in user.called):
+                        seen.add(id(one))
+                        waiting.append(one)
+        return called
+
+    found: dict[str, str] = {}
+    for file, source in sources.items():
+        for scope in definitions(file) if b"emit" in source or b"Reject" in source else ():
+            if not scope.called.isdisjoint(("emit", "Reject")):
+                for name in reached(scope) - scope.handled:
+                    found.setdefault(name, f"{scope.name} in {os.path.relpath(file)}")
     return found
 
 
-def _emitted(module: ast.Module) -> Iterator[tuple[str, str]]:
+def _definitions(module: ast.Module) -> Iterator[_Definition]:
     aliases = {one.asname: one.name for one in ast.walk(module) if isinstance(one, ast.alias) and one.asname}
 
-    def name_of(node: ast.expr) -> str:
+    def name_of(node: ast.AST) -> str:
         return aliases.get(node.id, node.id) if isinstance(node, ast.Name) else getattr(node, "attr", "")
 
     for scope in module.body:
-        if isinstance(scope, ast.ClassDef | ast.FunctionDef):
-            calls = [one for one in ast.walk(scope) if isinstance(one, ast.Call)]
-            called = {name_of(call.func) for call in calls}
-            handled = {
-                name_of(one)
-                for call in calls
-                if name_of(call.func) in ("handles", "answers")
-                for one in call.args
-            }
-            if not called.isdisjoint(("emit", "Reject")):
-                yield from ((name, scope.name) for name in called - handled)
+        match scope:
+            case ast.ClassDef(name=name) | ast.FunctionDef(name=name):
+                is_constant = False
+            case ast.Assign(targets=[ast.Name(id=name), *_]) | ast.AnnAssign(target=ast.Name(id=name)):
+                is_constant = True
+            case _:
+                continue
+        calls = [one for one in ast.walk(scope) if isinstance(one, ast.Call)]
+        called = {name_of(call.func) for call in calls}
+        # `Filled.of(...)` may be a constructor too.
+        called |= {name_of(call.func.value) for call in calls if isinstance(call.func, ast.Attribute)}
+        handled = {
+            name_of(one)
+            for call in calls
+            if name_of(call.func) in ("handles", "answers")
+            for one in call.args
+        }
+        yield _Definition(name, is_constant, called, set(map(name_of, ast.walk(scope))), handled)
