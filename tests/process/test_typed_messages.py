@@ -207,3 +207,44 @@ def test_a_divergence_is_traced_to_its_attribute(cluster: Cluster) -> None:
     options = ("--log", cluster.log_directory(1), "--diverged", one.state / "diverged-state-1")
     result = sequencer("replay", "typed_machines:Drifter", *options)
     assert f"Drifter.host is {one.process.pid} instead of" in result.stdout, result.stderr
+
+
+@pytest.mark.parametrize("end", ["flush", "close"])
+def test_messages_behind_the_check_of_a_service_are_accepted_and_awaited(cluster, end):
+    async def story():
+        async with AsyncClient.from_directory(cluster.directory) as client:
+            session = await client.open_session(f"behind-{end}")
+            call = asyncio.create_task(session.call("divider", Divide(1, 1), Rest, timeout_s=WAIT_S))
+            await asyncio.sleep(0)
+            buffer = bytearray(msgspec.msgpack.encode(Divide(2, 1)))
+            session.publish_nowait(buffer, schema_id=801, schema_version=1)
+            buffer.clear()
+            session.publish_nowait(Divide(3, 1)).cancel()
+            last = session.publish_nowait(Divide(4, 1))
+            await getattr(session, end)()
+            with Client.from_directory(cluster.directory) as reader:
+                assert published_by(reader, session) == [Divide(n, 1) for n in (1, 2, 3, 4)]
+            assert await last
+            await asyncio.gather(call, return_exceptions=True)
+
+    asyncio.run(asyncio.wait_for(story(), WAIT_S))
+
+
+def test_a_list_for_the_positions_is_refused_before_the_log(cluster):
+    with (
+        Client.from_directory(cluster.directory) as client,
+        client.open_session("list") as session,
+        pytest.raises(TypeError, match=r"Positions\(\)"),
+    ):
+        session.publish_many([], into=[])
+
+
+def test_a_module_that_exits_is_no_success(cluster, tmp_path, monkeypatch):
+    (tmp_path / "script.py").write_text("import sys\nsys.exit(0)\n")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    words = ["publish", "--dir", str(cluster.directory), "--type", "script:Pay", "{}"]
+    done = subprocess.run(
+        [sys.executable, "-m", "sequencer.cli", *words], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 3
+    assert "script.py, line 2" in done.stderr

@@ -27,6 +27,10 @@ class Flow:
     __slots__ = ("_waiter", "error", "positions", "waiting")
 
     def __init__(self, positions: Positions) -> None:
+        if not isinstance(positions, Positions):
+            raise TypeError(
+                f"`into` must be a `sequencer.client.Positions()`, not a {type(positions).__name__}."
+            )
         self.positions = positions
         self.error: SequencerError | None = None
         self.waiting = 0

@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 
     from sequencer._native import _Payload as Payload
 
+_DELAYED_MAX = 8192
+"""Limit for the messages that `publish_nowait` queues behind the check of a service."""
 _CHUNK_MESSAGES = 512
 """Number of messages that `publish_many` publishes at once, before they are sent and other tasks run."""
 
@@ -74,6 +76,7 @@ class Session:
         self._check_service = check_service
         self._checked: set[int] = set()
         """Services that `call` has checked. The cluster forgets no service."""
+        self._delayed: set[asyncio.Task[Position]] = set()
         self._asking: Asking | None = None
         self._standing = SessionState(native, name, troubles, on_end=self._end)
 
@@ -172,6 +175,29 @@ class Session:
         )
         return self._standing.expect(number)
 
+    def _send_later(
+        self, schema_id: int, version: int, payload: "Payload", cause: Position | None
+    ) -> "asyncio.Future[Position]":
+        """Publish behind a call that is checking its service. Cancelling the result does not withdraw the message."""
+        copy = bytes(memoryview(payload))
+        turn = self._standing.room.turn()
+
+        async def send() -> Position:
+            async with turn:
+                future = await self._send(schema_id, version, copy, cause)
+            return await future
+
+        task = asyncio.create_task(send())
+        self._delayed.add(task)
+        task.add_done_callback(self._delayed.discard)
+        return asyncio.shield(task)
+
+    async def _wait_for_delayed(self) -> None:
+        """Wait until the messages that a check has delayed are in the window."""
+        if self._standing.room.is_delayed or self._delayed:
+            async with self._standing.room.turn():
+                pass
+
     def publish_nowait(
         self,
         payload: "Payload | msgspec.Struct",
@@ -189,6 +215,8 @@ class Session:
         """
         native = self._standing.usable()
         if self._standing.room.queued:
+            if self._standing.room.is_delayed and self._standing.room.queued < _DELAYED_MAX:
+                return self._send_later(*encode_payload(payload, schema_id, schema_version), cause)
             text = (
                 f"The window is full, and {self._standing.room.queued} callers are already waiting for space."
             )
@@ -338,6 +366,7 @@ class Session:
         async with self._standing.room.turn():
             if service not in self._checked:
                 self._standing.usable()
+                self._standing.room.is_delayed = True
                 await self._check_service(service)
                 self._checked.add(service)
             future = await self._send(*encoded, None)
@@ -449,6 +478,7 @@ class Session:
 
     async def flush(self) -> None:
         """Wait until every published message is acknowledged or refused."""
+        await self._wait_for_delayed()
         await self._standing.pending.empty()
 
     async def close(self) -> None:
@@ -459,6 +489,7 @@ class Session:
         Raises:
             RetryableError: The cluster refused for now. The session stays open.
         """
+        await self._wait_for_delayed()
         await self._standing.close()
 
     def abandon(self) -> None:

@@ -144,7 +144,8 @@ def load_module(name: str, *, path: str) -> ModuleType:
         ) from error
     except MisuseError:
         raise
-    except Exception as error:
+    except (Exception, SystemExit) as error:
+        # A script that exits must not end the command with its own exit code.
         raise _broken(name, error, path) from error
 
 
@@ -184,7 +185,7 @@ def _module_name(name: str, path: str) -> str:
     return ".".join(module.relative_to(here).parts)
 
 
-def _broken(module_name: str, error: Exception, path: str) -> ConfigError:
+def _broken(module_name: str, error: BaseException, path: str) -> ConfigError:
     """Describe the error in a module and its location, without the frames of the import system."""
     if isinstance(error, SyntaxError):
         what, where = error.msg, f"{error.filename}, line {error.lineno}"
