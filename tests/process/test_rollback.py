@@ -235,3 +235,41 @@ def test_a_rollback_that_fails_prints_no_success_and_its_advice_works(service):
     service.write(2)
     service.start(2)
     assert service.deposit(1) == 14
+
+
+def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a_canary(service):
+    service.write(1)
+    service.write(2, deposit="self.cents -= m.cents == 100")
+    service.start(1)
+    two = service.start(2)
+    service.until_ready(2)
+
+    def plan_and_cancel(word, epoch):
+        assert service.command("canary", word, f"--at={1 << 40}", "--wait=0")[0] == ExitCode.OK
+        assert service.command("cancel", f"--epoch={epoch}")[0] == ExitCode.OK
+
+    def connected():
+        (status,) = service.dev.statuses().values()
+        return next(len(one.connected) for one in status.services if one.name == service.name)
+
+    kill(two)
+    wait_for(lambda: connected() == 1 or None, "the leader without the canary")
+    assert "replica 2 is not connected" in service.refusal("canary", "promote")
+    service.start(2)
+    path = service.dev.directory / "services" / f"{service.name}-2-2" / REPORT
+    path.unlink()
+    service.until_ready(2)
+
+    plan_and_cancel("promote", 2)
+    position = service.dev.statuses().popitem()[1].positions.commit
+    wait_for(lambda: read_report(path).position >= position or None, "a report behind the cancellation")
+    service.promote(2)
+    assert service.deposit(100) == 99
+    assert "sequencer service canary rollback" in service.refusal("promote", "--version=1")
+    plan_and_cancel("rollback", 4)
+    service.rollback(1)
+    assert service.deposit(100) == 199
+    assert f"`sequencer service promote {service.name} --version 2`" in service.refusal("rollback")
+    assert service.deposit(100) == 299
+    assert service.command("promote", "--version=2")[0] == ExitCode.OK
+    assert service.deposit(100) == 398

@@ -9,7 +9,7 @@ from sequencer.errors import SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.service.bodies import NOBODY, divergence_body, promote_body, rollback_body
 from sequencer.service.canary_report import REPORT
-from sequencer.service.rollback_check import find_rollback_harm
+from sequencer.service.rollback_check import find_promotion_harm, find_rollback_harm
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 
@@ -71,13 +71,13 @@ def write(story):
     return log
 
 
-def harm(log, directory, start=0):
+def harm(log, directory, start=0, find=find_rollback_harm, **more):
     def read_log(position):
         if position < start:
             raise SubscriptionEndedError("trimmed", reason="trimmed", position=start)
         return [(frame.at, log.data[frame.at : frame.end]) for frame in log.frames(position)]
 
-    return find_rollback_harm(read_log, name="till", service=9, registered_at=0, directory=directory)
+    return find(read_log, name="till", service=9, registered_at=0, directory=directory, **more)
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,9 @@ def harm(log, directory, start=0):
         ("+2", None),
         ("+2 output 3 output", None),
         ("+2 output 2 output", None),
-        (f"+2 output +{RETURNED} output", None),
+        (f"+2 output +{RETURNED} output", "withdrawn version 2"),
+        (f"+2 output +{RETURNED} output {RETURNED} output", None),
+        ("2 rollback take-over output", "The active version has taken over"),
         ("+2 output", "continues the state"),
         ("+2 progress", "continues the state"),
         ("+2 output 3 cancel", "continues the state"),
@@ -101,6 +103,25 @@ def harm(log, directory, start=0):
 def test_a_rollback_is_refused_only_if_it_would_lose_state(tmp_path, story, words):
     found = harm(write(story), tmp_path)
     assert found is None if words is None else words in found
+
+
+@pytest.mark.parametrize(
+    ("story", "refused"),
+    [
+        ("output", []),
+        ("+2", []),
+        ("2 output 3 output", []),
+        ("+2 output", [1]),
+        ("2 take-over output", [1]),
+        ("+2 output 7", [1]),
+        ("+2 output +3 output", [1, 2]),
+        (f"+2 output +{RETURNED} output", [1]),
+        ("+2 rollback take-over output", []),
+    ],
+)
+def test_a_lower_version_is_promoted_only_if_its_replicas_have_the_state(tmp_path, story, refused):
+    log = write(story)
+    assert [one for one in (1, 2, 3) if harm(log, tmp_path, find=find_promotion_harm, runner=one)] == refused
 
 
 def test_a_rollback_is_refused_if_a_local_canary_was_promoted_without_saying_so(tmp_path):

@@ -25,7 +25,7 @@ from sequencer.canary._rehearsal import rehearse
 from sequencer.canary._report import CanaryReport, Rehearsal
 from sequencer.canary.differences import Difference, What
 from sequencer.canary.matching import Judged, Matching, read_input
-from sequencer.state_machine import Input, Kernel, StateMachine, StoppedError
+from sequencer.state_machine import HandoverError, Input, Kernel, StateMachine, StoppedError
 from sequencer.state_machine.inputs import AT
 from sequencer.types import Position
 
@@ -170,7 +170,12 @@ class Trial(Comparison):
     def _on_stop(self, kernel: Kernel, error: StoppedError, inputs: Sequence[Input], at: Position) -> None:
         """Note that the new code fails at an input that the active version has handled."""
         run = self._runs[-1]
-        if run.spoiled_at is None:
+        if run.spoiled_at is not None:
+            return
+        # The kernel has not returned the outputs for earlier inputs in this part either.
+        run.spoiled_at = at - 1
+        # The copy has switched early, so it stops at a frame that plans its promotion. That is no fault of the code.
+        if not isinstance(error, HandoverError):
             item = next((item for item in inputs if item[AT] == error.position), None)
             cause = error.__cause__
             difference = Difference(
@@ -185,8 +190,6 @@ class Trial(Comparison):
             count = self._count(item, kernel)
             count.compared += 1
             self._note(count, difference)
-            # The kernel has not returned the outputs for earlier inputs in this part either.
-            run.spoiled_at = at - 1
 
     def _judge(self, judged: Judged, kernel: Kernel) -> None:
         runs = self._runs

@@ -6,10 +6,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from sequencer.cli.exits import FailedError
 from sequencer.cli.service_target import ServiceAccess
-from sequencer.cli.target import AdminAccess, find_leader
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from sequencer.canary import CanaryReport, Gates
+    from sequencer.node.status import ConnectedReplica
 
 LOOK_EVERY_S = 0.1
 
@@ -76,13 +78,22 @@ class Replicas(NamedTuple):
             for one in found
             if one.is_stale
         ]
+        connected = None if allows_unseen else self._connected()
+        if connected is not None and not is_active:
+            # A report stays current for some seconds after its replica has ended.
+            reasons += [
+                f"replica {number} is not connected to the leader: start it, or try again"
+                for number in sorted(
+                    {one.report.replica for one in found} - {one.replica for one in connected}
+                )
+            ]
         if allows_unseen:
             return reasons
         advice = (
             "name all state directories with --state, or check the others yourself and pass --allow-unseen"
         )
         declared = max(one.report.replicas for one in found)
-        if unseen := sorted(self._connected(found, is_active=is_active)):
+        if unseen := sorted(self._unseen(found, connected or (), is_active=is_active)):
             numbers = ", ".join(map(str, unseen))
             reasons.append(f"there is no report of these replicas, which are connected: {numbers}; {advice}")
         elif (count := len({one.report.replica for one in found})) < declared:
@@ -116,17 +127,15 @@ class Replicas(NamedTuple):
             )
         return None
 
-    def _connected(self, found: list[Found], *, is_active: bool) -> set[int]:
-        """Return the replicas without a report that the leader knows, and that may belong to this version.
+    def _connected(self) -> "Sequence[ConnectedReplica] | None":
+        """Return the replicas of all versions that are connected to the leader; None if that is unknown."""
+        status = self.access.status(self.name)
+        return None if status is None else status.connected
 
-        Only the admin endpoint lists replicas, and only the cluster's directory says where that is.
-        """
-        clients = [] if self.access.connect else AdminAccess(self.access.directory).clients()
-        status = find_leader(clients).status if clients else None
-        if status is None:
-            return set()
-        service = self.access.target(self.name).service
-        connected = [one for known in status.services if known.id == service for one in known.connected or ()]
+    def _unseen(
+        self, found: list[Found], connected: "Sequence[ConnectedReplica]", *, is_active: bool
+    ) -> set[int]:
+        """Return the connected replicas without a report that may belong to this version."""
         numbers = {one.replica for one in connected if one.is_active == is_active}
         numbers -= {one.report.replica for one in found}
         if is_active:

@@ -13,8 +13,8 @@ from sequencer.types import FrameKind
 if TYPE_CHECKING:
     from sequencer.state_machine.versions import LogVersion
 
-_SETTLED_S = 2.0
-"""Time after which each replica has reported the newest epoch."""
+_REPORT_S_MAX = 10.0
+"""Longest wait for reports of the current end of the log."""
 _STEP_S_MIN = 2.0
 """Time for a step of the wait that needs only an answer of the cluster."""
 _HINTS = {
@@ -85,21 +85,35 @@ def _send(
         return target.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at), output)
     seen = min(one.report.epoch for one in found)
 
-    def send(newest: int) -> dict[str, Any]:
+    def send(newest: int, told_as: Output) -> dict[str, Any]:
         body = continue_body(version=to.number, at=at, seen=newest)
-        return target.send(FrameKind.PROMOTE, body, output, hints=_HINTS)
+        return target.send(FrameKind.PROMOTE, body, told_as, hints=_HINTS)
 
     try:
-        return send(seen)
+        return send(seen, Output.TEXT)
     except RefusedError as error:
-        newest = error.body["facts"].get("newest")
-        if error.kind != "epoch_changed" or not isinstance(newest, int):
-            raise
-        # A cancelled promotion has used this number. If another one took effect, the replicas will know it.
-        time.sleep(_SETTLED_S)
-        if any(one.report.epoch != seen for one in replicas.find()):
-            raise
-        return send(newest)
+        newest = error.facts.get("newest")
+        if error.kind == "epoch_changed" and isinstance(newest, int) and _stay_in(seen, target, replicas):
+            # A cancelled switch has used this number. If it is still pending, the leader refuses again.
+            return send(newest, output)
+        if output is Output.JSON:
+            print_json(error.body)
+        raise
+
+
+def _stay_in(epoch: int, target: ServiceTarget, replicas: Replicas) -> bool:
+    """Return whether all replicas report this epoch at the current end of the log."""
+    found = replicas.find()
+    end = max(one.report.position for one in found)
+    for at, frames in target.read_to_end(end):
+        end = at + len(frames)
+    deadline_s = time.monotonic() + _REPORT_S_MAX
+    while any(one.report.position < end for one in found):
+        if time.monotonic() >= deadline_s:
+            return False
+        time.sleep(LOOK_EVERY_S)
+        found = replicas.find()
+    return all(one.report.epoch == epoch for one in found)
 
 
 def _await_replicas(replicas: Replicas, to: "LogVersion", epoch: int, deadline_s: float) -> None:

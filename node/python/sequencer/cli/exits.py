@@ -43,7 +43,7 @@ class RefusedError(RejectedError):
     """
 
     def __init__(self, message: str, *, body: dict[str, Any]) -> None:
-        super().__init__(message)
+        super().__init__(message, kind=body.get("kind", ""), facts=body.get("facts"))
         self.body = body
 
 

@@ -15,7 +15,7 @@ from sequencer.cli.service_target import (
     ServiceTarget,
 )
 from sequencer.cli.store_option import StoresOption
-from sequencer.errors import RetryableError, SubscriptionEndedError, UnavailableError
+from sequencer.errors import RetryableError, SequencerError, SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position
 
 AtOption = Annotated[
@@ -30,7 +30,13 @@ WaitOption = Annotated[
         min=0,
     ),
 ]
-
+DiscardOption = Annotated[
+    bool,
+    typer.Option(
+        "--discard-state",
+        help="Do not check the log first. Accept that changes which only the active version has made are lost.",
+    ),
+]
 
 _LOOK_EVERY_S = 0.2
 _BEYOND_ANY_LOG = 1 << 63
@@ -54,6 +60,7 @@ def promote(
     version: Annotated[int, typer.Option("--version", help="Version to promote.", min=1)],
     at: AtOption = 0,
     wait: WaitOption = 30.0,
+    discard_state: DiscardOption = False,
     access: ServiceAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -61,12 +68,39 @@ def promote(
 
     Start its replicas first; they process the log without sending outputs. The previous version answers all messages
     before that position, so keep its replicas running until then. If it has halted, the new version answers the rest.
+    A lower version is refused if a higher one has continued the state, or has taken over.
     """
-    from sequencer.service.bodies import promote_body
+    from sequencer.service.bodies import promote_body, registered_body
+    from sequencer.service.rollback_check import find_promotion_harm
+    from sequencer.state_machine.versions import LogVersion
 
-    target = access.target(name)
+    target, runner = access.target(name), LogVersion.read(version).runner
+    if not discard_state and _may_be_lower(runner, access, name):
+        harm = find_promotion_harm(
+            target.read_to_end,
+            runner=runner,
+            name=target.name,
+            service=target.service,
+            registered_at=target.send(FrameKind.SNAPSHOT_MARKER, registered_body(), output)["last"],
+            directory=access.directory,
+        )
+        if harm is not None:
+            raise FailedError(
+                f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
+            )
     done = target.send(FrameKind.PROMOTE, promote_body(version=version, at=at), output)
     report_switch(target, done, f"version {version}", payload_at=8, wait_s=wait, output=output)
+
+
+def _may_be_lower(runner: int, access: ServiceAccess, name: str) -> bool:
+    """Return False if the leader's status shows that no higher version runs; that saves reading the log."""
+    from sequencer.state_machine.versions import LogVersion
+
+    try:
+        status = access.status(name)
+    except (SequencerError, FailedError):
+        return True
+    return status is None or runner < (status.run_by or LogVersion.read(status.version).runner)
 
 
 def rollback(
@@ -74,13 +108,7 @@ def rollback(
     name: NameArgument,
     at: AtOption = 0,
     wait: WaitOption = 30.0,
-    discard_state: Annotated[
-        bool,
-        typer.Option(
-            "--discard-state",
-            help="Do not check the log first. Accept that changes which only the active version has made are lost.",
-        ),
-    ] = False,
+    discard_state: DiscardOption = False,
     access: ServiceAccess,
     output: OutputOption = Output.TEXT,
 ) -> None:

@@ -8,6 +8,7 @@ import typer
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import RefusedError
 from sequencer.cli.output import Output, print_json
+from sequencer.cli.target import AdminAccess, find_leader
 from sequencer.errors import NotAuthorizedError, RejectedError, UnavailableError
 from sequencer.types import FrameKind, Position, with_service_name
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from sequencer._native import Frame
+    from sequencer.node.status import ServiceStatus
     from sequencer.service.machine_loader import Machines
 
 READ_WAIT_S = 10.0
@@ -182,6 +184,19 @@ class ServiceAccess(ClusterAccess):
         return ServiceTarget(
             cluster, addresses, self.identity, self.secret(), name, self.service or service_id(name)
         )
+
+    def status(self, name: str) -> "ServiceStatus | None":
+        """Return what the leader knows about the service; None if it is not registered, or with --connect.
+
+        Only the admin endpoint has the status, and only the cluster's directory says where that is.
+
+        Raises:
+            UnavailableError: The nodes in the cluster's directory have no leader.
+        """
+        clients = [] if self.connect else AdminAccess(self.directory).clients()
+        status = find_leader(clients).status if clients else None
+        service = self.target(name).service
+        return None if status is None else next((one for one in status.services if one.id == service), None)
 
 
 def name_of(name: str | None, service: int | None) -> str:

@@ -1,12 +1,13 @@
-"""Decides from the log whether `sequencer service rollback` would rewrite the state of a service.
+"""Decides from the log whether a return to the replicas of a lower version would rewrite the state of a service.
 
-That command returns to the replicas of the previous version, and to the state that they have computed themselves. This
+`service rollback`, and `service promote` of such a version, return to the state that these replicas have computed. This
 is the intent if both versions compute their own state from the log. But a version that continues the state of the
 previous one holds the only state that agrees with the outputs in the log, once it has run.
 """
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from sequencer.errors import SubscriptionEndedError
@@ -48,22 +49,22 @@ def find_rollback_harm(
         read_log: Returns the parts of the log from a position to its end, each with its position.
         directory: Directory of a local cluster, whose canaries say whether they continue a state.
     """
-    try:
-        epochs = _read_epochs(read_log(registered_at), service)
-    except SubscriptionEndedError as error:
-        if error.reason != "trimmed":
-            raise
-        epochs = _read_epochs(read_log(error.position), service)
-        if len(epochs) == 1:
-            return (
-                "The log was trimmed, and does not show whether the active version continues the state of the previous "
-                f"one. If it does, use `sequencer service canary rollback {name}`."
-            )
+    epochs, is_trimmed = _read_history(read_log, service, registered_at)
+    if len(epochs) == 1 and is_trimmed:
+        return (
+            "The log was trimmed, and does not show whether the active version continues the state of the previous "
+            f"one. If it does, use `sequencer service canary rollback {name}`."
+        )
     if len(epochs) == 1:
         return None
     before, newest = epochs[-2:]
     code, runner = newest.version
-    if code != runner or runner == before.version.runner:
+    if code != runner and newest.version != before.version:
+        return (
+            f"The service has already returned to version {code}. Another rollback would bring back the withdrawn "
+            f"version {runner}. If you want that, run `sequencer service promote {name} --version {runner}`."
+        )
+    if runner == before.version.runner:
         # The same replicas continue, with their state.
         return None
     if before.is_continued and runner < before.version.runner:
@@ -71,15 +72,46 @@ def find_rollback_harm(
             f"The service has already rolled back from {before.version}, whose replicas have no state behind that. "
             "Promote a new version instead."
         )
+    return _find_loss(before, newest, name, directory)
+
+
+def find_promotion_harm(
+    read_log: Callable[[int], Iterable[tuple[Position, bytes]]],
+    *,
+    runner: int,
+    name: str,
+    service: int,
+    registered_at: int,
+    directory: Path,
+) -> str | None:
+    """Return why the replicas of a version must not be promoted; None if the log shows no reason.
+
+    They have no part in the state of the epochs that higher versions have run since their last one.
+
+    Args:
+        runner: Version of the replicas. The other arguments are those of `find_rollback_harm`.
+    """
+    epochs, _ = _read_history(read_log, service, registered_at)
+    for before, epoch in reversed(list(pairwise(epochs))):
+        if epoch.version.runner <= runner:
+            break
+        if (loss := _find_loss(before, epoch, name, directory)) is not None:
+            return loss
+    return None
+
+
+def _find_loss(before: _Epoch, newest: _Epoch, name: str, directory: Path) -> str | None:
+    """Return why only the replicas of an epoch have the right state; None if those of the one before have it too."""
+    who = f"Version {newest.version.runner}" if newest.version.runner else "The active version"
     if newest.has_run and (newest.is_continued or _is_local_canary(name, directory, newest.number)):
         return (
-            f"Version {code} continues the state of the previous version, whose own replicas lack the changes since "
+            f"{who} continues the state of the previous version, whose own replicas lack the changes since "
             f"then. Return to the previous code, and keep the state, with `sequencer service canary rollback "
-            f"{name}`. If version {code} has halted, skip the message, or promote a corrected version."
+            f"{name}`. If it has halted, skip the message, or promote a corrected version."
         )
     if newest.has_run and before.is_taken_over:
         return (
-            f"Version {code} has taken over from the previous version, whose own state may contradict the outputs "
+            f"{who} has taken over from the previous version, whose own state may contradict the outputs "
             "since then. Promote a corrected version instead."
         )
     return None
@@ -91,6 +123,18 @@ def _is_local_canary(name: str, directory: Path, epoch: int) -> bool:
     return any(
         one is not None and (one.service, one.epoch) == (name, epoch) and one.continues for one in reports
     )
+
+
+def _read_history(
+    read_log: Callable[[int], Iterable[tuple[Position, bytes]]], service: int, registered_at: int
+) -> tuple[list[_Epoch], bool]:
+    """Return the epochs in the log, and whether it was trimmed behind the registration."""
+    try:
+        return _read_epochs(read_log(registered_at), service), False
+    except SubscriptionEndedError as error:
+        if error.reason != "trimmed":
+            raise
+        return _read_epochs(read_log(error.position), service), True
 
 
 def _read_epochs(parts: Iterable[tuple[Position, bytes]], service: int) -> list[_Epoch]:
