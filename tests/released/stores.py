@@ -60,7 +60,8 @@ class Store:
 
     def snapshot(self, cluster: MixedCluster, build: Build) -> None:
         """Store a snapshot of the bank."""
-        service_command(cluster, build, "snapshot", SERVICE, *self.option)
+        # If a replica without the store reports the digest first, the others store the snapshot only after 30 s.
+        service_command(cluster, build, "snapshot", SERVICE, "--wait", "50", *self.option)
 
     def run_teller(self, cluster: MixedCluster, build: Build) -> str:
         """Run a gateway with the store, check that it continues the numbering, and return its log output."""
