@@ -309,6 +309,11 @@ def _logged_service(found: JsonObject) -> LoggedService:
         is_open="until" in found and found["until"] is None,
         halt=min(halts, key=lambda one: (one.position, one.error), default=None),
         is_halted=bool(halts) and len(halts) == len(active),
+        stopped_earlier={
+            int(one["replica"]): str(one["reason"])
+            for one in found.get("connected") or ()
+            if not one["is_active"] and one.get("halted_at") is not None
+        },
     )
 
 

@@ -66,6 +66,14 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
         for part in ("The service halts: ", "differs from the log in ")
     ),
     (
+        "lacks the code of version",
+        Advice(
+            "CodeMissing",
+            "The operator does not know the image of that version: name it as in Bring a service back, in "
+            "docs/guides/kubernetes.md.",
+        ),
+    ),
+    (
         "its state differs from",
         Advice(
             "StateDiffers",

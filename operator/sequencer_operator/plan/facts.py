@@ -169,6 +169,8 @@ class LoggedService:
     """Earliest message at which a replica of the active version has stopped."""
     is_halted: bool = False
     """All connected replicas of the active version have stopped."""
+    stopped_earlier: dict[int, str] = field(default_factory=dict)
+    """Errors of the other replicas that have stopped, by number. These include ones that cannot reach the active epoch."""
 
     @property
     def is_switching(self) -> bool:

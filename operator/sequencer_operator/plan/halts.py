@@ -5,11 +5,12 @@ Replicas may not change their own service, so these commands run in the pod of a
 
 from typing import Final
 
-from sequencer_operator.plan.facts import Halt, ServiceFacts
+from sequencer_operator.plan.facts import Halt, PodFacts, ServiceFacts
 from sequencer_operator.plan.names import member_name
 from sequencer_operator.plan.node_config import SECRETS_PATH
 
 _ERROR_MAX: Final = 500
+_RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
 _NO_SKIP: Final = "a skip does not help"
 """Beginning of the error of a replica that a skip would not get going."""
 
@@ -33,12 +34,29 @@ def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
 
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     """Return position and error of a halt, and the ways out, as sentences."""
-    assert facts.log is not None  # noqa: S101  # it has the halt
-    runner = facts.log.runner
-    version = "keep spec.version" if runner == facts.spec.version else f"set spec.version back to {runner}"
+    log = facts.log
+    assert log is not None  # noqa: S101  # it has the halt
+    if log.is_switching and facts.spec.version > log.runner:
+        way = f"Let the promoted version continue with `{service_command(facts, 'take-over')}`"
+    elif log.run_by is not None:
+        # This code is a copy from the image of its own version, so no other spec.image corrects it.
+        way = f"Deploy corrected code as a spec.version above {log.runner}, and let it take over as in {_RUNBOOK}"
+    elif facts.spec.version == log.runner:
+        way = "Set spec.image to corrected code and keep spec.version"
+    else:
+        way = f"Set spec.image to corrected code and set spec.version back to {log.runner}"
+        if facts.spec.version > log.runner:
+            way += f", or let version {facts.spec.version} take over as in {_RUNBOOK}"
     skip = f", or skip the message with `{service_command(facts, 'skip', str(halt.position))}`"
     return (
-        f"Version {facts.log.version} has stopped at the message at position {halt.position}: "
-        f"{halt.error[:_ERROR_MAX].rstrip('.')}. Set spec.image to corrected code and {version}"
-        f"{'' if halt.error.startswith(_NO_SKIP) else skip}."
+        f"Version {log.version} has stopped at the message at position {halt.position}: "
+        f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if halt.error.startswith(_NO_SKIP) else skip}."
     )
+
+
+def find_stop(facts: ServiceFacts, pod: PodFacts) -> str:
+    """Return the error at which the replica of a pod has stopped before the active epoch; empty if it has not."""
+    stopped = {} if facts.log is None else facts.log.stopped_earlier
+    # The name of a pod ends with the number of its replica.
+    errors = (error for number, error in stopped.items() if pod.name.endswith(f"-{number}"))
+    return next(errors, "")[:_ERROR_MAX]

@@ -26,7 +26,7 @@ from sequencer_operator.plan.canary import canary_claims, judge_active, judge_ca
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
 from sequencer_operator.plan.drills import drill_claims
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
-from sequencer_operator.plan.halts import describe_halt
+from sequencer_operator.plan.halts import describe_halt, find_stop
 from sequencer_operator.plan.names import SERVICE_LABEL, covers, members_name
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
@@ -207,7 +207,9 @@ def _claims(
     facts: ServiceFacts, ready: list[PodFacts], *, is_ready: bool, is_updated: bool, is_answering: bool
 ) -> list[Claim]:
     count = f"{len(ready)} of {facts.spec.replicas} replicas are ready"
-    troubles = {pod.name: pod.trouble or pod.killed for pod in facts.pods if not pod.is_ready}
+    troubles = {
+        pod.name: pod.trouble or pod.killed or find_stop(facts, pod) for pod in facts.pods if not pod.is_ready
+    }
     if facts.set is not None and len(facts.pods) < facts.spec.replicas:
         troubles[f"{facts.spec.replicas - len(facts.pods)} without a pod"] = facts.set.refused
     troubles = {name: trouble for name, trouble in troubles.items() if trouble}

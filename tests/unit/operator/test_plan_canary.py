@@ -269,3 +269,30 @@ def test_a_drill_runs_the_active_version_with_the_code_before_it(active: int, im
     command = " ".join(pod["containers"][0]["command"])
     assert f"--version {active}" in command
     assert ("--previous 1=/previous/1 bank:Till" in command) == (active == 2)
+
+
+HALT = Halt(position=80, error="KeyError")
+
+
+def test_the_same_version_is_not_advised_for_a_halt_in_the_code_of_an_earlier_image():
+    log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, halt=HALT)
+    message = condition(among(2, TWO, log=log), "Ready").message
+    assert "keep spec.version" not in message
+    assert "as a spec.version above 2" in message
+
+
+def test_a_take_over_is_advised_for_a_switch_that_waits_for_a_stopped_version():
+    message = condition(among(2, ONE, TWO, log=replace(LOG, newest_epoch=2, halt=HALT)), "Ready").message
+    assert "sequencer service take-over till" in message
+    assert "spec.version back" not in message
+
+
+@pytest.mark.parametrize(
+    ("replica", "reason"), [(64, "CodeMissing"), (128, "ReplicasNotReady")], ids=["active", "canary"]
+)
+def test_a_replica_that_stops_before_the_active_epoch_is_named_with_its_error(replica, reason):
+    error = f"{NO_SKIP}: this replica lacks the code of version 1"
+    waiting = replace(TWO, pods=tuple(replace(pod, is_ready=False) for pod in TWO.pods))
+    log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, stopped_earlier={replica: error})
+    ready = condition(among(2, waiting, log=log), "Ready")
+    assert (ready.reason, f"till-v2-64: {error}" in ready.message) == (reason, replica == 64)

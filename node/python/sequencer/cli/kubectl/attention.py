@@ -196,7 +196,8 @@ def _for_service(service: Service, condition: Condition) -> str:
             has_returned = active is not None and active.run_by is not None
             return f"kubectl edit sms {name}" if has_returned else f"kubectl sequencer rollback {name}"
         case "Ready", "Stopped":
-            return f"kubectl sequencer logs {service.spec.cluster_ref} --service {name} --level error"
+            # The message has the ways out, and is too long for the overview.
+            return f"kubectl describe sms {name}"
         case "Canary", _:
             return f"kubectl sequencer canary {name}"
         case "BackupVerified", _:
