@@ -4,14 +4,23 @@ Input: a log that one replica has answered, and a second one that restarts with 
 wrong code ends without a trace in the log, and a snapshot that is old enough is retained for the comparison.
 """
 
+import time
 from pathlib import Path
 
 import pytest
 from sequencer.service._code_check import CodeCheck
 from sequencer.service._divergence import DivergenceError
+from sequencer.service.bodies import progress_body, wanted_body
 from sequencer.service.snapshots import SnapshotHead, Snapshots
 from sequencer.types import FrameKind
-from service_bank import Bank, FragileTill, Till, WrongTill
+from service_bank import SERVICE, Bank, FragileTill, Till, WrongTill
+
+
+def turn_until(host, condition):
+    deadline_s = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline_s
+        host.turn()
 
 
 def answered(path: Path) -> Bank:
@@ -114,3 +123,25 @@ def test_code_is_recorded_when_it_is_accepted(tmp_path: Path) -> None:
         False,
         True,
     )
+
+
+def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_its_digest(tmp_path):
+    bank = Bank(tmp_path)
+    bank.deposit(10)
+    bank.skip(bank.deposit(13))
+    with bank.replica(FragileTill, 1, version=1) as host:
+        bank.turn(host, 20)
+        bank.log.add(FrameKind.SNAPSHOT_MARKER, wanted_body(), source=SERVICE)
+        turn_until(host, lambda: host.keeper.marked is not None)
+        epoch, applied, k, digest = host.keeper.marked
+    body = progress_body(digest)
+    bank.log.add(FrameKind.PROGRESS, body, source=SERVICE, epoch=epoch, sequence=k, cause=applied)
+    with (
+        pytest.raises(DivergenceError, match="has changed, and differs from the log in the state"),
+        bank.replica(Till, 2, version=1, checks_code=True) as host,
+    ):
+        turn_until(host, lambda: not host.keeper.code.is_new)
+    assert bank.balances() == [10]
+    with bank.replica(FragileTill, 2, version=1, checks_code=True) as host:
+        bank.deposit(1)
+        turn_until(host, lambda: bank.balances() == [10, 11])

@@ -126,6 +126,7 @@ class Host:
         self._diverged_s: float | None = None
         self._readiness = Readiness(clock())
         self._told_epoch = 0
+        self._told_at = Position(0)
         self._offered: int | None = None
         self.outputs = 0
         self.inputs = 0
@@ -218,7 +219,8 @@ class Host:
     def _look(self) -> Look:
         kernel = self.kernel
         return Look(
-            has_begun=self._told_epoch > 0,
+            # Changed code is accepted once it is ready, so the digests of what it has read must be compared by then.
+            has_begun=self._told_epoch > 0 and not self.keeper.awaits_digest(self._told_at),
             lag_bytes=max(0, self.commit - kernel.position),
             is_stopped=kernel.stopped is not None,
             differs=kernel.divergence is not None or self._halting() is not None,
@@ -442,7 +444,7 @@ class Host:
                 else self.requests.register(now_s, is_registered=kernel.is_registered)
             )
             if is_known and kernel.epoch != self._told_epoch:
-                self._told_epoch = kernel.epoch
+                self._told_epoch, self._told_at = kernel.epoch, kernel.position
                 _LOG.info(
                     "ready: this version is active"
                     if kernel.is_in_charge

@@ -186,6 +186,10 @@ class Copies:
             outcomes += found
         return outcomes
 
+    def works_up_to(self, position: int) -> bool:
+        """Return whether a copy of the state at this position, or at an earlier one, is still running."""
+        return any(copy.position <= position for copy in self._running)
+
     def wait(self) -> list[Outcome]:
         """Wait until all copies have ended, and return their outcomes."""
         for copy in self._running:

@@ -289,6 +289,10 @@ class Keeper:
             self.save(kernel, schemas)
         return marks
 
+    def awaits_digest(self, upto: Position) -> bool:
+        """Return whether changed code may still turn out to differ from the log, by a digest up to this position."""
+        return self.code.is_new and self._copies.works_up_to(upto)
+
     def mark(self, kernel: Kernel | NativeKernel, schemas: Mapping[int, SchemaOwner]) -> Progress | None:
         """Take a snapshot at a marker, with a digest that is to be reported; return None if `turn` returns it later.
 
