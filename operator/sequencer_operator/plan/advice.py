@@ -14,6 +14,11 @@ class Advice(NamedTuple):
     next_step: str
 
 
+CODE_MISSING = Advice(
+    "CodeMissing",
+    "The operator does not know the image of that version: follow `Bring a service back` in "
+    "docs/guides/kubernetes.md.",
+)
 _KNOWN: tuple[tuple[str, Advice], ...] = (
     ("because it is being terminated", Advice("NamespaceTerminating", "The namespace is being deleted.")),
     (
@@ -65,14 +70,7 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
         )
         for part in ("The service halts: ", "differs from the log in ")
     ),
-    (
-        "lacks the code of version",
-        Advice(
-            "CodeMissing",
-            "The operator does not know the image of that version: name it as in Bring a service back, in "
-            "docs/guides/kubernetes.md.",
-        ),
-    ),
+    *((part, CODE_MISSING) for part in ("lacks the code of version", "with the code of that version")),
     (
         "its state differs from",
         Advice(

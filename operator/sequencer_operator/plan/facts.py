@@ -170,7 +170,7 @@ class LoggedService:
     is_halted: bool = False
     """All connected replicas of the active version have stopped."""
     stopped_earlier: dict[int, str] = field(default_factory=dict)
-    """Errors of the other replicas that have stopped, by number. These include ones that cannot reach the active epoch."""
+    """Errors of the other stopped replicas, by number; among them those that cannot reach the active epoch."""
 
     @property
     def is_switching(self) -> bool:

@@ -5,6 +5,7 @@ Replicas may not change their own service, so these commands run in the pod of a
 
 from typing import Final
 
+from sequencer_operator.plan.advice import CODE_MISSING, find_advice
 from sequencer_operator.plan.facts import Halt, PodFacts, ServiceFacts
 from sequencer_operator.plan.names import member_name
 from sequencer_operator.plan.node_config import SECRETS_PATH
@@ -36,7 +37,9 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     """Return position and error of a halt, and the ways out, as sentences."""
     log = facts.log
     assert log is not None  # noqa: S101  # it has the halt
-    if log.is_switching and facts.spec.version > log.runner:
+    if halt.error.startswith(_NO_SKIP) and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
+        way = CODE_MISSING.next_step.removesuffix(".")
+    elif log.is_switching and facts.spec.version > log.runner:
         way = f"Let the promoted version continue with `{service_command(facts, 'take-over')}`"
     elif log.run_by is not None:
         # This code is a copy from the image of its own version, so no other spec.image corrects it.

@@ -296,3 +296,9 @@ def test_a_replica_that_stops_before_the_active_epoch_is_named_with_its_error(re
     log = replace(LOG, run_by=2, epoch=3, newest_epoch=3, stopped_earlier={replica: error})
     ready = condition(among(2, waiting, log=log), "Ready")
     assert (ready.reason, f"till-v2-64: {error}" in ready.message) == (reason, replica == 64)
+
+
+def test_another_image_is_not_advised_if_the_code_of_the_previous_version_is_missing():
+    halt = Halt(position=80, error=f"{NO_SKIP}: start it with the code of that version (`previous`)")
+    message = condition(among(2, TWO, log=replace(SECOND, halt=halt)), "Ready").message
+    assert ("Bring a service back" in message, "spec.image" in message) == (True, False)
