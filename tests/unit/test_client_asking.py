@@ -5,6 +5,7 @@ test depends on time: every wait ends with a frame.
 """
 
 import asyncio
+import random
 from collections.abc import AsyncGenerator, Awaitable, Callable
 
 import msgspec
@@ -139,5 +140,31 @@ def test_a_query_that_the_service_passed_over_is_told_so_also_when_asked_late() 
             assert (await refusal(asking, position)).kind == "unknown_query"
         assert (await asking.answer(third, service=SERVICE, schemas=frozenset((HAS,)))).cause == third
         assert log.reads == 1
+
+    run(test)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_callers_get_their_answers_in_any_order_of_reads_and_waits(seed):
+    chance = random.Random(seed)  # noqa: S311  # repeatable by its seed
+
+    async def pause():
+        for _ in range(chance.randint(0, 8)):
+            await asyncio.sleep(0)
+
+    async def test(log, asking):
+        positions = [log.query() for _ in range(4)]
+
+        async def call(position):
+            await pause()
+            return (await asking.answer(position, service=SERVICE, schemas=frozenset((HAS,)))).cause
+
+        async def serve():
+            for position in positions:
+                await pause()
+                log.output(position)
+
+        *causes, _ = await asyncio.gather(*map(call, positions), serve())
+        assert causes == positions
 
     run(test)

@@ -136,8 +136,8 @@ class Asking:
         heappush(self._positions[service], position)
         for output in self._kept.get(position, ()):
             wanted.take(output)
-        if position in self._kept:
-            self._end(service, self._ends.get(service, position))
+        if position in self._kept and service in self._ends:
+            self._end(service, self._ends[service])
         if self._linger is not None:
             self._linger.cancel()
             self._linger = None
