@@ -63,18 +63,22 @@ class Members:
         return found[0]
 
     def wait_until_all_agree(self) -> int:
-        """Wait until all members have the same log, and return its end. No client may publish in the meantime."""
-        ends: list[int] = []
+        """Wait until all members have committed what any of them had, and return that position.
+
+        Ticks keep the log growing, so a slow host may never see equal commit positions.
+        """
+        rounds: list[list[int]] = []
 
         def look() -> bool:
             told = [self.status(member) for member in self.addresses]
-            ends[:] = [
-                status.positions.commit for status in told if status is not None and status.is_caught_up
-            ]
-            return len(ends) == len(told) and len(set(ends)) == 1
+            ends = [status.positions.commit for status in told if status is not None and status.is_caught_up]
+            if len(ends) < len(told):
+                return False
+            rounds.append(ends)
+            return min(ends) >= max(rounds[0])
 
         until("all nodes have the same log", look, limit_s=POD_WAIT_S, look=self._look())
-        return ends[0]
+        return min(rounds[-1])
 
     def pod(self, member: int) -> str:
         """Return the name of a member's pod."""

@@ -257,14 +257,23 @@ class Cluster:
         return wait_for(look, "a leader that takes messages")
 
     def wait_until_all_agree(self) -> int:
-        """Wait until all nodes run, follow one leader and have the same commit position; return that position."""
+        """Wait until all nodes run, follow one leader and have committed what any of them had; return that position.
+
+        Ticks keep the log growing, so a slow host may never see equal commit positions.
+        """
+        goals: dict[tuple[int | None, int], int] = {}
 
         def look() -> int | None:
             found = [one for node in self.configs if (one := self.status(node))]
-            standings = {(one.leader, one.term, one.positions.commit) for one in found}
-            if len(found) < len(self.configs) or len(standings) != 1:
+            standings = {(one.leader, one.term) for one in found}
+            if (
+                len(found) < len(self.configs)
+                or len(standings) != 1
+                or not all(one.is_caught_up for one in found)
+            ):
                 return None
-            return found[0].positions.commit if all(one.is_caught_up for one in found) else None
+            commits = [one.positions.commit for one in found]
+            return min(commits) if min(commits) >= goals.setdefault(standings.pop(), max(commits)) else None
 
         return wait_for(look, "agreement of all nodes")
 
