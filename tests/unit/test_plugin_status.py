@@ -139,6 +139,7 @@ def test_each_problem_of_a_cluster_has_a_next_command(
         ),
         (condition("Canary", "False", "Failed"), {"Failed": "kubectl sequencer canary risk"}),
         (condition("Canary", "False", "Comparing"), {}),
+        (condition("Canary", "False", "PromotionFailed"), {"PromotionFailed": "kubectl describe sms risk"}),
         (condition("Ready", "False", "Stopped"), {"Stopped": "kubectl describe sms risk"}),
         (condition("ClusterFound", "False", "NoSuchCluster"), {"NoSuchCluster": "kubectl get seq"}),
         (

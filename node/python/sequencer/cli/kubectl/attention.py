@@ -195,7 +195,7 @@ def _for_service(service: Service, condition: Condition) -> str:
             active = service.status.active
             has_returned = active is not None and active.run_by is not None
             return f"kubectl edit sms {name}" if has_returned else f"kubectl sequencer rollback {name}"
-        case "Ready", "Stopped":
+        case ("Ready", "Stopped") | ("Canary", "PromotionFailed"):
             # The message has the ways out, and is too long for the overview.
             return f"kubectl describe sms {name}"
         case "Canary", _:
