@@ -131,8 +131,15 @@ def check(directory: Path, operator: Scrape) -> None:
             assert {rule["health"] for rule in found} == {"ok"}, [rule["lastError"] for rule in found]
             return {rule["name"] for rule in found if rule["state"] == "firing"}
 
-        before = wait_for(firing, "an evaluation of all rules")
-        assert "SequencerDrillFailed" in before and "SequencerNoLeader" not in before
+        # The first evaluations may precede the first scrapes.
+        wait_for(
+            lambda: (
+                (firing() or set()) & {"SequencerDrillFailed", "SequencerNoLeader"}
+                == {"SequencerDrillFailed"}
+                or None
+            ),
+            "an alert about the drill, and none about the leader",
+        )
         leader = cluster.leader()
         cluster.kill(*(node for node in cluster.configs if node != leader))
         wait_for(lambda: "SequencerNoLeader" in (firing() or ()) or None, "an alert about the missing leader")

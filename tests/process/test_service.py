@@ -200,8 +200,8 @@ def test_when_one_of_two_is_wrong_both_stop_whichever_was_first(cluster: Cluster
         ReplicaProcess(cluster, "two", 2, *options, machine="Wrong") as wrong,
     ):
         asker.begin()
-        good.wait_for_text("ready: ")
-        wrong.wait_for_text("ready: ")
+        good.wait_until_ready()
+        wrong.wait_until_ready()
         asker.ask(500)
         asker.until(lambda: bool(asker.of(FrameKind.DIVERGENCE_REPORT)), "a report")
         assert (good.wait(), wrong.wait()) == (ExitCode.FAILED, ExitCode.FAILED)
@@ -224,7 +224,7 @@ def test_where_two_must_agree_one_that_is_wrong_changes_nothing(cluster: Cluster
     ):
         asker.begin()
         for replica in (one, two, wrong):
-            replica.wait_for_text("ready: ")
+            replica.wait_until_ready()
         asker.ask(500)
         asker.until_answered()
         assert wrong.wait() == ExitCode.FAILED

@@ -60,7 +60,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]
     with SecureCluster(tmp_path_factory.mktemp("tls"), RULES) as cluster:
         cluster.wait_until_all_agree()
         with replica(cluster, "Divider", 1) as one:
-            one.wait_for_text("ready: ")
+            one.wait_until_ready()
             yield cluster
 
 
@@ -219,7 +219,7 @@ def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureClust
                 return error.code
 
     with replica(cluster, "Divider", 3, "--metrics", address) as one:
-        one.wait_for_text("ready: ")
+        one.wait_until_ready()
         assert {status("/healthz"), status("/metrics", "monitor"), status("/canary", "operator")} == {200}
         assert {
             status("/metrics"),

@@ -31,7 +31,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         write_cluster(cluster.directory, LocalCluster(cluster=cluster.name, insecure=True, nodes=nodes))
         patch.setenv("PYTHONPATH", str(TESTS))
         with replica(cluster, "Divider", 1) as one:
-            one.wait_for_text("ready: ")
+            one.wait_until_ready()
             yield cluster
 
 
@@ -129,7 +129,7 @@ def test_the_check_of_a_service_keeps_the_order_and_waits_for_no_replica(cluster
             return session
 
     with ReplicaProcess(cluster, "absent", 1, machine="typed_machines:Idle", schemas=()) as one:
-        one.wait_for_text("ready: ")
+        one.wait_until_ready()
     session = asyncio.run(story())
     with Client.from_directory(cluster.directory) as client:
         assert published_by(client, session) == [Divide(1, 1), Divide(2, 1)]
@@ -184,7 +184,7 @@ def test_the_name_of_a_service_and_the_text_of_a_client_stay_text(cluster):
     with ReplicaProcess(
         cluster, "pay", 1, "--name", name, machine="typed_machines:Strict", schemas=(805,)
     ) as one:
-        one.wait_for_text("ready: ")
+        one.wait_until_ready()
         with Client.from_directory(cluster.directory) as client, client.open_session("text") as session:
             session.publish(Pay(account))
         assert account in health(cluster, name, "halted")["why"]
@@ -196,7 +196,7 @@ def test_the_name_of_a_service_and_the_text_of_a_client_stay_text(cluster):
 
 def test_a_divergence_is_traced_to_its_attribute(cluster: Cluster) -> None:
     with replica(cluster, "Drifter", 1) as one:
-        one.wait_for_text("ready: ")
+        one.wait_until_ready()
     assert "--name drifter" in health(cluster, "drifter", "down")["remedies"]["Start one"]
     with replica(cluster, "Drifter", 2) as one, replica(cluster, "Drifter", 3) as other:
         with Client.from_directory(cluster.directory) as client, client.open_session("drift") as session:

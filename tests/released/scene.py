@@ -55,7 +55,7 @@ class Scene:
             for number, (build, metrics) in enumerate(zip(builds, self._metrics, strict=True), 1)
         ]
         for replica in self.replicas:
-            replica.wait_for_text("ready: ")
+            replica.wait_until_ready()
         self.payers = [
             stack.enter_context(PayerProcess(cluster, f"payer-{number}", build, pause_s))
             for number, build in enumerate(builds, first_payer)

@@ -33,7 +33,7 @@ def test_gateways_of_each_release_and_of_this_build_take_over_from_each_other(
     *releases, _ = builds
     with MixedCluster(tmp_path, dict(enumerate(builds, 1))) as cluster:
         with start_replica(cluster, builds[0], 1) as replica:
-            replica.wait_for_text("ready: ")
+            replica.wait_until_ready()
             tellers = Tellers(cluster)
             for released in releases:
                 take_turns(tellers, released, ends)

@@ -111,7 +111,7 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
     ]
     with replicas[0], replicas[1], replicas[2], cluster.client() as client:
         for replica in replicas:
-            replica.wait_for_text("ready: ")
+            replica.wait_until_ready()
         payloads = [msgspec.msgpack.encode(EchoMessage(b"%d" % number)) for number in range(MESSAGES)]
         with client.open_session("asker") as session:
             session.publish_many(payloads, schema_id=ECHO_MESSAGE, schema_version=1)

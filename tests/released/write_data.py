@@ -160,7 +160,7 @@ def fill(cluster: MixedCluster, released: Build) -> None:
         tellers.wait_until_active(teller)
         assert teller.stop() == ExitCode.OK
         with start_replica(cluster, released, 3, "--version", "2") as next_version:
-            next_version.wait_for_text("ready: ")
+            next_version.wait_until_ready()
             service_command(cluster, released, "promote", SERVICE, "--version", "2")
             scene.wait_for_more()
             service_command(cluster, released, "rollback", SERVICE)
