@@ -99,7 +99,7 @@ unit: setup  ## Run the unit tests of both languages, in seconds once built.
 	$(CARGO) test --quiet $(RUST_PACKAGES) --lib --locked
 	$(BIN)/pytest -q -n auto --dist worksteal tests/unit
 
-quick: setup  ## Run the checks that catch most faults, in about ten minutes: no Kubernetes, releases or chaos, and few processes.
+quick: setup  ## Run the checks that catch most faults, in five to ten minutes: no Kubernetes, releases or chaos, and few processes.
 	@SEEDS=300 STREAM_SEEDS=50 PROCESS_TESTS="$(QUICK_PROCESS_TESTS)" "$(PYTHON)" scripts/suites.py "$(MAKE)" check test-python test-process sim
 
 test: setup  ## Run all suites that a change must pass, and print their durations. SUITES="check sim" selects some.
