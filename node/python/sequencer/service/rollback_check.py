@@ -101,7 +101,7 @@ def find_promotion_harm(
 
 
 def _find_loss(before: _Epoch, newest: _Epoch, name: str, directory: Path) -> str | None:
-    """Return why only the replicas of an epoch have the right state; None if those of the one before have it too."""
+    """Return why a return to the previous epoch would lose state; None if its replicas still have the right state."""
     who = f"Version {newest.version.runner}" if newest.version.runner else "The active version"
     if newest.has_run and (newest.is_continued or _is_local_canary(name, directory, newest.number)):
         return (
