@@ -23,8 +23,8 @@ from sequencer_operator.plan.facts import (
     SetFacts,
 )
 from sequencer_operator.plan.names import APPROVE_ANNOTATION
-from sequencer_operator.plan.service_set import service_set
-from sequencer_operator.plan.versions import next_lane, version_of
+from sequencer_operator.plan.service.stateful_set import service_set
+from sequencer_operator.plan.service.versions import next_lane, version_of
 
 OLD: dict[str, Any] = {"cluster_ref": "main", "image": "bank:1", "entrypoints": ["bank:Till"], "version": 1}
 NEW: dict[str, Any] = {**OLD, "image": "bank:2", "version": 2}

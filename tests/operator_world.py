@@ -30,7 +30,8 @@ from sequencer_operator.plan.actions import (
     SwitchVersion,
     TransferLeadership,
 )
-from sequencer_operator.plan.cluster_objects import quorum
+from sequencer_operator.plan.cluster.identity import parse_identity
+from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import (
     BackupFacts,
     Checkpoint,
@@ -40,7 +41,6 @@ from sequencer_operator.plan.facts import (
     PodFacts,
     SetFacts,
 )
-from sequencer_operator.plan.identity import parse_identity
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
     FINALIZER,

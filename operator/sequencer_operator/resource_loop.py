@@ -30,11 +30,11 @@ from sequencer_operator.node_admin import NodeAdmin, OrderRefusedError
 from sequencer_operator.observe import observe_cluster, observe_service
 from sequencer_operator.plan import judge_cluster, judge_service, plan_cluster, plan_service
 from sequencer_operator.plan.actions import Action, Reason, SetFinalizer
+from sequencer_operator.plan.cluster.left_data import DELETING, LEFT
 from sequencer_operator.plan.conditions import hold_back
 from sequencer_operator.plan.facts import ClusterFacts, Owner, ServiceFacts
-from sequencer_operator.plan.left_data import DELETING, LEFT
 from sequencer_operator.plan.refusal import CONDITION, Writes
-from sequencer_operator.plan.rollback import is_rollback_open
+from sequencer_operator.plan.service.rollback import is_rollback_open
 from sequencer_operator.resource_metrics import Key
 from sequencer_operator.tasks import wait_for_event
 

@@ -21,8 +21,8 @@ from process.secure_cluster import SecureCluster
 from process.service_processes import Asker, ReplicaProcess
 from sequencer.cli.local_setup import free_ports
 from sequencer_operator.node_admin import NodeAdmin
+from sequencer_operator.plan.cluster.health import committed
 from sequencer_operator.plan.facts import Identity
-from sequencer_operator.plan.health import committed
 from service_machines import POISON
 
 RUNBOOK = Path(__file__).parents[2] / "docs" / "guides" / "alerts.md"

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from operator_world import BROKEN, World, owner, settle, spec
 from sequencer_operator.plan import Action
 from sequencer_operator.plan.actions import DeletePod
-from sequencer_operator.plan.cluster_objects import quorum
+from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import Owner
 from sequencer_operator.plan.names import CONFIRM_DELETE_ANNOTATION, FINALIZER, REPLACE_ANNOTATION
 

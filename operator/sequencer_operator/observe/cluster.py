@@ -21,10 +21,10 @@ from sequencer_operator.observe.objects import (
     taken_ports,
 )
 from sequencer_operator.observe.tls import observe_tls
-from sequencer_operator.plan.backup import STATUS_PORT
+from sequencer_operator.plan.cluster.backup import STATUS_PORT
+from sequencer_operator.plan.cluster.health import NO_POD
+from sequencer_operator.plan.cluster.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity, PodFacts
-from sequencer_operator.plan.health import NO_POD
-from sequencer_operator.plan.identity import identity_from_status, parse_identity
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     MEMBER_LABEL,

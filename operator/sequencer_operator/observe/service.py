@@ -14,9 +14,8 @@ from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
 from sequencer_operator.observe.objects import owner_of, pod_facts, set_facts
 from sequencer_operator.observe.tls import tls_secret
-from sequencer_operator.plan.canary import canary_gates
+from sequencer_operator.plan.cluster.identity import parse_identity
 from sequencer_operator.plan.facts import CanaryFacts, Lane, OtherVersion, PodFacts, ServiceFacts
-from sequencer_operator.plan.identity import parse_identity
 from sequencer_operator.plan.names import (
     FOLLOWS_LABEL,
     PART_LABEL,
@@ -34,9 +33,10 @@ from sequencer_operator.plan.permissions import (
     service_identity,
     service_permissions,
 )
-from sequencer_operator.plan.rollback import is_rollback_open
-from sequencer_operator.plan.service_command import METRICS_PORT
-from sequencer_operator.plan.versions import (
+from sequencer_operator.plan.service.canary import canary_gates
+from sequencer_operator.plan.service.command import METRICS_PORT
+from sequencer_operator.plan.service.rollback import is_rollback_open
+from sequencer_operator.plan.service.versions import (
     active_version,
     expected_arguments,
     gate_arguments,

@@ -5,10 +5,10 @@ functions are pure: I/O, waiting and logging belong to `observe` and `apply`.
 """
 
 from sequencer_operator.plan.actions import Action
-from sequencer_operator.plan.cluster import plan_cluster
-from sequencer_operator.plan.cluster_status import judge_cluster
+from sequencer_operator.plan.cluster.planner import plan_cluster
+from sequencer_operator.plan.cluster.status import judge_cluster
 from sequencer_operator.plan.facts import ClusterFacts, ServiceFacts
-from sequencer_operator.plan.service import judge_service, plan_service
+from sequencer_operator.plan.service.planner import judge_service, plan_service
 
 __all__ = [
     "Action",

@@ -18,11 +18,11 @@ from generate_operator import CHART, FOR_KUBERNETES, INSTALL, ROOT, find_helm, i
 from operator_world import settled
 from sequencer_operator.api import SequencerCluster, StateMachineService
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
-from sequencer_operator.plan.backup import backup_set
+from sequencer_operator.plan.cluster.backup import backup_set
+from sequencer_operator.plan.cluster.tls import dns_names
 from sequencer_operator.plan.facts import Identity, Owner, ServiceFacts
 from sequencer_operator.plan.names import tls_name
-from sequencer_operator.plan.service_set import service_set
-from sequencer_operator.plan.tls import dns_names
+from sequencer_operator.plan.service.stateful_set import service_set
 
 
 @pytest.fixture(scope="module")

@@ -18,11 +18,11 @@ from sequencer_operator.plan.actions import (
     DeletePod,
     TransferLeadership,
 )
-from sequencer_operator.plan.cluster_objects import quorum
-from sequencer_operator.plan.identity import found_identity
-from sequencer_operator.plan.member_set import member_set, template_hash
+from sequencer_operator.plan.cluster.identity import found_identity
+from sequencer_operator.plan.cluster.member_set import member_set, template_hash
+from sequencer_operator.plan.cluster.objects import quorum
+from sequencer_operator.plan.cluster.placement import choose_machines, why_unfit
 from sequencer_operator.plan.names import covers
-from sequencer_operator.plan.placement import choose_machines, why_unfit
 
 
 def test_a_new_cluster_is_made_in_one_go() -> None:

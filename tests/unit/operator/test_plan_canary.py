@@ -40,8 +40,8 @@ from sequencer_operator.plan.facts import (
     NewerSchema,
     OtherVersion,
 )
-from sequencer_operator.plan.service_set import service_set, service_template_hash
-from sequencer_operator.plan.versions import expected_arguments, next_lane, read_lane, version_of
+from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
+from sequencer_operator.plan.service.versions import expected_arguments, next_lane, read_lane, version_of
 
 
 def test_a_changed_version_starts_beside_the_active_one_with_its_code() -> None:

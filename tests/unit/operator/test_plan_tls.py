@@ -16,14 +16,14 @@ from sequencer_operator.certificates import KeyPair, issue, new_authority
 from sequencer_operator.channel import Channel
 from sequencer_operator.kube import KubeApi
 from sequencer_operator.observe.tls import observe_tls, tls_secret
-from sequencer_operator.plan import tls as plan
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
+from sequencer_operator.plan.cluster import tls as plan
+from sequencer_operator.plan.cluster.finalization import plan_finalization
+from sequencer_operator.plan.cluster.health import judge_health
+from sequencer_operator.plan.cluster.tls_status import tls_claims
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts
-from sequencer_operator.plan.finalization import plan_finalization
-from sequencer_operator.plan.health import judge_health
 from sequencer_operator.plan.permissions import next_state, write_rules
-from sequencer_operator.plan.tls_status import tls_claims
 
 IDENTITIES = ("members", "operator", "monitor", "clients")
 Object = dict[str, Any]

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from sequencer_operator.api.cluster import StorageType
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.plan.cluster.identity import identity_from_status
 from sequencer_operator.plan.conditions import Claim, find_true
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
-from sequencer_operator.plan.identity import identity_from_status
 from sequencer_operator.plan.names import MANAGED_BY, PART_LABEL
 from sequencer_operator.plan.refusal import Refusal
 

@@ -28,23 +28,23 @@ from sequencer_operator.plan.actions import (
     Reason,
     SetFinalizer,
 )
-from sequencer_operator.plan.backup import plan_backup
-from sequencer_operator.plan.cluster_objects import cluster_objects, config_manifest, credentials_manifest
-from sequencer_operator.plan.comparison import UNCOMPARED
-from sequencer_operator.plan.deletion import plan_deletion
+from sequencer_operator.plan.cluster.backup import plan_backup
+from sequencer_operator.plan.cluster.comparison import UNCOMPARED
+from sequencer_operator.plan.cluster.deletion import plan_deletion
+from sequencer_operator.plan.cluster.finalization import plan_finalization
+from sequencer_operator.plan.cluster.health import judge_health
+from sequencer_operator.plan.cluster.identity import found_identity, identity_manifest, learnt, with_ports
+from sequencer_operator.plan.cluster.member_set import member_set, template_hash
+from sequencer_operator.plan.cluster.membership import may_run, plan_membership, reshape
+from sequencer_operator.plan.cluster.objects import cluster_objects, config_manifest, credentials_manifest
+from sequencer_operator.plan.cluster.operation import as_it_runs
+from sequencer_operator.plan.cluster.preparation import PREPARING, plan_clean_up
+from sequencer_operator.plan.cluster.rollout import is_outdated, plan_rollout
+from sequencer_operator.plan.cluster.tls import lacks_certificates, plan_tls
+from sequencer_operator.plan.cluster.volumes import plan_volumes
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.finalization import plan_finalization
-from sequencer_operator.plan.health import judge_health
-from sequencer_operator.plan.identity import found_identity, identity_manifest, learnt, with_ports
-from sequencer_operator.plan.member_set import member_set, template_hash
-from sequencer_operator.plan.membership import may_run, plan_membership, reshape
 from sequencer_operator.plan.names import FINALIZER, PART_LABEL, config_name, covers, members_name
-from sequencer_operator.plan.operation import as_it_runs
-from sequencer_operator.plan.preparation import PREPARING, plan_clean_up
 from sequencer_operator.plan.retries import plan_retries
-from sequencer_operator.plan.rollout import is_outdated, plan_rollout
-from sequencer_operator.plan.tls import lacks_certificates, plan_tls
-from sequencer_operator.plan.volumes import plan_volumes
 
 
 def plan_cluster(facts: ClusterFacts) -> list[Action]:

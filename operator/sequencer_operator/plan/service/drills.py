@@ -24,9 +24,14 @@ from sequencer_operator.plan.names import (
     service_labels,
 )
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod
+from sequencer_operator.plan.service.versions import (
+    CODE_PATH,
+    active_version,
+    code_containers,
+    previous_arguments,
+)
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 from sequencer_operator.plan.times import parse_time
-from sequencer_operator.plan.versions import CODE_PATH, active_version, code_containers, previous_arguments
 
 SCRATCH_PATH = "/var/lib/sequencer"
 DRILL_S_MAX: Final = 6 * 3600

@@ -19,10 +19,10 @@ from sequencer_operator.api.service import RollbackStatus, ServiceKind
 from sequencer_operator.plan.actions import Action, Reason, SwitchVersion
 from sequencer_operator.plan.conditions import MESSAGE_MAX, write_time
 from sequencer_operator.plan.facts import LoggedService, RollbackCheck, ServiceFacts
-from sequencer_operator.plan.halts import describe_halt
 from sequencer_operator.plan.names import RETURN_ANNOTATION, RETURN_OPTIONS_ANNOTATION
+from sequencer_operator.plan.service.halts import describe_halt
+from sequencer_operator.plan.service.versions import serving
 from sequencer_operator.plan.times import parse_time
-from sequencer_operator.plan.versions import serving
 
 CHECK_S_MAX: Final = 300.0
 """Time for the checks of all replicas, in s. It covers the restart of one, and the copy of a large state."""

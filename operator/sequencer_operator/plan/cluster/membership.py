@@ -28,13 +28,13 @@ from sequencer_operator.plan.actions import (
     Reason,
     TransferLeadership,
 )
-from sequencer_operator.plan.cluster_objects import quorum
+from sequencer_operator.plan.cluster.health import Health, judge_health, roster
+from sequencer_operator.plan.cluster.identity import host_of
+from sequencer_operator.plan.cluster.objects import quorum
+from sequencer_operator.plan.cluster.placement import choose_another, is_pinned, why_unfit
 from sequencer_operator.plan.conditions import PLACED
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
-from sequencer_operator.plan.health import Health, judge_health, roster
-from sequencer_operator.plan.identity import host_of
 from sequencer_operator.plan.names import REPLACE_ANNOTATION, member_name
-from sequencer_operator.plan.placement import choose_another, is_pinned, why_unfit
 from sequencer_operator.plan.times import parse_time
 
 

@@ -2,7 +2,6 @@
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ServiceKind
-from sequencer_operator.plan.drills import drill_job
 from sequencer_operator.plan.facts import Owner, ServiceFacts
 from sequencer_operator.plan.names import (
     PART_LABEL,
@@ -12,7 +11,8 @@ from sequencer_operator.plan.names import (
     owned,
     service_labels,
 )
-from sequencer_operator.plan.service_command import CONFIG_KEY, METRICS_PORT
+from sequencer_operator.plan.service.command import CONFIG_KEY, METRICS_PORT
+from sequencer_operator.plan.service.drills import drill_job
 
 
 def service_objects(facts: ServiceFacts) -> list[JsonObject]:

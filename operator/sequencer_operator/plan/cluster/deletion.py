@@ -32,10 +32,8 @@ from sequencer_operator.plan.actions import (
     Reason,
     SetFinalizer,
 )
-from sequencer_operator.plan.backup import is_wholly_stored
-from sequencer_operator.plan.conditions import find_true
-from sequencer_operator.plan.facts import ClusterFacts
-from sequencer_operator.plan.left_data import (
+from sequencer_operator.plan.cluster.backup import is_wholly_stored
+from sequencer_operator.plan.cluster.left_data import (
     DELETING,
     LEFT,
     deleted_identity,
@@ -44,13 +42,15 @@ from sequencer_operator.plan.left_data import (
     refused_step,
     unwiped_members,
 )
+from sequencer_operator.plan.cluster.wipe_pod import wipe_pod
+from sequencer_operator.plan.conditions import find_true
+from sequencer_operator.plan.facts import ClusterFacts
 from sequencer_operator.plan.names import (
     CONFIRM_DELETE_ANNOTATION,
     FINALIZER,
     credentials_name,
     members_name,
 )
-from sequencer_operator.plan.wipe_pod import wipe_pod
 
 PODS_S_MAX = 120.0
 DELETION_S_MAX = 240.0

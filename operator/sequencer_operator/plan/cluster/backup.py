@@ -11,9 +11,9 @@ from typing import Final
 from sequencer_operator.api.cluster import Backup, BackupState
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, Reason
+from sequencer_operator.plan.cluster.health import committed
 from sequencer_operator.plan.conditions import Claim, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.health import committed
 from sequencer_operator.plan.names import (
     PART_LABEL,
     TEMPLATE_LABEL,

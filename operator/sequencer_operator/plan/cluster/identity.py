@@ -14,11 +14,11 @@ from dataclasses import replace
 from sequencer_operator.api.cluster import NetworkMode, Ports, SequencerClusterSpec, SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsStatus
+from sequencer_operator.plan.cluster.placement import choose_ports, is_pinned
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
 from sequencer_operator.plan.names import cluster_labels, member_name, members_name, peers_name
 from sequencer_operator.plan.node_config import bracketed, link_address
 from sequencer_operator.plan.permissions import next_state
-from sequencer_operator.plan.placement import choose_ports, is_pinned
 
 FORMER_KEY = "former.json"
 """Key of the record for members that have left; present only if there are any."""

@@ -7,12 +7,12 @@ from datetime import timedelta
 
 from sequencer_operator.api.cluster import Finalization, Versions
 from sequencer_operator.plan.actions import Action, FinalizeVersion, Reason
+from sequencer_operator.plan.cluster.health import Health
+from sequencer_operator.plan.cluster.preparation import finalized_version
+from sequencer_operator.plan.cluster.rollout import is_outdated
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.health import Health
 from sequencer_operator.plan.permissions import VERSION_WITH_TLS
-from sequencer_operator.plan.preparation import finalized_version
-from sequencer_operator.plan.rollout import is_outdated
 from sequencer_operator.plan.times import parse_time
 
 

@@ -7,8 +7,9 @@ operator that builds templates differently restarts no pod. `template_fields` li
 from sequencer_operator.api.cluster import NetworkMode, SequencerClusterSpec, StorageType
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsMode
+from sequencer_operator.plan.cluster.identity import init_key
+from sequencer_operator.plan.cluster.placement import is_pinned
 from sequencer_operator.plan.facts import Identity, Member, Owner
-from sequencer_operator.plan.identity import init_key
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     CONFIG_ANNOTATION,
@@ -33,7 +34,6 @@ from sequencer_operator.plan.node_config import (
     SECRETS_PATH,
 )
 from sequencer_operator.plan.permissions import MEMBERS
-from sequencer_operator.plan.placement import is_pinned
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod, with_certificate
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 from sequencer_operator.plan.template_fields import member_fields

@@ -12,27 +12,32 @@ from sequencer_operator.api.cluster import (
 )
 from sequencer_operator.api.common import Condition
 from sequencer_operator.plan.advice import Advice, advise_all
-from sequencer_operator.plan.backup import backup_claims, backup_state
-from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
-from sequencer_operator.plan.deletion import awaits_backup, deletes_data, is_overdue
-from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.finalization import judge_versions
-from sequencer_operator.plan.health import Health, judge_health
-from sequencer_operator.plan.identity import addresses, found_identity, learnt, with_ports
-from sequencer_operator.plan.left_data import (
+from sequencer_operator.plan.cluster.backup import backup_claims, backup_state
+from sequencer_operator.plan.cluster.deletion import awaits_backup, deletes_data, is_overdue
+from sequencer_operator.plan.cluster.finalization import judge_versions
+from sequencer_operator.plan.cluster.health import Health, judge_health
+from sequencer_operator.plan.cluster.identity import addresses, found_identity, learnt, with_ports
+from sequencer_operator.plan.cluster.left_data import (
     DELETING,
     WIPED,
     left_claim,
     left_data,
     unwiped_members,
 )
-from sequencer_operator.plan.membership import reshape, why_no_machine, why_not_replaced
+from sequencer_operator.plan.cluster.membership import reshape, why_no_machine, why_not_replaced
+from sequencer_operator.plan.cluster.operation import (
+    as_it_runs,
+    judge_history,
+    judge_operation,
+    judge_rejection,
+)
+from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
+from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
+from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
+from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import CLUSTER_LABEL, PART_LABEL
 from sequencer_operator.plan.node_config import link_address
-from sequencer_operator.plan.operation import as_it_runs, judge_history, judge_operation, judge_rejection
-from sequencer_operator.plan.preparation import PREPARING, why_unprepared
 from sequencer_operator.plan.refusal import applied_claim
-from sequencer_operator.plan.tls_status import tls_claims, tls_status
 
 Phase = Literal["Pending", "Forming", "Ready", "Degraded", "Restarting", "QuorumLost", "Paused", "Deleting"]
 _ROLES: dict[str, Literal["Leader", "Follower", "Candidate", "Learner"]] = {

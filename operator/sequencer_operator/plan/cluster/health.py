@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from sequencer_operator.plan.cluster_objects import quorum
-from sequencer_operator.plan.comparison import why_unproved
+from sequencer_operator.plan.cluster.comparison import why_unproved
+from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
 
 NO_POD = "it has no pod"

@@ -1,8 +1,8 @@
 """Builds all objects of a cluster except its StatefulSets: services, disruption budget, configuration, credentials."""
 
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.member_set import template_hash
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     PART_LABEL,

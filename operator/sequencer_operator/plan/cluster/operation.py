@@ -21,14 +21,14 @@ from sequencer_operator.api.cluster import (
     RejectedImage,
     UpgradeFailure,
 )
-from sequencer_operator.plan.comparison import DIFFERS, UNCOMPARED
+from sequencer_operator.plan.cluster.comparison import DIFFERS, UNCOMPARED
+from sequencer_operator.plan.cluster.health import Health, committed
+from sequencer_operator.plan.cluster.member_set import template_hash
+from sequencer_operator.plan.cluster.membership import is_changing, joining_members
+from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
+from sequencer_operator.plan.cluster.rollout import is_outdated, next_to_restart
 from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.health import Health, committed
-from sequencer_operator.plan.member_set import template_hash
-from sequencer_operator.plan.membership import is_changing, joining_members
-from sequencer_operator.plan.preparation import PREPARING, why_unprepared
-from sequencer_operator.plan.rollout import is_outdated, next_to_restart
 from sequencer_operator.plan.times import parse_time
 
 STUCK_S = 30.0

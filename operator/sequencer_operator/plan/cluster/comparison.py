@@ -7,8 +7,8 @@ Members of the first release compute no digest, and as leaders append no checkpo
 
 from collections import Counter
 
+from sequencer_operator.plan.cluster.member_set import template_hash
 from sequencer_operator.plan.facts import ClusterFacts
-from sequencer_operator.plan.member_set import template_hash
 
 UNCOMPARED = "its state has not been compared with that of the others yet"
 DIFFERS = "its state differs from that of the others"

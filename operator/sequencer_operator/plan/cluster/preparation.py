@@ -14,8 +14,8 @@ from typing import Literal, NamedTuple
 from sequencer_operator.api.cluster import OperationStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, CreateObject, DeletePod, Reason
+from sequencer_operator.plan.cluster.health import Health
 from sequencer_operator.plan.facts import ClusterFacts, Identity
-from sequencer_operator.plan.health import Health
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
     MANAGED_BY,

@@ -24,7 +24,7 @@ from sequencer_operator.plan.names import (
 )
 from sequencer_operator.plan.permissions import service_identity
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod, with_certificate
-from sequencer_operator.plan.service_command import (
+from sequencer_operator.plan.service.command import (
     CONFIG_PATH,
     METRICS_PORT,
     SECRET_PATH,
@@ -33,10 +33,10 @@ from sequencer_operator.plan.service_command import (
     role_of,
     takeover_timeout_s,
 )
-from sequencer_operator.plan.service_objects import gateway_config_name
+from sequencer_operator.plan.service.objects import gateway_config_name
+from sequencer_operator.plan.service.versions import CODE_PATH, code_containers, write_lane
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 from sequencer_operator.plan.template_fields import replica_fields
-from sequencer_operator.plan.versions import CODE_PATH, code_containers, write_lane
 
 LINGER_S = 3.0
 """Time for which a stopping gateway still serves clients, while Kubernetes routes new ones to the others, in s."""

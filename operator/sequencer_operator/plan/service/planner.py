@@ -22,19 +22,19 @@ from sequencer_operator.plan.actions import (
     Reason,
 )
 from sequencer_operator.plan.advice import Advice, advise_all
-from sequencer_operator.plan.canary import canary_claims, judge_active, judge_canary, plan_versions
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
-from sequencer_operator.plan.drills import drill_claims
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
-from sequencer_operator.plan.halts import describe_halt, find_stop
 from sequencer_operator.plan.names import SERVICE_LABEL, covers, members_name
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
-from sequencer_operator.plan.rollback import judge_rollback
-from sequencer_operator.plan.service_objects import gateway_config, service_objects
-from sequencer_operator.plan.service_rollout import is_well, plan_replacements
-from sequencer_operator.plan.service_set import service_set, service_template_hash
-from sequencer_operator.plan.versions import active_version, as_it_is, lacks_replicas
+from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary, plan_versions
+from sequencer_operator.plan.service.drills import drill_claims
+from sequencer_operator.plan.service.halts import describe_halt, find_stop
+from sequencer_operator.plan.service.objects import gateway_config, service_objects
+from sequencer_operator.plan.service.rollback import judge_rollback
+from sequencer_operator.plan.service.rollout import is_well, plan_replacements
+from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
+from sequencer_operator.plan.service.versions import active_version, as_it_is, lacks_replicas
 
 Phase = Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"]
 

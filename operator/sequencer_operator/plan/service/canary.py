@@ -16,11 +16,11 @@ from sequencer_operator.api.service import ActiveVersion, Approval, CanaryStatus
 from sequencer_operator.plan.actions import Action, DeleteObject, PatchObject, Reason, SwitchVersion
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import CanaryFacts, ServiceFacts
-from sequencer_operator.plan.halts import service_command
 from sequencer_operator.plan.names import APPROVE_ANNOTATION
-from sequencer_operator.plan.rollback import plan_rollback
-from sequencer_operator.plan.service_set import service_template_hash
-from sequencer_operator.plan.versions import active_version, lacks_replicas, serving
+from sequencer_operator.plan.service.halts import service_command
+from sequencer_operator.plan.service.rollback import plan_rollback
+from sequencer_operator.plan.service.stateful_set import service_template_hash
+from sequencer_operator.plan.service.versions import active_version, lacks_replicas, serving
 
 _UNMET_SHOWN: Final = 8
 

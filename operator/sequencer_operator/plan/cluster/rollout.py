@@ -16,10 +16,10 @@ that restarts before its turn, after a drain or a crash, has the old template.
 from datetime import timedelta
 
 from sequencer_operator.plan.actions import Action, ApplyObject, DeletePod, Reason, TransferLeadership
+from sequencer_operator.plan.cluster.health import Health
+from sequencer_operator.plan.cluster.member_set import member_set, template_hash
+from sequencer_operator.plan.cluster.preparation import is_preparing, plan_preparation
 from sequencer_operator.plan.facts import ClusterFacts, Identity, Member
-from sequencer_operator.plan.health import Health
-from sequencer_operator.plan.member_set import member_set, template_hash
-from sequencer_operator.plan.preparation import is_preparing, plan_preparation
 from sequencer_operator.plan.times import parse_time
 
 TRANSFER_S_MAX = 20.0

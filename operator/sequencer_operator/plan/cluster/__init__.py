@@ -1,0 +1,1 @@
+"""Plans for a `SequencerCluster`: its members, certificates, backups, upgrades and deletion."""

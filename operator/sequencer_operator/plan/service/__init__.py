@@ -1,0 +1,1 @@
+"""Plans for a `StateMachineService`: its replicas, versions, canaries and drills."""
