@@ -4,9 +4,8 @@ import base64
 
 import pytest
 from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.client.blocking import Client
-from sequencer.errors import NotAuthorizedError
+from sequencer.errors import FailedError, NotAuthorizedError, RefusedError
 from sequencer.types import Position
 
 from e2e.cluster import ClusterError, until

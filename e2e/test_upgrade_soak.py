@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from process.harness import show
 from process.load import Load
-from sequencer.cli.exits import FailedError, RefusedError
+from sequencer.errors import FailedError, RefusedError
 
 from e2e.cluster import Provider, until
 from e2e.exchange import READY_S, Exchange, Trading

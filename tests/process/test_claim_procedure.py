@@ -3,8 +3,8 @@
 import pytest
 from dev_cluster import wait_for
 from process.harness import SMALL, Cluster, flip_bit
-from sequencer.cli.exits import RefusedError
 from sequencer.client.blocking import Client
+from sequencer.errors import RefusedError
 from sequencer.types import FrameKind, Position
 
 

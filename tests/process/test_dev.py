@@ -18,10 +18,10 @@ import msgspec
 import pytest
 from dev_cluster import WAIT_S, DevCluster, is_running, running, sequencer, wait_for
 from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.exits import ExitCode, RefusedError
+from sequencer.cli.exits import ExitCode
 from sequencer.cli.local_cluster import config_path, data_path
 from sequencer.cli.local_setup import free_ports
-from sequencer.errors import UnavailableError
+from sequencer.errors import RefusedError, UnavailableError
 from sequencer.node.config_file import config_to_toml, parse_config
 
 

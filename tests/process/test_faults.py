@@ -20,10 +20,10 @@ from dev_cluster import wait_for
 from process.harness import SMALL, Cluster, change_limits, flip_bit, frozen, small_disk
 from process.load import Load
 from sequencer import _native
-from sequencer.cli.exits import ExitCode, RefusedError
+from sequencer.cli.exits import ExitCode
 from sequencer.cli.local_cluster import data_path
 from sequencer.client import Client
-from sequencer.errors import LogFullError
+from sequencer.errors import LogFullError, RefusedError
 from sequencer.node.config import MIB, Durability
 from sequencer.node.status import Role
 

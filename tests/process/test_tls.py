@@ -18,11 +18,10 @@ from process.secure_cluster import Certificates, SecureCluster
 from process.service_processes import ReplicaProcess
 from sequencer._tls import Tls
 from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.local_setup import free_ports
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
-from sequencer.errors import NotAuthorizedError, UnavailableError
+from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, UnavailableError
 from sequencer.types import FrameKind, Position
 from sequencer_operator.certificates import new_authority
 from typed_machines import Divide, Quotient

@@ -16,8 +16,9 @@ from process.harness import SMALL, Cluster
 from process.service_processes import TESTS, ReplicaProcess
 from released.bank import HOW_MUCH, PAY
 from released.build import RELEASES, Build
-from sequencer.cli.exits import ExitCode, RefusedError
+from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
+from sequencer.errors import RefusedError
 from sequencer.node.config import Limits
 from sequencer.node.status import Role
 

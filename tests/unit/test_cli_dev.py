@@ -14,11 +14,11 @@ import pytest
 from fake_node import CLUSTER, DATA, encode_counters
 from sequencer.cli.app import run
 from sequencer.cli.examples import default_module, find_example
-from sequencer.cli.exits import ExitCode, FailedError
+from sequencer.cli.exits import ExitCode
 from sequencer.cli.local_cluster import LocalCluster, LocalNode, config_path, data_path, write_cluster
 from sequencer.cli.local_setup import Wishes, free_ports, plan, prepare
 from sequencer.cli.processes import describe_end
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, FailedError
 from sequencer.node.config import Durability, Idle
 from sequencer.node.config_file import config_to_toml, parse_config
 

@@ -11,11 +11,12 @@ import pytest
 from sequencer._native import Frame, decode_frames, encode_frame
 from sequencer.cli.app import run
 from sequencer.cli.connection import read_secret, split_addresses
-from sequencer.cli.exits import ExitCode, FailedError
+from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import PAYLOAD_BYTES_SHOWN, time_text, to_json, to_text
 from sequencer.cli.input_lines import READ_BYTES, read_lines
 from sequencer.cli.output import Output
 from sequencer.cli.publish import Teller
+from sequencer.errors import FailedError
 from sequencer.types import FrameKind, Position, Term
 
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"

@@ -7,9 +7,9 @@ from decimal import Decimal
 import msgspec
 import pytest
 import typer
-from sequencer.cli.exits import FailedError
 from sequencer.cli.input_lines import join_objects
 from sequencer.cli.json_messages import parse_message
+from sequencer.errors import FailedError
 
 
 class Leg(msgspec.Struct, frozen=True, omit_defaults=True, tag="leg"):

@@ -4,9 +4,8 @@ import pytest
 from fake_node import CLUSTER, DATA
 from sequencer.cli.admin_client import AdminClient, read_token
 from sequencer.cli.connection import read_secret
-from sequencer.cli.exits import FailedError
 from sequencer.cli.typed_messages import _project_types
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, FailedError
 from sequencer.node.access import parse_rules
 from sequencer.node.config_file import parse_config, read_config
 

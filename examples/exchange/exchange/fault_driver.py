@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from sequencer.cli.exits import FailedError
 from sequencer.client import Client
+from sequencer.errors import FailedError
 
 from exchange.load import ask
 from exchange.messages import BookDepth, Depth

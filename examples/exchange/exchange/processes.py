@@ -17,11 +17,11 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import LocalCluster
 from sequencer.cli.local_setup import Wishes, prepare
 from sequencer.cli.processes import NodeProcess, describe_end, stop_all
 from sequencer.cli.target import ask_all, leader_of
+from sequencer.errors import FailedError
 from sequencer.node.config import Timing
 
 from exchange.messages import COMMANDS, AccountStatus, BookDepth

@@ -1,6 +1,7 @@
 """Exceptions of this package. The class tells the caller how to react; attributes hold the details."""
 
 from collections.abc import Mapping
+from typing import Any
 
 from sequencer.types import NodeId, Position
 
@@ -236,3 +237,19 @@ class UnsupportedError(SequencerError):
     def __init__(self, message: str, *, position: Position) -> None:
         super().__init__(message)
         self.position = position
+
+
+class FailedError(SequencerError):
+    """The operation failed; the message says why."""
+
+
+class RefusedError(RejectedError):
+    """The cluster refused a change that an administrator has requested.
+
+    Attributes:
+        body: The refusal as the node sent it: `kind`, `message`, `is_retryable`, `facts`.
+    """
+
+    def __init__(self, message: str, *, body: dict[str, Any]) -> None:
+        super().__init__(message, kind=body.get("kind", ""), facts=body.get("facts"))
+        self.body = body

@@ -11,8 +11,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from sequencer._tls import MEMBERS, RenewedTls, certificate_problem, own_directory
-from sequencer.cli.exits import FailedError, RefusedError
-from sequencer.errors import UnavailableError
+from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.config_file import read_token_file
 from sequencer.node.status import NodeStatus, decode_status
 

@@ -11,13 +11,12 @@ import typer
 
 from sequencer.cli.backup_stores import places_text
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.store_option import StoresOption, stores_of
 from sequencer.cli.target import AdminAccess
-from sequencer.errors import ConfigError, SequencerError
+from sequencer.errors import ConfigError, FailedError, RefusedError, SequencerError
 from sequencer.node.logs import LogLevel, start_logging
 from sequencer.types import FrameKind
 

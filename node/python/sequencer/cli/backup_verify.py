@@ -10,7 +10,6 @@ import typer
 from sequencer.cli.backup_snapshots import ServiceNameArgument, snapshot_record, stored_snapshots
 from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores, places_text
 from sequencer.cli.connection import DirOption
-from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import (
     Output,
@@ -23,7 +22,14 @@ from sequencer.cli.output import (
 )
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.store_option import StoresOption
-from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError, UnsupportedError
+from sequencer.errors import (
+    ConfigError,
+    CorruptionError,
+    FailedError,
+    SequencerError,
+    StorageError,
+    UnsupportedError,
+)
 
 if TYPE_CHECKING:
     from sequencer.backup import LogArchive

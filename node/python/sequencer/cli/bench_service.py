@@ -13,8 +13,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import LocalCluster
+from sequencer.errors import FailedError
 from sequencer.node.config import Idle
 from sequencer.types import FrameKind
 

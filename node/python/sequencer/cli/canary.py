@@ -9,13 +9,13 @@ import typer
 
 from sequencer.cli.canary_reports import LOOK_EVERY_S, Found, Replicas
 from sequencer.cli.canary_switch import switch
-from sequencer.cli.exits import EPILOG, FailedError
+from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.replay_report import print_difference
 from sequencer.cli.service_change import AtOption, WaitOption
 from sequencer.cli.service_target import NameArgument, ServiceAccess
-from sequencer.errors import UnavailableError
+from sequencer.errors import FailedError, UnavailableError
 
 if TYPE_CHECKING:
     from sequencer.canary import CanaryReport

@@ -4,8 +4,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.service_target import ServiceAccess
+from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -4,10 +4,9 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from sequencer.cli.canary_reports import LOOK_EVERY_S, Found, Replicas
-from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.output import Output, print_json, print_text
 from sequencer.cli.service_target import ServiceTarget
-from sequencer.errors import UnavailableError
+from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:

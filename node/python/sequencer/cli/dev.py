@@ -16,7 +16,6 @@ import typer
 from sequencer._stop_requests import hangup_signals
 from sequencer.cli.admin_client import AdminClient
 from sequencer.cli.examples import run_example
-from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, LocalCluster, config_path, log_path
 from sequencer.cli.local_setup import Wishes, prepare
 from sequencer.cli.new import EXAMPLE, write_project
@@ -31,6 +30,7 @@ from sequencer.cli.output import (
 )
 from sequencer.cli.processes import NodeProcess, stop_all
 from sequencer.cli.target import ask_all, leader_of
+from sequencer.errors import FailedError
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
 
 READY_WAIT_S = 30.0

@@ -17,13 +17,12 @@ import msgspec
 from sequencer._printable import printable
 from sequencer.cli.dev_code import CodeRecord, read_code_record, record_path
 from sequencer.cli.dev_project import emitters, project_files
-from sequencer.cli.exits import FailedError, RefusedError
 from sequencer.cli.output import Output, print_json, print_text
 from sequencer.cli.processes import NodeProcess, stop_all
 from sequencer.cli.service_status import health_of
 from sequencer.cli.service_target import ServiceAccess
 from sequencer.cli.target import AdminAccess, ask_all, leader_of
-from sequencer.errors import RetryableError
+from sequencer.errors import FailedError, RefusedError, RetryableError
 from sequencer.node.status import NodeStatus, ServiceStatus
 from sequencer.service.bodies import ABANDON, promote_body
 from sequencer.types import FrameKind

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 import sequencer
-from sequencer.cli.exits import FailedError
 from sequencer.cli.output import Output
+from sequencer.errors import FailedError
 
 MODULES: Final = ("serve", "run")
 """Default modules of an example, in order of preference."""

@@ -1,9 +1,8 @@
 """Exit codes of commands, and the exit code of each exception."""
 
 from enum import IntEnum
-from typing import Any
 
-from sequencer.errors import ConfigError, RejectedError, RetryableError, SequencerError
+from sequencer.errors import ConfigError, RefusedError, RetryableError, SequencerError
 
 
 class ExitCode(IntEnum):
@@ -29,22 +28,6 @@ EPILOG = (
     "Exit codes: 0 success; 1 failure; 2 wrong usage; 3 invalid configuration; 4 cluster unavailable, try again; 5 "
     "refused by the cluster."
 )
-
-
-class FailedError(SequencerError):
-    """The command failed; the message says why."""
-
-
-class RefusedError(RejectedError):
-    """The cluster refused.
-
-    Attributes:
-        body: The refusal as the node sent it: `kind`, `message`, `is_retryable`, `facts`.
-    """
-
-    def __init__(self, message: str, *, body: dict[str, Any]) -> None:
-        super().__init__(message, kind=body.get("kind", ""), facts=body.get("facts"))
-        self.body = body
 
 
 def exit_code(error: SequencerError) -> ExitCode:

@@ -5,9 +5,9 @@ from typing import Annotated
 import typer
 
 from sequencer._native import CLUSTER_VERSION
-from sequencer.cli.exits import FailedError
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.target import AdminAccess, LeaseOption, change
+from sequencer.errors import FailedError
 
 
 def finalize(

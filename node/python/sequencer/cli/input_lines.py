@@ -6,8 +6,8 @@ import select
 from collections.abc import Iterable, Iterator
 
 from sequencer._text_files import marked_encoding
-from sequencer.cli.exits import FailedError
 from sequencer.cli.json_messages import depths
+from sequencer.errors import FailedError
 
 READ_BYTES = 1 << 20
 """Largest amount of input that is published at a time, in bytes."""

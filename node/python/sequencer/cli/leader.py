@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.exits import EPILOG, FailedError
+from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.target import (
@@ -17,6 +17,7 @@ from sequencer.cli.target import (
     find_leader,
     leader_of,
 )
+from sequencer.errors import FailedError
 
 TRANSFER_WAIT_S = 10.0
 LOOK_EVERY_S = 0.02

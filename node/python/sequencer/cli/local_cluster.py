@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from sequencer._text_files import EncodingError, read_text_file
-from sequencer.cli.exits import FailedError
+from sequencer.errors import FailedError
 
 CLUSTER_FILE = "cluster.json"
 DEFAULT_DIRECTORY = Path(".sequencer")

@@ -11,7 +11,7 @@ import typer
 from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColumn, TransferSpeedColumn
 
 from sequencer._native import Frame
-from sequencer.cli.exits import EPILOG, FailedError
+from sequencer.cli.exits import EPILOG
 from sequencer.cli.frames import HEADLINE, learn_names, print_frames
 from sequencer.cli.log_directory import Health, LogDirectory, Verdict
 from sequencer.cli.log_export import export
@@ -21,6 +21,7 @@ from sequencer.cli.output import Output, OutputOption, make_console, print_json,
 from sequencer.cli.store_option import stores_of
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.errors import FailedError
 from sequencer.types import Position
 
 app = Commands(

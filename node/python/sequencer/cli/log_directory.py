@@ -12,8 +12,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from sequencer._native import Frame, decode_frames, read_log, scan_log
-from sequencer.cli.exits import FailedError
-from sequencer.errors import ConfigError, CorruptionError, SequencerError
+from sequencer.errors import ConfigError, CorruptionError, FailedError, SequencerError
 from sequencer.replay._earlier_log import EarlierLog
 from sequencer.replay.log_records import (
     Segment,

@@ -10,8 +10,8 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.output import print_text
+from sequencer.errors import FailedError
 
 EXAMPLE = "ledger"
 _TEMPLATE = Path(__file__).with_name("template")

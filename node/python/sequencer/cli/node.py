@@ -10,11 +10,10 @@ import typer
 
 from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores
 from sequencer.cli.connection import secret_warning
-from sequencer.cli.exits import FailedError
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.store_option import ReplaceOption
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, FailedError
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_file import read_config
 from sequencer.node.logs import LogLevel, start_logging

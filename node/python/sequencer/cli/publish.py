@@ -11,14 +11,14 @@ import typer
 from sequencer._native import PAYLOAD_BYTES_MAX, certified_name
 from sequencer._tls import own_directory
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.exits import ExitCode, FailedError
+from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import decoded
 from sequencer.cli.input_lines import join_objects, read_lines
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, OutputOption, print_json, print_note
 from sequencer.cli.typed_messages import load_message_class
 from sequencer.client.blocking import Positions, Session
-from sequencer.errors import SequencerError, SessionClosedError
+from sequencer.errors import FailedError, SequencerError, SessionClosedError
 
 
 def publish(

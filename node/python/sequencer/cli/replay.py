@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from sequencer.cli.dev_code import read_code_record
-from sequencer.cli.exits import EPILOG, ExitCode, FailedError
+from sequencer.cli.exits import EPILOG, ExitCode
 from sequencer.cli.garbage_collection import collect_rarely
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.log_export import DEV_LOG
@@ -20,7 +20,7 @@ from sequencer.cli.replay_report import print_report, report_facts
 from sequencer.cli.service import PreviousOption, policy_of
 from sequencer.cli.service_target import name_after
 from sequencer.cli.store_option import stores_of
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, FailedError
 from sequencer.types import Position
 
 if TYPE_CHECKING:

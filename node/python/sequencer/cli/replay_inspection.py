@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from sequencer.cli.exits import ExitCode, FailedError
+from sequencer.cli.exits import ExitCode
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, print_json, print_note, print_text
 from sequencer.cli.typed_messages import load_message_class, machine_types
+from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
     from sequencer.replay import RecordedLog

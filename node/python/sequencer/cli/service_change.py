@@ -6,7 +6,6 @@ from typing import Annotated, Any
 
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.service_target import (
     NameArgument,
@@ -15,7 +14,13 @@ from sequencer.cli.service_target import (
     ServiceTarget,
 )
 from sequencer.cli.store_option import StoresOption
-from sequencer.errors import RetryableError, SequencerError, SubscriptionEndedError, UnavailableError
+from sequencer.errors import (
+    FailedError,
+    RetryableError,
+    SequencerError,
+    SubscriptionEndedError,
+    UnavailableError,
+)
 from sequencer.types import FrameKind, Position
 
 AtOption = Annotated[

@@ -7,10 +7,10 @@ from typing import Annotated, Literal
 import msgspec
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.target import AdminAccess, find_leader
+from sequencer.errors import FailedError
 from sequencer.node.status import NodeStatus, ServiceStatus
 
 State = Literal["up", "halted", "diverged", "down", "unknown"]

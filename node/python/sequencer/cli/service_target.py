@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 import typer
 
 from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.exits import RefusedError
 from sequencer.cli.output import Output, print_json
 from sequencer.cli.target import AdminAccess, find_leader
-from sequencer.errors import NotAuthorizedError, RejectedError, UnavailableError
+from sequencer.errors import NotAuthorizedError, RefusedError, RejectedError, UnavailableError
 from sequencer.types import FrameKind, Position, with_service_name
 
 if TYPE_CHECKING:

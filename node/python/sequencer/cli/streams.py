@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 from sequencer._printable import printable_lines
-from sequencer.cli.exits import ExitCode, FailedError
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer

@@ -10,9 +10,8 @@ import msgspec
 import typer
 
 from sequencer._text_files import parse_toml, read_text_file
-from sequencer.cli.exits import FailedError
 from sequencer.cli.output import print_note
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, FailedError
 
 if TYPE_CHECKING:
     from sequencer.state_machine.message_types import MessageTypes

@@ -11,7 +11,7 @@ from typing import Annotated, TypeVar
 import msgspec
 import typer
 
-from sequencer.cli.exits import FailedError
+from sequencer.errors import FailedError
 
 _TIMEOUT_S = 30.0
 """Limit of one request. With its option `--request-timeout`, kubectl would ignore the service account of a pod."""

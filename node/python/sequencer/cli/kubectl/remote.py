@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.resources import PREFIX, Cluster, Member, Pod, Ports
+from sequencer.errors import FailedError
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import (
     NO_REACTION,
     ContextOption,
@@ -17,6 +16,7 @@ from sequencer.cli.kubectl.calls import (
 from sequencer.cli.kubectl.operations import sentence
 from sequencer.cli.kubectl.resources import CLUSTERS, PREFIX, Cluster, Member, read_cluster
 from sequencer.cli.output import print_text
+from sequencer.errors import FailedError
 
 
 def replace(

@@ -9,8 +9,8 @@ from typing import Literal
 
 import msgspec
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import Kubectl, NotFoundError
+from sequencer.errors import FailedError
 
 PREFIX = "sequencer.dev"
 CLUSTERS = "sequencerclusters.sequencer.dev"

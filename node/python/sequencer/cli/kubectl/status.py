@@ -8,13 +8,13 @@ from typing import Annotated
 import typer
 from rich.console import RenderableType
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.overview import Overview, make_overview, needs_pods
 from sequencer.cli.kubectl.overview_view import to_table, to_view
 from sequencer.cli.kubectl.resources import read_all, read_cluster, read_pods
 from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
 from sequencer.cli.streams import end_with_reader
+from sequencer.errors import FailedError
 
 _EVERY_S = 2.0
 

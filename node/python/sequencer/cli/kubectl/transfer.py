@@ -4,11 +4,11 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
 from sequencer.cli.kubectl.remote import admin_options, choose_pod
 from sequencer.cli.kubectl.resources import read_cluster, read_pods
 from sequencer.cli.output import print_text
+from sequencer.errors import FailedError
 
 
 def transfer(

@@ -12,7 +12,6 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import (
     ClusterArgument,
     ContextOption,
@@ -23,6 +22,7 @@ from sequencer.cli.kubectl.calls import (
 from sequencer.cli.kubectl.operations import describe_operation, describe_past, newest, went_back
 from sequencer.cli.kubectl.resources import CLUSTERS, Cluster, PastOperation, read_cluster
 from sequencer.cli.output import print_text
+from sequencer.errors import FailedError
 
 LOOK_EVERY_S = 0.5
 FAILURES_MAX = 60

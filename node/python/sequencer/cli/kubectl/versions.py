@@ -12,7 +12,6 @@ from typing import Annotated, Any
 
 import typer
 
-from sequencer.cli.exits import FailedError
 from sequencer.cli.kubectl.calls import (
     NO_REACTION,
     ContextOption,
@@ -23,6 +22,7 @@ from sequencer.cli.kubectl.calls import (
 )
 from sequencer.cli.kubectl.resources import PREFIX, SERVICES
 from sequencer.cli.output import make_table, print_table, print_text
+from sequencer.errors import FailedError
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of the StateMachineService.")]
 _WAIT_S = 90.0

@@ -9,8 +9,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from sequencer._tls import Tls, own_directory
 from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.exits import FailedError
 from sequencer.cli.target import Asked, ask_all
+from sequencer.errors import FailedError
 
 METRICS_TIMEOUT_S = 1.0
 _METRICS_BYTES_MAX = 8 << 20

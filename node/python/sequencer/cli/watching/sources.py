@@ -4,9 +4,8 @@ from collections.abc import Iterator
 from typing import Protocol
 
 from sequencer._native import Frame
-from sequencer.cli.exits import FailedError
 from sequencer.client.blocking import Client
-from sequencer.errors import SubscriptionEndedError
+from sequencer.errors import FailedError, SubscriptionEndedError
 from sequencer.types import Position
 
 
