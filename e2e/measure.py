@@ -23,7 +23,7 @@ from pathlib import Path
 
 import msgspec
 from process.harness import Cluster
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client
 from sequencer.node.config import Limits, NodeConfig, PeerAddress
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.errors import UnavailableError
 from sequencer.node.status import NodeStatus
 

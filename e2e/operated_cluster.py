@@ -10,7 +10,7 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client
 
 from e2e.cluster import ClusterError, until

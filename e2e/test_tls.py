@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.client.blocking import Client
 from sequencer.errors import FailedError, NotAuthorizedError, RefusedError
 from sequencer.types import Position

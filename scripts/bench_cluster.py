@@ -24,10 +24,10 @@ from pathlib import Path
 from typing import Any
 
 from sequencer import _native
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.bench import cpu_s, rss_kib, running_cluster
-from sequencer.cli.local_setup import Wishes
 from sequencer.cli.target import find_leader
+from sequencer.local.setup import Wishes
 from sequencer.node.config import MIB, Durability, Idle, Limits
 
 RATE = 1_000

@@ -25,8 +25,8 @@ from typing import Any, Final
 from urllib.request import urlopen
 
 import msgspec
-from sequencer.cli.local_setup import free_ports
 from sequencer.client import Client
+from sequencer.local.setup import free_ports
 
 ROOT: Final = Path(__file__).parents[1]
 sys.path.insert(0, str(ROOT / "examples/exchange"))

@@ -15,12 +15,12 @@ from typing import Any
 
 from sequencer import _native
 from sequencer.cli.bench import running_cluster
-from sequencer.cli.bench_service import MACHINES, NAME, BenchService, echo_load, running_service
-from sequencer.cli.garbage_collection import collect_rarely
-from sequencer.cli.local_setup import Wishes
-from sequencer.cli.log_directory import LogDirectory
+from sequencer.hosting.garbage_collection import collect_rarely
+from sequencer.local.echo_service import MACHINES, NAME, BenchService, echo_load, running_service
+from sequencer.local.setup import Wishes
 from sequencer.node.config import Durability, Idle
 from sequencer.replay import RecordedLog, Replayer
+from sequencer.replay.log_directory import LogDirectory
 from sequencer.service import load_machines, service_id
 from sequencer.service._native_kernel import NativeKernel, is_native
 from sequencer.service.echo import Echo, EchoAnswer

@@ -15,7 +15,7 @@ import sys
 import time
 from pathlib import Path
 
-from sequencer.cli.garbage_collection import collect_rarely
+from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.service import load_python_machines, service_id
 

@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
-from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.local_cluster import read_cluster
+from sequencer.admin.endpoint import AdminClient
 from sequencer.errors import UnavailableError
+from sequencer.local.cluster import read_cluster
 from sequencer.node.status import NodeStatus
 
 WAIT_S = 60.0

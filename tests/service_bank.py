@@ -9,14 +9,14 @@ from typing import Any, cast
 
 import msgspec
 from log_builder import LogBuilder
+from sequencer._bodies import ABANDON, divergence_body, promote_body
 from sequencer.backup import ArchivedLog
+from sequencer.hosting.snapshots import Snapshots
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
 from sequencer.service._native_kernel import NativeMachine
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service.bodies import ABANDON, divergence_body, promote_body
 from sequencer.service.machine_loader import Previous
-from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.types import FrameKind
 from service_leader import FakeLeader

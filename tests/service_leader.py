@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 from log_builder import LogBuilder
-from sequencer.service.bodies import ABANDON, ABANDON_IF_REPORTED, NOBODY, divergence_body, read_divergence
+from sequencer._bodies import ABANDON, ABANDON_IF_REPORTED, NOBODY, divergence_body, read_divergence
 from sequencer.state_machine import Record
 from sequencer.types import FrameKind
 

@@ -34,8 +34,8 @@ from process.gateway_processes import GatewayProcess
 from process.harness import Cluster, Place
 from process.needs import need
 from process.service_processes import ReplicaProcess
-from sequencer.cli.local_setup import free_ports
 from sequencer.client import Client
+from sequencer.local.setup import free_ports
 from sequencer.node.config import NodeConfig, Timing
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "exchange"

@@ -21,11 +21,11 @@ from uuid import uuid4
 import msgspec
 from dev_cluster import WAIT_S, wait_for
 from sequencer import _native
-from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.local_cluster import config_path, data_path, log_path
-from sequencer.cli.local_setup import Wishes, free_ports, plan
+from sequencer.admin.endpoint import AdminClient
 from sequencer.counters import Counters, read_counters
 from sequencer.errors import CorruptionError, UnavailableError
+from sequencer.local.cluster import config_path, data_path, log_path
+from sequencer.local.setup import Wishes, free_ports, plan
 from sequencer.node.config import MIB, Durability, Limits, NodeConfig
 from sequencer.node.config_file import config_to_toml, read_config
 from sequencer.node.native import init_node

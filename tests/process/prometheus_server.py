@@ -15,7 +15,7 @@ import pytest
 import yaml
 from dev_cluster import WAIT_S, wait_for
 from process.debian_programs import unpack
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 
 from e2e.cluster import ClusterError
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from dev_cluster import WAIT_S, wait_for
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 
 from e2e.cluster import ClusterError
 from e2e.images.s3_program import build_s3_program

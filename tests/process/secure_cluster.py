@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from process.harness import Cluster
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client
 from sequencer_operator.certificates import issue, new_authority
 from sequencer_operator.plan.facts import TlsSecret

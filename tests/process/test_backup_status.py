@@ -16,8 +16,8 @@ from sequencer.archiving import Archiver, CommitWatch
 from sequencer.archiving.monitoring import BackupMonitor
 from sequencer.backup import LogArchive, restore_cluster
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import free_ports
 from sequencer.client.blocking import Client
+from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
 
 

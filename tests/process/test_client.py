@@ -18,10 +18,8 @@ from typing import TypeVar
 
 import pytest
 from dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import read_cluster
-from sequencer.cli.local_setup import free_ports
 from sequencer.client import Client, Frame, Positions, Session, blocking, connect
 from sequencer.errors import (
     FencedError,
@@ -33,6 +31,8 @@ from sequencer.errors import (
     UnavailableError,
     WindowFullError,
 )
+from sequencer.local.cluster import read_cluster
+from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position
 
 T = TypeVar("T")

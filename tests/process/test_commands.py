@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 from dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import read_cluster
 from sequencer.client import blocking
+from sequencer.local.cluster import read_cluster
 
 
 @pytest.fixture(scope="module")

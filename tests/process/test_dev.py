@@ -17,11 +17,11 @@ from typing import Any
 import msgspec
 import pytest
 from dev_cluster import WAIT_S, DevCluster, is_running, running, sequencer, wait_for
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import config_path, data_path
-from sequencer.cli.local_setup import free_ports
 from sequencer.errors import RefusedError, UnavailableError
+from sequencer.local.cluster import config_path, data_path
+from sequencer.local.setup import free_ports
 from sequencer.node.config_file import config_to_toml, parse_config
 
 

@@ -21,9 +21,9 @@ from process.harness import SMALL, Cluster, change_limits, flip_bit, frozen, sma
 from process.load import Load
 from sequencer import _native
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import data_path
 from sequencer.client import Client
 from sequencer.errors import LogFullError, RefusedError
+from sequencer.local.cluster import data_path
 from sequencer.node.config import MIB, Durability
 from sequencer.node.status import Role
 

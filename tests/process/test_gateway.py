@@ -26,8 +26,8 @@ from process.gateway_processes import TIMEOUT_S, GatewayProcess, read_lines
 from process.harness import Cluster, show
 from process.service_processes import TESTS, ReplicaProcess
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import free_ports
 from sequencer.client import Client
+from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
 
 GROUP = "doors"

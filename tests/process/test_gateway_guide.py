@@ -15,7 +15,7 @@ from dev_cluster import WAIT_S, wait_for
 from process.gateway_processes import GatewayProcess
 from process.harness import Cluster
 from process.service_processes import ReplicaProcess
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "gateways.md"
 FILE = re.compile(r"^```python\n# (\w+\.py)\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -22,7 +22,7 @@ from process.harness import Cluster
 from process.secure_cluster import Certificates
 from process.service_processes import ReplicaProcess
 from sequencer._tls import Tls
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 
 NAMES = ("east", "north", "west")
 IN_LINE = "ready: in line"

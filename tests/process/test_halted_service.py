@@ -19,7 +19,7 @@ from dev_cluster import wait_for
 from process.harness import Cluster
 from process.service_processes import Asker, ReplicaProcess, change_service
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
 from service_machines import NEXT_BASE, POISON
 

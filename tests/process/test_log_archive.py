@@ -22,9 +22,9 @@ from process.s3_server import S3Server
 from process.service_processes import Asker, ReplicaProcess
 from sequencer.backup import LogArchive, LogPoint, chain_from, restore_cluster
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import data_path
 from sequencer.client.blocking import Client
 from sequencer.errors import ConfigError, LogFullError, StorageError
+from sequencer.local.cluster import data_path
 from sequencer.node.config import MIB
 from sequencer.node.status import NodeStatus
 from sequencer.object_store import ObjectStore

@@ -22,7 +22,7 @@ from process.gateway_processes import GatewayProcess
 from process.harness import Cluster
 from process.prometheus_server import Prometheus, Scrape, find_program, scrape
 from process.service_processes import ReplicaProcess
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 
 DASHBOARDS = sorted((ALERTS.parent / "dashboards").glob("*.json"))
 PLACE = {"namespace": "trading", "sequencer_cluster": "main"}

@@ -19,7 +19,7 @@ from operator_world import World, spec
 from plugin_stage import plugin_stage
 from process.secure_cluster import SecureCluster
 from process.service_processes import Asker, ReplicaProcess
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.cluster.health import committed
 from sequencer_operator.plan.facts import Identity

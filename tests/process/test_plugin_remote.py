@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 from plugin_stage import plugin_stage
 from process.harness import Cluster
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 from sequencer.node.config import Credential, CredentialRole, NodeConfig
 
 ROLES = {"peers": CredentialRole.PEER, "clients": CredentialRole.CLIENT}

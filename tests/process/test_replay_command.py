@@ -17,7 +17,7 @@ from dev_cluster import WAIT_S
 from process.harness import SMALL, Cluster
 from process.service_processes import TESTS, Asker, ReplicaProcess
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import data_path
+from sequencer.local.cluster import data_path
 from sequencer.types import FrameKind
 from service_machines import LATER
 

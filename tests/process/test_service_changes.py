@@ -11,11 +11,11 @@ import pytest
 from dev_cluster import sequencer, wait_for
 from process.harness import Cluster
 from process.service_processes import TESTS, Asker, ReplicaProcess, change_service
+from sequencer._bodies import ABANDON, continue_body, promote_body
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.cli.output import Output
 from sequencer.cli.service_target import ServiceAccess
-from sequencer.service.bodies import ABANDON, continue_body, promote_body
+from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 

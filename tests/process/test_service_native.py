@@ -15,7 +15,7 @@ import pytest
 from dev_cluster import wait_for
 from process.harness import Cluster
 from sequencer import _native
-from sequencer.service.bodies import divergence_body, progress_body, service_body
+from sequencer._bodies import divergence_body, progress_body, service_body
 from sequencer.types import FrameKind, Position
 
 SERVICE = 77

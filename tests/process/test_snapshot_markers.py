@@ -19,8 +19,8 @@ from process.harness import Cluster
 from process.service_processes import Asker, ReplicaProcess, change_service, service_command
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
+from sequencer.hosting.snapshots import Snapshot, read_snapshot
 from sequencer.service.echo import ECHO_MESSAGE, EchoMessage
-from sequencer.service.snapshots import Snapshot, read_snapshot
 from sequencer.types import FrameKind
 
 

@@ -17,11 +17,11 @@ from process.load import Load
 from process.secure_cluster import Certificates, SecureCluster
 from process.service_processes import ReplicaProcess
 from sequencer._tls import Tls
-from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.local_setup import free_ports
+from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, UnavailableError
+from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position
 from sequencer_operator.certificates import new_authority
 from typed_machines import Divide, Quotient

@@ -14,10 +14,10 @@ import pytest
 from dev_cluster import WAIT_S, sequencer, wait_for
 from process.harness import Cluster
 from process.service_processes import TESTS, ReplicaProcess
-from sequencer.cli.local_cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client, Positions
 from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.types import FrameKind
 from typed_machines import Divide, Drift, Pay, Quotient, Rest
 

@@ -16,7 +16,7 @@ from dev_cluster import WAIT_S
 from process.harness import Cluster
 from process.service_processes import TESTS, Asker, ReplicaProcess
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import data_path
+from sequencer.local.cluster import data_path
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer.service.bodies import ABANDON
+from sequencer._bodies import ABANDON
 from sequencer.types import FrameKind
 from service_bank import Balance, Bank, Till
 

@@ -11,8 +11,8 @@ from fake_node import FakeNode
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry
-from sequencer.cli.local_setup import Wishes, plan
 from sequencer.errors import ConfigError
+from sequencer.local.setup import Wishes, plan
 from sequencer.node.access import parse_rules
 from sequencer.node.admin import make_admin
 from sequencer.node.admin_routes import ROUTES, Surface

@@ -10,7 +10,7 @@ import msgspec
 from process.harness import SMALL
 from released.build import Build
 from released.mixed_cluster import MixedCluster
-from sequencer.cli.local_cluster import config_path
+from sequencer.local.cluster import config_path
 from sequencer.node.config_file import parse_config
 
 LIMITS: Final = msgspec.structs.replace(SMALL, snapshot_every_bytes=32 * 1024)

@@ -13,9 +13,9 @@ from released.log_audit import check_log
 from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, start_replica
 from released.payers import PayerProcess, PayerRecord
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import data_path
-from sequencer.cli.local_setup import free_ports
-from sequencer.service.snapshots import Snapshot, read_snapshot
+from sequencer.hosting.snapshots import Snapshot, read_snapshot
+from sequencer.local.cluster import data_path
+from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
 
 

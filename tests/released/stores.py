@@ -18,7 +18,7 @@ from released.scene import service_command
 from released.tellers import GROUP, Tellers
 from sequencer.backup import LogArchive
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
 
 KEY_VARIABLE = "SEQUENCER_STORE_KEY"

@@ -7,7 +7,7 @@ from dev_cluster import wait_for
 from process.gateway_processes import GatewayProcess
 from released.build import Build
 from released.mixed_cluster import JsonLines, MixedCluster
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 
 GROUP = "tellers"
 IN_LINE = "ready: in line"

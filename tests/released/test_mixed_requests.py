@@ -17,7 +17,7 @@ from released.build import CURRENT, Build
 from released.mixed_cluster import MixedCluster, read_metrics, run, running
 from released.scene import compare_snapshots
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import free_ports
+from sequencer.local.setup import free_ports
 from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin

@@ -12,7 +12,7 @@ from process.load import Load
 from process.secure_cluster import Certificates
 from released.build import CURRENT, FIRST, Build
 from released.mixed_cluster import MixedCluster, run_command
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 
 TOKEN = 32 * "t"
 

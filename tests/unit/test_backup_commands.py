@@ -10,11 +10,12 @@ from uuid import uuid4
 
 import pytest
 from dev_cluster import sequencer
-from sequencer.cli import backup_restore, local_setup
+from sequencer.cli import backup_restore
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_setup import Wishes, free_ports, prepare
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
+from sequencer.local import setup as local_setup
+from sequencer.local.setup import Wishes, free_ports, prepare
 from sequencer.object_store import ObjectStore, new_key
 from stored_log import NEW, OLD, PARTS, StoredLog, damage
 

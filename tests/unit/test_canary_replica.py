@@ -8,10 +8,10 @@ import contextlib
 import json
 
 import pytest
+from sequencer._bodies import progress_body, wanted_body
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
 from sequencer.service._canary import Canary
 from sequencer.service._canary_page import canary_page
-from sequencer.service.bodies import progress_body, wanted_body
 from sequencer.state_machine import Context, handles
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind

@@ -20,7 +20,7 @@ from fake_node import CLUSTER, DATA, FakeNode
 from prometheus_client import CollectorRegistry
 from sequencer._probes import serve_probes
 from sequencer._tls import Tls
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError

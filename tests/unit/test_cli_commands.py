@@ -16,7 +16,7 @@ import uvicorn
 from fake_node import CLUSTER, DATA, FakeNode, status_tree
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import LocalCluster, LocalNode, write_cluster
+from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.node.admin import make_admin
 from sequencer.node.admin_routes import Surface
 from sequencer.node.health_log import Watch

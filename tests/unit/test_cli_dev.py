@@ -15,10 +15,10 @@ from fake_node import CLUSTER, DATA, encode_counters
 from sequencer.cli.app import run
 from sequencer.cli.examples import default_module, find_example
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import LocalCluster, LocalNode, config_path, data_path, write_cluster
-from sequencer.cli.local_setup import Wishes, free_ports, plan, prepare
-from sequencer.cli.processes import describe_end
 from sequencer.errors import ConfigError, FailedError
+from sequencer.local.cluster import LocalCluster, LocalNode, config_path, data_path, write_cluster
+from sequencer.local.processes import describe_end
+from sequencer.local.setup import Wishes, free_ports, plan, prepare
 from sequencer.node.config import Durability, Idle
 from sequencer.node.config_file import config_to_toml, parse_config
 
@@ -88,7 +88,7 @@ def test_free_ports_are_free_and_different() -> None:
 
 def test_a_free_port_goes_to_nobody_else_before_its_server_listens() -> None:
     mine = set(free_ports(60))
-    program = "from sequencer.cli.local_setup import free_ports; print(*free_ports(900))"
+    program = "from sequencer.local.setup import free_ports; print(*free_ports(900))"
     theirs = set(map(int, subprocess.check_output([sys.executable, "-c", program]).split()))
     for _ in range(2000):
         with socket.socket() as other:

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from sequencer.cli.dev_project import emitters, project_files
+from sequencer.local.project import emitters, project_files
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ from log_builder import LogBuilder
 from sequencer._native import LogWriter, encode_frame, encode_new_term
 from sequencer.backup import LogArchive, restore_cluster
 from sequencer.cli.app import run
-from sequencer.cli.local_cluster import LocalCluster, write_cluster
 from sequencer.errors import ConfigError
+from sequencer.local.cluster import LocalCluster, write_cluster
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.state_machine import StateMachine, handles, message

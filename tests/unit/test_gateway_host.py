@@ -21,7 +21,7 @@ from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import group_id
 from sequencer.gateway._snapshots import Keeper
 from sequencer.gateway.metrics import serve_metrics
-from sequencer.service.snapshots import SnapshotHead, Snapshots
+from sequencer.hosting.snapshots import SnapshotHead, Snapshots
 from sequencer.types import FrameKind, Position, Term
 
 SETTINGS = GatewaySettings(cluster="c", addresses=("a:1",), group="doors", name="east", snapshot_bytes=4096)

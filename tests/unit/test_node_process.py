@@ -20,7 +20,7 @@ import msgspec
 import pytest
 from dev_cluster import wait_for
 from fake_node import CLUSTER, DATA, FakeNode, status_tree
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.status import headlines
 from sequencer.cli.target import Asked
 from sequencer.errors import StartError, StorageError, UnavailableError

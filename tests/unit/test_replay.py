@@ -15,9 +15,9 @@ from log_files import CLUSTER, LogWriter
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.hosting.snapshots import SnapshotHead, Snapshots
 from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_snapshot
 from sequencer.service import load_python_machines
-from sequencer.service.snapshots import SnapshotHead, Snapshots
 from sequencer.state_machine import Context, Kernel, PoisonError, StateMachine, handles, message, on_timer
 from sequencer.testing import Incident, MemoryLog
 from sequencer.testing._frames import LoggedFrame

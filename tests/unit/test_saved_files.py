@@ -2,7 +2,7 @@
 
 import pytest
 from fake_node import CLUSTER, DATA
-from sequencer.cli.admin_client import AdminClient, read_token
+from sequencer.admin.endpoint import AdminClient, read_token
 from sequencer.cli.connection import read_secret
 from sequencer.cli.typed_messages import _project_types
 from sequencer.errors import ConfigError, FailedError

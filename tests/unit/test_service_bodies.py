@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import msgspec
-from sequencer.service.bodies import (
+from sequencer._bodies import (
     OwnerKind,
     divergence_body,
     is_wanted,

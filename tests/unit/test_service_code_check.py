@@ -8,10 +8,10 @@ import time
 from pathlib import Path
 
 import pytest
-from sequencer.service._code_check import CodeCheck
+from sequencer._bodies import progress_body, wanted_body
+from sequencer.hosting.code_check import CodeCheck
+from sequencer.hosting.snapshots import SnapshotHead, Snapshots
 from sequencer.service._divergence import DivergenceError
-from sequencer.service.bodies import progress_body, wanted_body
-from sequencer.service.snapshots import SnapshotHead, Snapshots
 from sequencer.types import FrameKind
 from service_bank import SERVICE, Bank, FragileTill, Till, WrongTill
 

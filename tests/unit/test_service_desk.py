@@ -5,10 +5,10 @@ from typing import Any, cast
 
 import msgspec
 import pytest
+from sequencer._bodies import OwnerKind, SchemaOwner, schema_body
 from sequencer.errors import RejectedError
 from sequencer.service import ServiceSettings
 from sequencer.service._leader_requests import LeaderRequests
-from sequencer.service.bodies import OwnerKind, SchemaOwner, schema_body
 from sequencer.state_machine import Diverged, Divergence, Progress
 from sequencer.types import FrameKind, Position
 from service_fakes import FakeNative

@@ -16,17 +16,17 @@ import msgspec
 import pytest
 from log_builder import LogBuilder
 from prometheus_client import CollectorRegistry, generate_latest
-from sequencer.cli.watching.node_status import read_hosts
+from sequencer._bodies import divergence_body, promote_body
 from sequencer.errors import CorruptionError, SubscriptionEndedError
+from sequencer.hosting.snapshots import Snapshots
+from sequencer.monitoring.node_status import read_hosts
 from sequencer.service import ServiceSettings, echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service.bodies import divergence_body, promote_body
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoCount, EchoCounted
 from sequencer.service.machine_loader import Machines
 from sequencer.service.metrics import ServiceCollector
-from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import BadInputPolicy
 from sequencer.types import FrameKind
 from service_leader import FakeLeader

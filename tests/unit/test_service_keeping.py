@@ -10,9 +10,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer.hosting.snapshots import Snapshots
 from sequencer.service import ServiceSettings
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Context, Input, Kernel, StateMachine, handles, message
 from sequencer.testing import MemoryLog
 from sequencer.types import Position

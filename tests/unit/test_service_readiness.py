@@ -16,13 +16,13 @@ import pytest
 from log_builder import LogBuilder
 from prometheus_client import CollectorRegistry
 from sequencer._probes import ProbeAnswer, serve_probes
-from sequencer.cli.local_setup import free_ports
 from sequencer.errors import StartError
+from sequencer.hosting.snapshots import Snapshots
+from sequencer.local.setup import free_ports
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
 from sequencer.service._readiness import Look, Readiness, ReadyState
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import BadInputPolicy
 from sequencer.types import FrameKind
 from service_leader import FakeLeader

@@ -5,7 +5,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from sequencer.errors import ConfigError, CorruptionError, StorageError
-from sequencer.service.snapshots import (
+from sequencer.hosting.snapshots import (
     SnapshotHead,
     Snapshots,
     check_belongs,

@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 from log_builder import LogBuilder
+from sequencer._bodies import NOBODY, divergence_body, promote_body, rollback_body
+from sequencer.admin._rollback_check import find_promotion_harm, find_rollback_harm
 from sequencer.canary import CanaryReport, CanaryState
 from sequencer.cli.service_status import judge
 from sequencer.errors import SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
-from sequencer.service.bodies import NOBODY, divergence_body, promote_body, rollback_body
 from sequencer.service.canary_report import REPORT
-from sequencer.service.rollback_check import find_promotion_harm, find_rollback_harm
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 

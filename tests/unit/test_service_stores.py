@@ -7,13 +7,13 @@ from pathlib import Path
 
 from dev_cluster import wait_for
 from log_builder import LogBuilder
+from sequencer._bodies import progress_body
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
+from sequencer.hosting.downloads import Downloads
+from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.uploads import PATIENCE_S, Uploads
 from sequencer.object_store import ObjectStore
 from sequencer.service._marker_schedule import MarkerSchedule
-from sequencer.service._snapshot_downloads import Downloads
-from sequencer.service._snapshot_uploads import PATIENCE_S, Uploads
-from sequencer.service.bodies import progress_body
-from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Progress
 from sequencer.types import FrameKind, Position
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer._bodies import ABANDON, rollback_body
 from sequencer.service import echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
-from sequencer.service.bodies import ABANDON, rollback_body
 from sequencer.state_machine import HandoverError, Kernel, migrates
 from sequencer.types import FrameKind
 from service_bank import SERVICE, Bank, FragileTill, Till, WrongTill

@@ -10,12 +10,12 @@ import msgspec
 import pytest
 from fake_node import CLUSTER, DATA
 from sequencer._text_files import EncodingError, decode_text, read_text_file
-from sequencer.cli.admin_client import read_token
+from sequencer.admin.endpoint import read_token
 from sequencer.cli.connection import read_secret
-from sequencer.cli.local_cluster import read_cluster
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.errors import ConfigError, FailedError
 from sequencer.gateway.loader import read_config as read_gateway_config
+from sequencer.local.cluster import read_cluster
 from sequencer.node import read_config
 from sequencer.node.config_file import read_admin_token
 

@@ -1,6 +1,6 @@
 """Where messages wait on the leader: from two histograms to the mean times of the slowest messages."""
 
-from sequencer.cli.watching.waits import waited_between
+from sequencer.monitoring.waits import waited_between
 from sequencer.node.status import WaitBucket
 
 

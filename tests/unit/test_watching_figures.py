@@ -8,10 +8,10 @@ import struct
 
 import pytest
 from log_builder import LogBuilder
-from sequencer.cli.watching.durations import Counts, SlidingDurations
-from sequencer.cli.watching.frame_times import FrameTimes
-from sequencer.cli.watching.log_metrics import LogFigures, LogLook
-from sequencer.cli.watching.service_metrics import ServiceLook
+from sequencer.monitoring.durations import Counts, SlidingDurations
+from sequencer.monitoring.frame_times import FrameTimes
+from sequencer.monitoring.log_metrics import LogFigures, LogLook
+from sequencer.monitoring.service_metrics import ServiceLook
 from sequencer.types import FrameKind
 
 ECHO, RISK = 7, 9

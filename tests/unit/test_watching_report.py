@@ -6,11 +6,11 @@ service.
 
 from log_builder import LogBuilder
 from prometheus_client import CollectorRegistry, generate_latest
-from sequencer.cli.watching.exporter import ReportCollector
-from sequencer.cli.watching.log_metrics import LogFigures
-from sequencer.cli.watching.node_status import read_hosts
-from sequencer.cli.watching.report import Reporter
-from sequencer.cli.watching.report_view import headlines
+from sequencer.cli.top_view import headlines
+from sequencer.monitoring.exporter import ReportCollector
+from sequencer.monitoring.log_metrics import LogFigures
+from sequencer.monitoring.node_status import read_hosts
+from sequencer.monitoring.report import Reporter
 
 METRICS = """
 sequencer_service_position_bytes{{{one}}} 800.0

@@ -11,12 +11,12 @@ from log_builder import LogBuilder
 from rich.console import Console
 from sequencer._native import Frame
 from sequencer.cli.trace import parse_within
+from sequencer.cli.trace_view import notes, to_tree
 from sequencer.cli.typed_messages import load_types
-from sequencer.cli.watching.trace import CAUSES_MAX, make_trace
-from sequencer.cli.watching.tree import Ended, Hop, Trace
-from sequencer.cli.watching.tree_view import notes, to_tree
 from sequencer.errors import ConfigError, FailedError
 from sequencer.gateway._role import Sign, encode_sign
+from sequencer.monitoring.trace import CAUSES_MAX, make_trace
+from sequencer.monitoring.tree import Ended, Hop, Trace
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
 

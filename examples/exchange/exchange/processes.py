@@ -16,12 +16,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.local_cluster import LocalCluster
-from sequencer.cli.local_setup import Wishes, prepare
-from sequencer.cli.processes import NodeProcess, describe_end, stop_all
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.target import ask_all, leader_of
 from sequencer.errors import FailedError
+from sequencer.local.cluster import LocalCluster
+from sequencer.local.processes import NodeProcess, describe_end, stop_all
+from sequencer.local.setup import Wishes, prepare
 from sequencer.node.config import Timing
 
 from exchange.messages import COMMANDS, AccountStatus, BookDepth

@@ -22,9 +22,9 @@ from typing import Any, Final
 
 import msgspec
 from sequencer.cli.exits import exit_code
-from sequencer.cli.local_cluster import CLUSTER_FILE, data_path
 from sequencer.cli.streams import protect_streams
 from sequencer.errors import ConfigError, SequencerError
+from sequencer.local.cluster import CLUSTER_FILE, data_path
 from sequencer.replay import RecordedLog
 
 from exchange.answers import GAP_S, Seen, percentiles_us

@@ -19,10 +19,10 @@ from pathlib import Path
 from typing import Final
 
 from sequencer.cli.exits import exit_code
-from sequencer.cli.local_setup import free_ports
 from sequencer.cli.streams import protect_streams
 from sequencer.client import Client
 from sequencer.errors import SequencerError
+from sequencer.local.setup import free_ports
 from sequencer.node.config import Timing
 
 from exchange.fault_driver import NODES

@@ -24,7 +24,7 @@ from process.chaos.world import World, world
 from process.exchange_doors import ACCOUNTS, Trader, until
 from process.harness import show
 from process.load import Load
-from sequencer.cli.local_cluster import data_path
+from sequencer.local.cluster import data_path
 
 RECOVERY_S: Final = 10.0
 """Longest time from the end of a round's last fault until every publisher and gateway client makes progress."""

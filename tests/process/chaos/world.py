@@ -21,7 +21,7 @@ from process.exchange_doors import Exchange
 from process.gateway_processes import TIMEOUT_S, GatewayProcess
 from process.harness import Cluster, small_disk
 from process.service_processes import ReplicaProcess
-from sequencer.cli.local_cluster import data_path
+from sequencer.local.cluster import data_path
 from sequencer.node.config import MIB, Limits
 
 _NODE_IDS: Final = (1, 2, 3)

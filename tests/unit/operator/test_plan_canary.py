@@ -24,7 +24,7 @@ from operator_versions import (
     switches,
     trying,
 )
-from sequencer.service.bodies import NO_SKIP
+from sequencer._bodies import NO_SKIP
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.service import (
     Approval,

@@ -8,7 +8,6 @@ import typer
 
 from sequencer.cli.backup_stores import cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay import BadInputOption, MachinesArgument, replay
@@ -16,6 +15,7 @@ from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.service import PreviousOption
 from sequencer.cli.store_option import StoresOption
 from sequencer.errors import ConfigError, FailedError
+from sequencer.local.cluster import DEFAULT_DIRECTORY
 
 
 def drill(

@@ -204,7 +204,7 @@ def activate(access: ClusterAccess, stores: StoresOption = None, output: OutputO
 
 def _change(access: ClusterAccess, body: bytes) -> dict[str, Any]:
     """Change what the cluster retains."""
-    from sequencer.service.command import send_command
+    from sequencer.admin._command import send_command
 
     cluster, addresses = access.members()
     return send_command(

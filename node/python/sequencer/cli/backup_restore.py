@@ -9,13 +9,13 @@ import typer
 
 from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
-from sequencer.cli.local_setup import Beginning, NewCluster, Wishes
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.store_option import ReplaceOption, StoresOption, stores_of
 from sequencer.errors import ConfigError
+from sequencer.local.cluster import DEFAULT_DIRECTORY
+from sequencer.local.setup import Beginning, NewCluster, Wishes
 from sequencer.node.config import VOTERS_MAX
 from sequencer.node.logs import LogLevel, start_logging
 

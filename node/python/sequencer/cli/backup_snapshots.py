@@ -9,11 +9,11 @@ import typer
 
 from sequencer.cli.backup_stores import existing_stores, places_text
 from sequencer.cli.connection import DirOption
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.store_option import StoresOption
-from sequencer.cli.watching.report_view import size
+from sequencer.cli.top_view import size
 from sequencer.errors import FailedError, SequencerError
+from sequencer.local.cluster import DEFAULT_DIRECTORY
 from sequencer.types import Position, service_id
 
 if TYPE_CHECKING:

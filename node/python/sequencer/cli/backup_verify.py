@@ -10,7 +10,6 @@ import typer
 from sequencer.cli.backup_snapshots import ServiceNameArgument, snapshot_record, stored_snapshots
 from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores, places_text
 from sequencer.cli.connection import DirOption
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import (
     Output,
     OutputOption,
@@ -30,6 +29,7 @@ from sequencer.errors import (
     StorageError,
     UnsupportedError,
 )
+from sequencer.local.cluster import DEFAULT_DIRECTORY
 
 if TYPE_CHECKING:
     from sequencer.backup import LogArchive

@@ -16,15 +16,15 @@ import msgspec
 import typer
 
 from sequencer import _native
-from sequencer.cli.admin_client import AdminClient
-from sequencer.cli.bench_service import BenchService, echo_load, running_service
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.local_cluster import LocalCluster, config_path, read_cluster
-from sequencer.cli.local_setup import RESERVE_BYTES, Wishes, prepare
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table
 from sequencer.cli.target import find_leader
-from sequencer.cli.watching.waits import waited_between
 from sequencer.errors import FailedError
+from sequencer.local.cluster import LocalCluster, config_path, read_cluster
+from sequencer.local.echo_service import BenchService, echo_load, running_service
+from sequencer.local.setup import RESERVE_BYTES, Wishes, prepare
+from sequencer.monitoring.waits import waited_between
 from sequencer.node.config import MIB, Durability, Idle, Limits
 
 WARMUP_S = 5.0

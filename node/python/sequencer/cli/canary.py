@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from sequencer.cli.canary_reports import LOOK_EVERY_S, Found, Replicas
-from sequencer.cli.canary_switch import switch
+from sequencer.admin._canary_reports import LOOK_EVERY_S, Found, Replicas
+from sequencer.admin._canary_switch import switch
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text

@@ -8,11 +8,11 @@ from typing import Annotated
 import typer
 
 from sequencer._text_files import marked_encoding, read_small_file
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, read_cluster
 from sequencer.cli.output import print_note
 from sequencer.cli.store_option import stores_of
 from sequencer.client.blocking import Client
 from sequencer.errors import FailedError
+from sequencer.local.cluster import DEFAULT_DIRECTORY, read_cluster
 
 DirOption = Annotated[
     Path,

@@ -14,10 +14,8 @@ from typing import Annotated
 import typer
 
 from sequencer._stop_requests import hangup_signals
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.examples import run_example
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, LocalCluster, config_path, log_path
-from sequencer.cli.local_setup import Wishes, prepare
 from sequencer.cli.new import EXAMPLE, write_project
 from sequencer.cli.output import (
     Output,
@@ -28,9 +26,11 @@ from sequencer.cli.output import (
     print_table,
     print_text,
 )
-from sequencer.cli.processes import NodeProcess, stop_all
 from sequencer.cli.target import ask_all, leader_of
 from sequencer.errors import FailedError
+from sequencer.local.cluster import DEFAULT_DIRECTORY, LocalCluster, config_path, log_path
+from sequencer.local.processes import NodeProcess, stop_all
+from sequencer.local.setup import Wishes, prepare
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
 
 READY_WAIT_S = 30.0

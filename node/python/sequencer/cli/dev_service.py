@@ -14,17 +14,17 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer._bodies import ABANDON, promote_body
 from sequencer._printable import printable
-from sequencer.cli.dev_code import CodeRecord, read_code_record, record_path
-from sequencer.cli.dev_project import emitters, project_files
 from sequencer.cli.output import Output, print_json, print_text
-from sequencer.cli.processes import NodeProcess, stop_all
 from sequencer.cli.service_status import health_of
 from sequencer.cli.service_target import ServiceAccess
 from sequencer.cli.target import AdminAccess, ask_all, leader_of
 from sequencer.errors import FailedError, RefusedError, RetryableError
+from sequencer.local.code import CodeRecord, read_code_record, record_path
+from sequencer.local.processes import NodeProcess, stop_all
+from sequencer.local.project import emitters, project_files
 from sequencer.node.status import NodeStatus, ServiceStatus
-from sequencer.service.bodies import ABANDON, promote_body
 from sequencer.types import FrameKind
 
 LOOK_EVERY_S = 0.2

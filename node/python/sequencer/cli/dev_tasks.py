@@ -10,15 +10,15 @@ import sys
 import threading
 from pathlib import Path
 
-from sequencer.cli.dev_code import CodeRecord, digest_of
-from sequencer.cli.dev_project import is_own
-from sequencer.cli.local_cluster import data_path
 from sequencer.cli.output import print_json, print_text
 from sequencer.cli.replay_report import print_difference
 from sequencer.cli.service_target import name_after
 from sequencer.cli.typed_messages import machine_types
 from sequencer.client.blocking import Client
 from sequencer.errors import FailedError, SequencerError
+from sequencer.local.cluster import data_path
+from sequencer.local.code import CodeRecord, digest_of
+from sequencer.local.project import is_own
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.service import load_python_machines
 from sequencer.service.machine_loader import client_schemas_of

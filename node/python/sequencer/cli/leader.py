@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, print_json, print_text

@@ -9,12 +9,12 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.linted_modules import modules_of
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.errors import ConfigError
 from sequencer.service import load_machines
 from sequencer.service.machine_loader import python_machines
 from sequencer.state_machine import Kernel, schema_of
+from sequencer.state_machine.linted_modules import modules_of
 from sequencer.state_machine.messages import is_message
 from sequencer.state_machine.nondeterminism import Leak, find_leaks
 

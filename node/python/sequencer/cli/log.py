@@ -13,7 +13,6 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColum
 from sequencer._native import Frame
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.frames import HEADLINE, learn_names, print_frames
-from sequencer.cli.log_directory import Health, LogDirectory, Verdict
 from sequencer.cli.log_export import export
 from sequencer.cli.log_options import FromOption, LogStoresOption
 from sequencer.cli.option_groups import Commands
@@ -22,6 +21,7 @@ from sequencer.cli.store_option import stores_of
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.errors import FailedError
+from sequencer.replay.log_directory import Health, LogDirectory, Verdict
 from sequencer.types import Position
 
 app = Commands(

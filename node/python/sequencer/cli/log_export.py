@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.garbage_collection import collect_rarely
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, data_path
 from sequencer.cli.log_options import FromOption, LogStoresOption
 from sequencer.cli.output import print_text
 from sequencer.cli.store_option import stores_of
 from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.errors import FailedError
+from sequencer.hosting.garbage_collection import collect_rarely
+from sequencer.local.cluster import DEFAULT_DIRECTORY, data_path
 
 DEV_LOG = data_path(DEFAULT_DIRECTORY, 1)
 

@@ -7,10 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from sequencer.cli.dev_code import read_code_record
 from sequencer.cli.exits import EPILOG, ExitCode
-from sequencer.cli.garbage_collection import collect_rarely
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.log_export import DEV_LOG
 from sequencer.cli.log_options import LogStoresOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_note
@@ -21,6 +18,9 @@ from sequencer.cli.service import PreviousOption, policy_of
 from sequencer.cli.service_target import name_after
 from sequencer.cli.store_option import stores_of
 from sequencer.errors import ConfigError, FailedError
+from sequencer.hosting.garbage_collection import collect_rarely
+from sequencer.local.cluster import DEFAULT_DIRECTORY
+from sequencer.local.code import read_code_record
 from sequencer.types import Position
 
 if TYPE_CHECKING:

@@ -12,12 +12,12 @@ from typer.core import TyperGroup
 from sequencer.cli import canary, service_change, service_status
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import EPILOG
-from sequencer.cli.garbage_collection import collect_rarely
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import Commands, StdinOption
 from sequencer.cli.service_target import ServiceOption, name_after, name_of
 from sequencer.cli.store_option import StoresOption, stores_of
 from sequencer.errors import ConfigError
+from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.node.config import Idle
 from sequencer.node.logs import LogLevel, start_logging
 

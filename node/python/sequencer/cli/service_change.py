@@ -75,8 +75,8 @@ def promote(
     before that position, so keep its replicas running until then. If it has halted, the new version answers the rest.
     A lower version is refused if a higher one has continued the state, or has taken over.
     """
-    from sequencer.service.bodies import promote_body, registered_body
-    from sequencer.service.rollback_check import find_promotion_harm
+    from sequencer._bodies import promote_body, registered_body
+    from sequencer.admin._rollback_check import find_promotion_harm
     from sequencer.state_machine.versions import LogVersion
 
     target, runner = access.target(name), LogVersion.read(version).runner
@@ -122,8 +122,8 @@ def rollback(
     The command is refused if the active version has continued their state, or has taken over from them, and has run
     since. `canary rollback` returns to the previous code, and keeps the state.
     """
-    from sequencer.service.bodies import registered_body, rollback_body
-    from sequencer.service.rollback_check import find_rollback_harm
+    from sequencer._bodies import registered_body, rollback_body
+    from sequencer.admin._rollback_check import find_rollback_harm
 
     target = access.target(name)
     if not discard_state:
@@ -172,7 +172,7 @@ def take_over(
     refuses all outputs of the previous version, even if it comes back. If its replicas have reported a divergence, the
     promoted version takes over without this command.
     """
-    from sequencer.service.bodies import ABANDON
+    from sequencer._bodies import ABANDON
 
     target = access.target(name)
     done = target.send(FrameKind.OUTPUT_END, b"", output, sequence=ABANDON, hints=_TAKE_OVER_HINTS)
@@ -252,7 +252,7 @@ def snapshot(
     the digest to the log, and a replica with another digest halts. With --store, the command also waits until the
     snapshot is in these object stores; the replicas must have been started with the same ones.
     """
-    from sequencer.service.bodies import wanted_body
+    from sequencer._bodies import wanted_body
 
     target = access.target(name)
     done = target.send(FrameKind.SNAPSHOT_MARKER, wanted_body(), output)
@@ -326,7 +326,7 @@ def delete(
     Only the log can restore the state of a service; after a trim, only snapshots of replicas remain. A replica that
     still runs restores the hold.
     """
-    from sequencer.service.bodies import deletion_body
+    from sequencer._bodies import deletion_body
 
     target = access.target(name)
     body = deletion_body(name=target.name)

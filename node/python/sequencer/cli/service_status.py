@@ -7,10 +7,10 @@ from typing import Annotated, Literal
 import msgspec
 import typer
 
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.target import AdminAccess, find_leader
 from sequencer.errors import FailedError
+from sequencer.local.cluster import DEFAULT_DIRECTORY
 from sequencer.node.status import NodeStatus, ServiceStatus
 
 State = Literal["up", "halted", "diverged", "down", "unknown"]
@@ -85,7 +85,7 @@ def health_of(leader: NodeStatus | None, admin: AdminAccess) -> list[ServiceHeal
 def judge(service: ServiceStatus, options: str) -> ServiceHealth:
     """Judge one service. `options` end each command."""
     # Import the SDK only here: it loads slowly, and other commands do not need it.
-    from sequencer.service.bodies import NO_SKIP, SUCCESSOR
+    from sequencer._bodies import NO_SKIP, SUCCESSOR
     from sequencer.state_machine.versions import LogVersion
 
     connected = service.connected or ()

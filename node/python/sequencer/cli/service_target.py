@@ -64,7 +64,7 @@ class ServiceTarget(NamedTuple):
             RefusedError: The cluster refused. With JSON output, the refusal is printed.
             RetryableError: The cluster refused for now, or no node answered.
         """
-        from sequencer.service.command import send_command
+        from sequencer.admin._command import send_command
 
         try:
             return send_command(
@@ -103,7 +103,7 @@ class ServiceTarget(NamedTuple):
         Raises:
             UnavailableError: The frame did not arrive in time.
         """
-        from sequencer.service.log_wait import read_until
+        from sequencer.admin._log_wait import read_until
 
         return read_until(
             cluster=self.cluster,
@@ -118,7 +118,7 @@ class ServiceTarget(NamedTuple):
 
     def read_to_end(self, position: int) -> "Iterator[tuple[Position, bytes]]":
         """Return the parts of the log from a position to its end, each with its position."""
-        from sequencer.service.log_wait import read_to_end
+        from sequencer.admin._log_wait import read_to_end
 
         return read_to_end(
             cluster=self.cluster,
@@ -135,7 +135,7 @@ class ServiceTarget(NamedTuple):
         Raises:
             UnavailableError: None has within that time.
         """
-        from sequencer.service.command import find_silence
+        from sequencer.admin._command import find_silence
 
         why = find_silence(
             cluster=self.cluster,

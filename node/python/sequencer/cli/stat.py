@@ -12,7 +12,6 @@ import typer
 from rich.console import Group
 from rich.table import Table
 
-from sequencer.cli.local_cluster import CLUSTER_FILE, DEFAULT_DIRECTORY, data_path, read_cluster
 from sequencer.cli.output import (
     Output,
     OutputOption,
@@ -26,6 +25,7 @@ from sequencer.cli.output import (
 from sequencer.cli.streams import end_with_reader
 from sequencer.counters import COUNTERS_FILE, Counters, is_counting, read_counters
 from sequencer.errors import FailedError
+from sequencer.local.cluster import CLUSTER_FILE, DEFAULT_DIRECTORY, data_path, read_cluster
 
 
 @dataclass(frozen=True)

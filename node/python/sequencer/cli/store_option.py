@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.local_cluster import CLUSTER_FILE, read_cluster
 from sequencer.errors import ConfigError
+from sequencer.local.cluster import CLUSTER_FILE, read_cluster
 
 StoresOption = Annotated[
     list[str] | None,

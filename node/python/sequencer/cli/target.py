@@ -8,11 +8,11 @@ from urllib.parse import urlencode
 
 import typer
 
-from sequencer.cli.admin_client import AdminClient, CertificateRefusedError, read_token
+from sequencer.admin.endpoint import AdminClient, CertificateRefusedError, read_token
 from sequencer.cli.connection import DirOption, split_addresses
-from sequencer.cli.local_cluster import DEFAULT_DIRECTORY, read_cluster
 from sequencer.cli.output import Output, print_json
 from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.local.cluster import DEFAULT_DIRECTORY, read_cluster
 from sequencer.node.status import NodeStatus
 
 LEADER_WAIT_S = 5.0

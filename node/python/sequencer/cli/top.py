@@ -11,11 +11,11 @@ from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.output import Output, OutputOption, print_json, print_updates
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.target import AdminAccess
-from sequencer.cli.watching.exporter import ReportCollector, serve_reports
-from sequencer.cli.watching.log_reader import LogReader
-from sequencer.cli.watching.node_status import Inquiry
-from sequencer.cli.watching.report import Report, Reporter
-from sequencer.cli.watching.report_view import to_view
+from sequencer.cli.top_view import to_view
+from sequencer.monitoring.exporter import ReportCollector, serve_reports
+from sequencer.monitoring.log_reader import LogReader
+from sequencer.monitoring.node_status import Inquiry
+from sequencer.monitoring.report import Report, Reporter
 
 
 def top(

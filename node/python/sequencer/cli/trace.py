@@ -77,10 +77,10 @@ def trace(
     effect.
     """
     # Import the SDK only here: it loads slowly, and other commands do not need it.
-    from sequencer.cli.log_directory import LogDirectory
-    from sequencer.cli.watching.sources import ClusterSource
-    from sequencer.cli.watching.trace import make_trace
-    from sequencer.cli.watching.tree_view import notes, to_tree
+    from sequencer.cli.trace_view import notes, to_tree
+    from sequencer.monitoring.sources import ClusterSource
+    from sequencer.monitoring.trace import make_trace
+    from sequencer.replay.log_directory import LogDirectory
     from sequencer.service import service_id
     from sequencer.state_machine.message_types import MessageTypes
 

@@ -12,7 +12,7 @@ import msgspec
 
 from sequencer.errors import SequencerError
 from sequencer.gateway._gateway import Gateway
-from sequencer.service._code_check import CodeCheck
+from sequencer.hosting.code_check import CodeCheck
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)

@@ -17,8 +17,8 @@ from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._stored_state import StoredState
-from sequencer.service._code_check import CodeCheck, code_identity
-from sequencer.service.snapshots import SnapshotHead, Snapshots, check_belongs
+from sequencer.hosting.code_check import CodeCheck, code_identity
+from sequencer.hosting.snapshots import SnapshotHead, Snapshots, check_belongs
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)

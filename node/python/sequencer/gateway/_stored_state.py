@@ -7,9 +7,9 @@ from pathlib import Path
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.errors import SequencerError
 from sequencer.gateway._settings import GatewaySettings, group_id
+from sequencer.hosting.downloads import Downloads
+from sequencer.hosting.snapshots import Snapshots
 from sequencer.object_store import ObjectStore
-from sequencer.service._snapshot_downloads import Downloads
-from sequencer.service.snapshots import Snapshots
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)

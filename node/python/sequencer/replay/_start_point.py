@@ -4,13 +4,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from sequencer.errors import ConfigError, CorruptionError
-from sequencer.replay._recorded_log import RecordedLog
-from sequencer.service.snapshots import (
+from sequencer.hosting.snapshots import (
     Snapshot,
     check_belongs,
     list_snapshots,
     read_snapshot,
 )
+from sequencer.replay._recorded_log import RecordedLog
 from sequencer.types import Position
 
 SNAPSHOT_ADVICE = (

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from sequencer._native import decode_body
-from sequencer.service._service_frames import frames_of_service
+from sequencer.hosting.service_frames import frames_of_service
 from sequencer.state_machine import Progress
 from sequencer.state_machine.inputs import CAUSE, EPOCH, PAYLOAD, SEQUENCE
 from sequencer.types import FrameKind, Position

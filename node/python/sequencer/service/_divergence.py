@@ -13,8 +13,8 @@
 from collections.abc import Mapping
 from typing import Final
 
+from sequencer._bodies import read_divergence
 from sequencer.errors import SequencerError
-from sequencer.service.bodies import read_divergence
 from sequencer.state_machine import Diverged, Divergence, Input
 from sequencer.state_machine.inputs import CAUSE, EPOCH, PAYLOAD, SEQUENCE
 from sequencer.types import Position

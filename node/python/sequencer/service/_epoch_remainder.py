@@ -14,7 +14,7 @@ input.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer.service.bodies import NOBODY, read_divergence
+from sequencer._bodies import NOBODY, read_divergence
 from sequencer.state_machine import Input, OutputBatch, Record
 from sequencer.state_machine.engine_view import OUTPUT_OVERHEAD_BYTES
 from sequencer.state_machine.inputs import CAUSE, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SEQUENCE, Awaited

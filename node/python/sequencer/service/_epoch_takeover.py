@@ -23,14 +23,14 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from sequencer import _native
+from sequencer._bodies import ABANDON_IF_REPORTED, NOBODY, SUCCESSOR
+from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._answer_differences import write_differences
 from sequencer.service._divergence import NOWHERE, first_doubt, read_report
 from sequencer.service._epoch_remainder import Remainder
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._service_frames import frames_of_service
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service.bodies import ABANDON_IF_REPORTED, NOBODY, SUCCESSOR
 from sequencer.state_machine import Divergence, Kernel
 from sequencer.state_machine.inputs import KIND, Awaited
 from sequencer.types import FrameKind, Position

@@ -15,9 +15,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from sequencer import _native
+from sequencer._bodies import SchemaOwner
 from sequencer.backup import ArchivedLog
 from sequencer.client.refusals import Troubles
 from sequencer.errors import SubscriptionEndedError
+from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import Naming
 from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError, changed_code_error, halt_error, own_error
@@ -34,9 +36,7 @@ from sequencer.service._queries import Queries
 from sequencer.service._readiness import Look, Readiness, ReadyState
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service._snapshot_uploads import Uploads
 from sequencer.service._stops import Stops
-from sequencer.service.bodies import SchemaOwner
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel, Progress, StoppedError
 from sequencer.state_machine.versions import LogVersion

@@ -15,11 +15,7 @@ from typing import Any
 
 import msgspec
 
-from sequencer._native import Client as NativeClient
-from sequencer.errors import RejectedError, SequencerError
-from sequencer.service._divergence import NOWHERE
-from sequencer.service._settings import ServiceSettings
-from sequencer.service.bodies import (
+from sequencer._bodies import (
     READS_ARCHIVE,
     OwnerKind,
     SchemaOwner,
@@ -32,6 +28,10 @@ from sequencer.service.bodies import (
     service_body,
     wanted_body,
 )
+from sequencer._native import Client as NativeClient
+from sequencer.errors import RejectedError, SequencerError
+from sequencer.service._divergence import NOWHERE
+from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import Divergence, Progress
 from sequencer.types import FrameKind, Position
 

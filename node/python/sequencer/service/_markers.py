@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from sequencer.service._service_frames import frames_of_service
-from sequencer.service.bodies import is_wanted
+from sequencer._bodies import is_wanted
+from sequencer.hosting.service_frames import frames_of_service
 from sequencer.state_machine.inputs import END, PAYLOAD
 from sequencer.types import FrameKind, Position
 

@@ -7,16 +7,16 @@ from types import MappingProxyType
 from sequencer.backup import ArchivedLog, LogArchive, SnapshotStore
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError, SequencerError, StorageError
+from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.uploads import Uploads
 from sequencer.object_store import ObjectStore
 from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service._snapshot_uploads import Uploads
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
-from sequencer.service.snapshots import Snapshots
 from sequencer.state_machine import Kernel
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import with_service_name

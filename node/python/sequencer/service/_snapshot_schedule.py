@@ -15,6 +15,7 @@ from typing import NamedTuple, TypedDict
 
 import msgspec
 
+from sequencer._bodies import OwnerKind, SchemaOwner
 from sequencer.backup import SnapshotStore
 from sequencer.errors import (
     CorruptionError,
@@ -23,15 +24,14 @@ from sequencer.errors import (
     UnavailableError,
     UnsupportedError,
 )
-from sequencer.service._code_check import CodeCheck, code_identity
+from sequencer.hosting.code_check import CodeCheck, code_identity
+from sequencer.hosting.downloads import Downloads
+from sequencer.hosting.snapshots import SnapshotHead, Snapshots, check_belongs
 from sequencer.service._divergence import first_doubt
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._process_copies import Copies, Outcome
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_downloads import Downloads
-from sequencer.service.bodies import OwnerKind, SchemaOwner
 from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
-from sequencer.service.snapshots import SnapshotHead, Snapshots, check_belongs
 from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError, Progress
 from sequencer.types import Position
 

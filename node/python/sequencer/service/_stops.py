@@ -16,11 +16,11 @@ import logging
 from typing import Final
 
 from sequencer import _native
+from sequencer._bodies import NO_SKIP, NOBODY, read_promotion
+from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._divergence import read_report
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._service_frames import frames_of_service
 from sequencer.service._settings import ServiceSettings
-from sequencer.service.bodies import NO_SKIP, NOBODY, read_promotion
 from sequencer.state_machine import HandoverError, Kernel, StoppedError
 from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, PAYLOAD
 from sequencer.types import FrameKind, Position, with_service_name

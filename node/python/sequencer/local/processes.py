@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from sequencer.cli.local_cluster import config_path, log_path
+from sequencer.local.cluster import config_path, log_path
 
 STOP_WAIT_S = 15.0
 RESTART_AFTER_S = 1.0

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
-from sequencer.service.snapshots import Snapshots, change_cluster
+from sequencer.hosting.snapshots import Snapshots, change_cluster
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)

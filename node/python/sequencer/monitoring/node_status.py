@@ -8,7 +8,7 @@ import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
 from sequencer._tls import Tls, own_directory
-from sequencer.cli.admin_client import AdminClient
+from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.target import Asked, ask_all
 from sequencer.errors import FailedError
 

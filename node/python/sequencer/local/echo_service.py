@@ -13,8 +13,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from sequencer.cli.local_cluster import LocalCluster
 from sequencer.errors import FailedError
+from sequencer.local.cluster import LocalCluster
 from sequencer.node.config import Idle
 from sequencer.types import FrameKind
 
@@ -119,9 +119,9 @@ def running_service(
 
 
 def _register(cluster: str, addresses: list[str]) -> None:
+    from sequencer._bodies import OwnerKind, schema_body, service_body
+    from sequencer.admin._command import send_command
     from sequencer.service import service_id
-    from sequencer.service.bodies import OwnerKind, schema_body, service_body
-    from sequencer.service.command import send_command
     from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE
 
     service = service_id(NAME)

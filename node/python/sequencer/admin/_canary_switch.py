@@ -3,7 +3,7 @@
 import time
 from typing import TYPE_CHECKING, Any
 
-from sequencer.cli.canary_reports import LOOK_EVERY_S, Found, Replicas
+from sequencer.admin._canary_reports import LOOK_EVERY_S, Found, Replicas
 from sequencer.cli.output import Output, print_json, print_text
 from sequencer.cli.service_target import ServiceTarget
 from sequencer.errors import FailedError, RefusedError, UnavailableError
@@ -78,7 +78,7 @@ def _left_s(deadline_s: float) -> float:
 def _send(
     target: ServiceTarget, replicas: Replicas, found: list[Found], to: "LogVersion", at: int, output: Output
 ) -> dict[str, Any]:
-    from sequencer.service.bodies import continue_body, promote_body
+    from sequencer._bodies import continue_body, promote_body
 
     if to.version == to.runner and not found[0].report.continues:
         return target.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at), output)

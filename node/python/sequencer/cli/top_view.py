@@ -6,7 +6,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 
 from sequencer.cli.output import make_line, make_table
-from sequencer.cli.watching.report import Report, ServicePart
+from sequencer.monitoring.report import Report, ServicePart
 
 _SERVICES = (
     *("service", "version", "epoch", "k", "outputs/s", "p50", "p99", "p99.9", "max", "timed"),

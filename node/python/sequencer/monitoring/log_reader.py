@@ -3,8 +3,8 @@
 import threading
 import time
 
-from sequencer.cli.watching.log_metrics import LogFigures, LogLook
 from sequencer.client.blocking import Client
+from sequencer.monitoring.log_metrics import LogFigures, LogLook
 
 
 class LogReader:

@@ -6,11 +6,11 @@ import msgspec
 
 from sequencer.cli.service_status import ServiceHealth, health_of
 from sequencer.cli.target import AdminAccess, Asked, leader_of
-from sequencer.cli.watching.durations import Percentiles
-from sequencer.cli.watching.log_metrics import LogLook
-from sequencer.cli.watching.node_status import HostLook
-from sequencer.cli.watching.service_metrics import DivergenceSeen
-from sequencer.cli.watching.waits import Waited, WaitWindow
+from sequencer.monitoring.durations import Percentiles
+from sequencer.monitoring.log_metrics import LogLook
+from sequencer.monitoring.node_status import HostLook
+from sequencer.monitoring.service_metrics import DivergenceSeen
+from sequencer.monitoring.waits import Waited, WaitWindow
 from sequencer.node.status import ServiceStatus
 
 

@@ -4,9 +4,9 @@ import struct
 from itertools import chain
 
 from sequencer._native import Frame
-from sequencer.cli.watching.sources import FrameSource
-from sequencer.cli.watching.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
 from sequencer.errors import FailedError
+from sequencer.monitoring.sources import FrameSource
+from sequencer.monitoring.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
 

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, Self
 from sequencer._stop_requests import UPLOAD_THREAD
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.errors import RetryableError, SequencerError
-from sequencer.service._service_frames import frames_of_service
+from sequencer.hosting.service_frames import frames_of_service
 from sequencer.state_machine import Progress
 from sequencer.state_machine.inputs import CAUSE, EPOCH, PAYLOAD
 from sequencer.types import FrameKind, Position

@@ -13,7 +13,8 @@ from uuid import UUID, uuid4
 
 import msgspec
 
-from sequencer.cli.local_cluster import (
+from sequencer.errors import ConfigError, FailedError, StorageError
+from sequencer.local.cluster import (
     CLUSTER_FILE,
     LocalCluster,
     LocalNode,
@@ -23,7 +24,6 @@ from sequencer.cli.local_cluster import (
     read_cluster,
     write_cluster,
 )
-from sequencer.errors import ConfigError, FailedError, StorageError
 from sequencer.node.config import MIB, Durability, Founder, Idle, Limits, NodeConfig, PeerAddress, Timing
 from sequencer.node.config_file import config_to_toml, read_config, read_written_config
 from sequencer.node.native import init_node, init_restored_node

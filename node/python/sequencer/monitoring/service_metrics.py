@@ -5,9 +5,9 @@ from collections import deque
 
 import msgspec
 
-from sequencer.cli.watching.durations import Percentiles, SlidingDurations
-from sequencer.cli.watching.frame_times import FrameTimes
-from sequencer.service.bodies import NOBODY
+from sequencer._bodies import NOBODY
+from sequencer.monitoring.durations import Percentiles, SlidingDurations
+from sequencer.monitoring.frame_times import FrameTimes
 
 _REGISTRATION = struct.Struct("<QQQHHI")
 _PROMOTE = struct.Struct("<QQ")

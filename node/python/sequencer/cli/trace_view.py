@@ -8,8 +8,8 @@ from rich.tree import Tree
 from sequencer._printable import printable
 from sequencer.cli.frames import time_text
 from sequencer.cli.output import make_line
-from sequencer.cli.watching.report_view import duration
-from sequencer.cli.watching.tree import Ended, Hop, Trace
+from sequencer.cli.top_view import duration
+from sequencer.monitoring.tree import Ended, Hop, Trace
 
 _MESSAGE_CHARACTERS = 120
 

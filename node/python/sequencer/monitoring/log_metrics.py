@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from sequencer._native import decode_inputs
-from sequencer.cli.watching.frame_times import FRAMES_MAX, FrameTimes
-from sequencer.cli.watching.service_metrics import ServiceFigures, ServiceLook
+from sequencer.monitoring.frame_times import FRAMES_MAX, FrameTimes
+from sequencer.monitoring.service_metrics import ServiceFigures, ServiceLook
 from sequencer.types import FrameKind
 
 BUSY_PART_MAX = 0.5

@@ -12,7 +12,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from sequencer._probes import serve_probes
-from sequencer.cli.watching.report import Report, ServicePart
+from sequencer.monitoring.report import Report, ServicePart
 
 _PREFIX = "sequencer_log_"
 
