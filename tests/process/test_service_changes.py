@@ -14,7 +14,7 @@ from process.service_processes import TESTS, Asker, ReplicaProcess, change_servi
 from sequencer._bodies import ABANDON, continue_body, promote_body
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output
-from sequencer.cli.service_target import ServiceAccess
+from sequencer.cli.service.target import ServiceAccess
 from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind

@@ -10,8 +10,8 @@ from uuid import uuid4
 
 import pytest
 from dev_cluster import sequencer
-from sequencer.cli import backup_restore
 from sequencer.cli.app import run
+from sequencer.cli.backup import restore as backup_restore
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
 from sequencer.local import setup as local_setup

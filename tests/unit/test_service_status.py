@@ -6,7 +6,7 @@ from log_builder import LogBuilder
 from sequencer._bodies import NOBODY, divergence_body, promote_body, rollback_body
 from sequencer.admin._rollback_check import find_promotion_harm, find_rollback_harm
 from sequencer.canary import CanaryReport, CanaryState
-from sequencer.cli.service_status import judge
+from sequencer.cli.service.status import judge
 from sequencer.errors import SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.service.canary_report import REPORT

@@ -4,7 +4,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from sequencer.cli.service_target import ServiceAccess
+from sequencer.cli.service.target import ServiceAccess
 from sequencer.errors import FailedError
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from sequencer.admin._canary_reports import LOOK_EVERY_S, Found, Replicas
 from sequencer.cli.output import Output, print_json, print_text
-from sequencer.cli.service_target import ServiceTarget
+from sequencer.cli.service.target import ServiceTarget
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.types import FrameKind
 

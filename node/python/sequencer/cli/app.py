@@ -21,7 +21,14 @@ _COMMANDS = (
     *("stat", "trim", "finalize", "replay"),
 )
 """Commands without subcommands, in the order of the help text."""
-_GROUPS = ("service", "leader", "member", "backup", "log")
+_GROUPS = {
+    "service": "service.app",
+    "leader": "leader",
+    "member": "member",
+    "backup": "backup.app",
+    "log": "log",
+}
+"""Commands with subcommands, and their modules."""
 _CONTEXT = 60
 """Number of characters that an error shows in front of an invalid one."""
 
@@ -43,9 +50,9 @@ def make_app(command: str | None = None) -> Commands:
         if not is_known or name == command:
             module = import_module(f"sequencer.cli.{name}")
             app.command(epilog=getattr(module, "COMMAND_EPILOG", EPILOG))(getattr(module, name))
-    for name in _GROUPS:
+    for name, path in _GROUPS.items():
         if not is_known or name == command:
-            app.add_typer(import_module(f"sequencer.cli.{name}").app, name=name, epilog=EPILOG)
+            app.add_typer(import_module(f"sequencer.cli.{path}").app, name=name, epilog=EPILOG)
     return app
 
 

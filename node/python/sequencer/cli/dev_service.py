@@ -17,8 +17,8 @@ import msgspec
 from sequencer._bodies import ABANDON, promote_body
 from sequencer._printable import printable
 from sequencer.cli.output import Output, print_json, print_text
-from sequencer.cli.service_status import health_of
-from sequencer.cli.service_target import ServiceAccess
+from sequencer.cli.service.status import health_of
+from sequencer.cli.service.target import ServiceAccess
 from sequencer.cli.target import AdminAccess, ask_all, leader_of
 from sequencer.errors import FailedError, RefusedError, RetryableError
 from sequencer.local.code import CodeRecord, read_code_record, record_path

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from sequencer.cli.output import print_json, print_text
 from sequencer.cli.replay_report import print_difference
-from sequencer.cli.service_target import name_after
+from sequencer.cli.service.target import name_after
 from sequencer.cli.typed_messages import machine_types
 from sequencer.client.blocking import Client
 from sequencer.errors import FailedError, SequencerError

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores
+from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid, existing_stores
 from sequencer.cli.connection import secret_warning
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption

@@ -14,8 +14,8 @@ from sequencer.cli.output import Output, OutputOption, print_json, print_note
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.replay_report import print_report, report_facts
-from sequencer.cli.service import PreviousOption, policy_of
-from sequencer.cli.service_target import name_after
+from sequencer.cli.service.app import PreviousOption, policy_of
+from sequencer.cli.service.target import name_after
 from sequencer.cli.store_option import stores_of
 from sequencer.errors import ConfigError, FailedError
 from sequencer.hosting.garbage_collection import collect_rarely

@@ -3,7 +3,7 @@
 import msgspec
 
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
-from sequencer.cli.service_status import health_of, print_health
+from sequencer.cli.service.status import health_of, print_health
 from sequencer.cli.target import (
     AdminAccess,
     Asked,

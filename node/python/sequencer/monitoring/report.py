@@ -4,7 +4,7 @@ from collections import deque
 
 import msgspec
 
-from sequencer.cli.service_status import ServiceHealth, health_of
+from sequencer.cli.service.status import ServiceHealth, health_of
 from sequencer.cli.target import AdminAccess, Asked, leader_of
 from sequencer.monitoring.durations import Percentiles
 from sequencer.monitoring.log_metrics import LogLook

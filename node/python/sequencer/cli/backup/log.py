@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from sequencer.cli.backup_stores import places_text
+from sequencer.cli.backup.stores import places_text
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import typer
 
-from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores
+from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text

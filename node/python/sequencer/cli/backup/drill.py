@@ -6,13 +6,13 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup_stores import cluster_uuid, existing_stores
+from sequencer.cli.backup.stores import cluster_uuid, existing_stores
 from sequencer.cli.connection import DirOption
 from sequencer.cli.output import Output, OutputOption
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay import BadInputOption, MachinesArgument, replay
 from sequencer.cli.replay_inspection import Inspection
-from sequencer.cli.service import PreviousOption
+from sequencer.cli.service.app import PreviousOption
 from sequencer.cli.store_option import StoresOption
 from sequencer.errors import ConfigError, FailedError
 from sequencer.local.cluster import DEFAULT_DIRECTORY

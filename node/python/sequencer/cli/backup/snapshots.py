@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import typer
 
-from sequencer.cli.backup_stores import existing_stores, places_text
+from sequencer.cli.backup.stores import existing_stores, places_text
 from sequencer.cli.connection import DirOption
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.store_option import StoresOption

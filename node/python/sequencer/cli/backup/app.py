@@ -1,10 +1,10 @@
 """`sequencer backup`: assembles the commands that copy the log to object stores, and that use what is stored."""
 
-from sequencer.cli.backup_drill import drill
-from sequencer.cli.backup_log import activate, copy_log, end, make_key
-from sequencer.cli.backup_restore import fetch, restore
-from sequencer.cli.backup_snapshots import delete, list_snapshots
-from sequencer.cli.backup_verify import ranges, show, verify
+from sequencer.cli.backup.drill import drill
+from sequencer.cli.backup.log import activate, copy_log, end, make_key
+from sequencer.cli.backup.restore import fetch, restore
+from sequencer.cli.backup.snapshots import delete, list_snapshots
+from sequencer.cli.backup.verify import ranges, show, verify
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.replay import COMMAND_EPILOG as REPLAY_EPILOG

@@ -1,4 +1,4 @@
-"""`sequencer service`: runs a replica of a service. `service_change` contains the operator's commands."""
+"""`sequencer service`: runs a replica of a service. `change` contains the operator's commands."""
 
 import logging
 import signal
@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from typer.core import TyperGroup
 
-from sequencer.cli import canary, service_change, service_status
 from sequencer.cli.connection import ClusterAccess
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import Commands, StdinOption
-from sequencer.cli.service_target import ServiceOption, name_after, name_of
+from sequencer.cli.service import canary, change, status
+from sequencer.cli.service.target import ServiceOption, name_after, name_of
 from sequencer.cli.store_option import StoresOption, stores_of
 from sequencer.errors import ConfigError
 from sequencer.hosting.garbage_collection import collect_rarely
@@ -58,14 +58,14 @@ app = Commands(
 )
 
 app.add_typer(canary.app, name="canary")
-app.command(epilog=EPILOG)(service_status.status)
-app.command(epilog=EPILOG)(service_change.promote)
-app.command(epilog=EPILOG)(service_change.rollback)
-app.command(epilog=EPILOG)(service_change.cancel)
-app.command("take-over", epilog=EPILOG)(service_change.take_over)
-app.command(epilog=EPILOG)(service_change.skip)
-app.command(epilog=EPILOG)(service_change.snapshot)
-app.command(epilog=EPILOG)(service_change.delete)
+app.command(epilog=EPILOG)(status.status)
+app.command(epilog=EPILOG)(change.promote)
+app.command(epilog=EPILOG)(change.rollback)
+app.command(epilog=EPILOG)(change.cancel)
+app.command("take-over", epilog=EPILOG)(change.take_over)
+app.command(epilog=EPILOG)(change.skip)
+app.command(epilog=EPILOG)(change.snapshot)
+app.command(epilog=EPILOG)(change.delete)
 
 
 @app.command(_RUN, epilog=EPILOG)

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
-from sequencer.cli.service_target import (
+from sequencer.cli.service.target import (
     NameArgument,
     NameOption,
     ServiceAccess,

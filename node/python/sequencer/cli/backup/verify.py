@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 import typer
 
-from sequencer.cli.backup_snapshots import ServiceNameArgument, snapshot_record, stored_snapshots
-from sequencer.cli.backup_stores import IgnoreOption, cluster_uuid, existing_stores, places_text
+from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record, stored_snapshots
+from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid, existing_stores, places_text
 from sequencer.cli.connection import DirOption
 from sequencer.cli.output import (
     Output,

@@ -13,8 +13,8 @@ from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.replay_report import print_difference
-from sequencer.cli.service_change import AtOption, WaitOption
-from sequencer.cli.service_target import NameArgument, ServiceAccess
+from sequencer.cli.service.change import AtOption, WaitOption
+from sequencer.cli.service.target import NameArgument, ServiceAccess
 from sequencer.errors import FailedError, UnavailableError
 
 if TYPE_CHECKING:

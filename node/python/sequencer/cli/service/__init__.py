@@ -1,0 +1,1 @@
+"""`sequencer service`: options and output of the commands that run and change services."""
