@@ -147,7 +147,7 @@ bench-core: setup  ## Measure appends by core and storage in one thread, and the
 
 bench: setup  ## Run the benchmarks of this project, and of other systems if they are available; writes docs/reference/benchmarks.md.
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
-	$(BIN)/python scripts/bench.py $(BENCH)
+	$(BIN)/python bench/compare.py $(BENCH)
 
 soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes.
 	$(CARGO) run $(SIMULATOR) -- run --seeds $(SOAK_SEEDS)
@@ -160,7 +160,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	for seed in $(SOAK_EXCHANGES); do \
 		PYTHONPATH=examples/exchange $(BIN)/python -m exchange.run --orders 200000 --rate 4000 --kills 8 --seed "$$seed" || exit 1; done
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/test_example_gateway.py
-	PYTHONPATH=.:tests $(BIN)/python scripts/bench_backup.py transfer --mib 2048
+	PYTHONPATH=.:tests $(BIN)/python bench/backup.py transfer --mib 2048
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
 	"$(MAKE)" released-builds
 	$(BIN)/pytest -n 2 --dist loadfile -m soak tests/released

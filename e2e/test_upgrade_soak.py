@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
+from bench.compare.client_waits import Events
 from process.harness import show
 from process.load import Load
 from sequencer.errors import FailedError, RefusedError
@@ -22,7 +23,6 @@ from e2e.installation import Installation
 from e2e.namespaces import Namespace
 from e2e.operated_cluster import OperatedCluster, Resource, new_cluster
 from e2e.soak import trade_and_audit
-from e2e.waits import Events
 
 pytestmark = pytest.mark.soak
 

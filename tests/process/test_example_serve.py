@@ -127,7 +127,7 @@ def test_a_client_trades_on_whatever_is_killed(served: Served) -> None:
 
 
 def test_who_trades_without_a_gateway_is_decided_alike(served: Served) -> None:
-    """`scripts/bench_gateway.py trip` sends the same orders with and without a gateway; here both use one account."""
+    """`bench/gateway.py trip` sends the same orders with and without a gateway; here both use one account."""
 
     async def story() -> None:
         urls = [page.replace("http", "ws") + "ws" for page in served.said["pages"]]

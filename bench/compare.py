@@ -17,9 +17,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench_cluster import children
-from bench_page import ROOT, SIZE, Figures, Runs, plot, render
 from sequencer.cli.bench import cpu_s
+
+from bench.cluster import children
+from bench.page import ROOT, SIZE, Figures, Runs, plot, render
 
 PEERS = ROOT.parent / "shared" / "peers"
 SEQUENCER = ROOT / ".venv" / "bin" / "sequencer"

@@ -1,6 +1,6 @@
 """Measures how fast a cluster elects a leader after a network outage.
 
-    python -m process.chaos.outages [--seconds 10 30 60] [--times 20] [--clusters 4]
+    python -m bench.outages [--seconds 10 30 60] [--times 20] [--clusters 4]
 
 All members are disconnected, without any notification, and reconnected after some seconds. The measured time ends when
 a member leads and has committed a new frame. It is read from the members' counter files, which costs them no CPU time.
@@ -27,7 +27,7 @@ _LIMIT_S: Final = 120.0
 
 def main() -> int:
     """Run the measurement in new namespaces, and return the exit status."""
-    parser = argparse.ArgumentParser(prog="process.chaos.outages")
+    parser = argparse.ArgumentParser(prog="bench.outages")
     parser.add_argument(
         "--seconds", type=float, nargs="+", default=[10.0, 30.0, 60.0], help="lengths of outages"
     )
@@ -38,7 +38,7 @@ def main() -> int:
     if not wishes.inside:
         if (reason := missing()) is not None:
             sys.exit(f"Outages cannot be made here. {reason}")
-        command = [*apart(), sys.executable, "-m", "process.chaos.outages", _INSIDE, *sys.argv[1:]]
+        command = [*apart(), sys.executable, "-m", "bench.outages", _INSIDE, *sys.argv[1:]]
         return subprocess.run(command, env=environment(), check=False).returncode
     with tempfile.TemporaryDirectory(prefix="outages-") as directory, contextlib.ExitStack() as stack:
         measure(Path(directory), stack, wishes.seconds, wishes.times, wishes.clusters)

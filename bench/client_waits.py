@@ -1,4 +1,4 @@
-"""Measures how long clients wait while parts of the exchange restart, move or fail: `python -m e2e.waits [EVENT...]`.
+"""Measures how long clients wait while parts of the exchange restart, move or fail: `python -m bench.client_waits [EVENT...]`.
 
 The output is one line of JSON per event and round, for docs/internals/performance.md. `--rounds` repeats each event.
 `--plot FILE` also draws the round-trip time of each command around each event; it needs matplotlib, from the dependency
@@ -19,10 +19,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from bench.compare.host_profile import Span, cpu_profile, host_pauses, without
 from e2e.bring_up import bring_up
 from e2e.cluster import choose_provider, programs, until
 from e2e.exchange import GATEWAY, NAMESPACE, READY_S, Exchange, Trading
-from e2e.host_profile import Span, cpu_profile, host_pauses, without
 from e2e.images import IMAGES, image_named
 from e2e.installation import Installation
 from e2e.operated_cluster import KIND, Resource
@@ -234,7 +234,9 @@ def plot(results: list[dict[str, Any]], path: Path) -> None:
 
 def main() -> None:
     """Run the program with the options of the command line."""
-    parser = argparse.ArgumentParser(prog="python -m e2e.waits", description="Measure how long clients wait.")
+    parser = argparse.ArgumentParser(
+        prog="python -m bench.client_waits", description="Measure how long clients wait."
+    )
     parser.add_argument("event", nargs="*", choices=[[], *EVENTS], help="events; default: all")
     parser.add_argument("--rounds", type=int, default=1, help="number of times that all events happen")
     parser.add_argument(

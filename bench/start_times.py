@@ -1,6 +1,6 @@
 """Measures the start time of a node with a short and with a long log.
 
-    PYTHONPATH=.:tests python -m process.start_times [--segments 20 2000] [--rounds 4]
+    PYTHONPATH=.:tests python -m bench.start_times [--segments 20 2000] [--rounds 4]
 
 A node of a running cluster is stopped, or killed in every other round, and its files are removed from the page cache.
 The measured time ends when `/readyz` reports that the node has caught up; most of it is the start of the Python
@@ -29,7 +29,7 @@ _LOOK_S: Final = 0.01
 
 def main() -> None:
     """Print one line per length of the log."""
-    parser = argparse.ArgumentParser(prog="process.start_times")
+    parser = argparse.ArgumentParser(prog="bench.start_times")
     parser.add_argument("--segments", type=int, nargs="+", default=[20, 2000], help="files of each log")
     parser.add_argument("--rounds", type=int, default=4, help="starts with each log")
     wishes = parser.parse_args()

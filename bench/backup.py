@@ -23,12 +23,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from bench_cluster import CLI, Dev, Figures, cluster
 from process.s3_server import KEY, SECRET, S3Server, build
 from sequencer.backup import LogArchive, SnapshotFacts, SnapshotStore
 from sequencer.cli.bench import cpu_s, rss_kib
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
+
+from bench.cluster import CLI, Dev, Figures, cluster
 
 CLUSTER = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"
 MESSAGE_BYTES = 1000

@@ -15,8 +15,9 @@ import sys
 import time
 from pathlib import Path
 
-from bench_cluster import cluster
 from sequencer.client import Client, blocking
+
+from bench.cluster import cluster
 
 WARMUP_MESSAGES = 50_000
 OPTIONS = ("--nodes", "3", "--durability", "memory", "--idle", "yield")

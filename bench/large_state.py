@@ -17,13 +17,14 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import msgspec
-from bench_cluster import CLI, Dev, cluster
 from sequencer import _native
 from sequencer.cli.bench import rss_kib
 from sequencer.errors import WindowFullError
 from sequencer.service import service_id
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.types import FrameKind, Position
+
+from bench.cluster import CLI, Dev, cluster
 
 NAME = "large"
 ENTRY_BYTES = 1000

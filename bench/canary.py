@@ -14,10 +14,11 @@ import sys
 import time
 from contextlib import ExitStack
 
-from bench_cluster import CLI, Dev, cluster
-from bench_large_state import NAME, Asker, start_replica
 from sequencer.cli.bench import cpu_s
 from sequencer.service.canary_report import REPORT, read_report
+
+from bench.cluster import CLI, Dev, cluster
+from bench.large_state import NAME, Asker, start_replica
 
 CANARIES = (3, 4)
 

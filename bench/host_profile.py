@@ -23,7 +23,7 @@ KINDS = {
     b"sequencer\0node": "members",
     b"sequencer\0service": "replicas",
     b"sequencer\0gateway": "gateways",
-    b"e2e.waits": "clients",
+    b"bench.client_waits": "clients",
     b"operator": "operator",
 }
 """Kinds of processes, by a part of their command line."""
