@@ -49,7 +49,8 @@ SOAK_EXCHANGES ?= 1 2 3 4 5 6 7 8 9 10
 SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations
 
 PROCESS_TESTS ?= tests/process
-QUICK_PROCESS_TESTS := $(addprefix tests/process/test_,durability.py service.py promotion.py restore.py gateway.py)
+QUICK_PROCESS_TESTS := $(addprefix tests/process/,node/test_durability.py service/test_service.py service/test_promotion.py \
+	backup/test_restore.py gateway/test_gateway.py)
 
 # Options of the chaos suite, such as CHAOS='--seed 7'.
 CHAOS ?=
@@ -124,10 +125,10 @@ test-released: released-builds  ## Run the releases together with this build: in
 	$(BIN)/pytest -n 2 --dist loadfile tests/released
 
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
-	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --seconds 90 $(CHAOS)
+	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --seconds 90 $(CHAOS)
 
 chaos-released: setup  ## Run the chaos suite with nodes that change between the latest release and this build at each restart.
-	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m process.chaos --released --seconds 40 $(CHAOS)
+	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --released --seconds 40 $(CHAOS)
 
 sim: setup  ## Simulate SEEDS=2000 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
 	$(CARGO) run $(SIMULATOR) -- run --first $(FIRST) --seeds $(SEEDS)
@@ -159,7 +160,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \
 		PYTHONPATH=examples/exchange $(BIN)/python -m exchange.run --orders 200000 --rate 4000 --kills 8 --seed "$$seed" || exit 1; done
-	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/test_example_gateway.py
+	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/exchange/test_gateway.py
 	PYTHONPATH=.:tests $(BIN)/python bench/backup.py transfer --mib 2048
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
 	"$(MAKE)" released-builds

@@ -23,11 +23,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from process.s3_server import KEY, SECRET, S3Server, build
 from sequencer.backup import LogArchive, SnapshotFacts, SnapshotStore
 from sequencer.cli.bench import cpu_s, rss_kib
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
+from support.processes.s3_server import KEY, SECRET, S3Server, build
 
 from bench.cluster import CLI, Dev, Figures, cluster
 

@@ -22,10 +22,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import msgspec
-from process.harness import Cluster
 from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client
 from sequencer.node.config import Limits, NodeConfig, PeerAddress
+from support.processes.cluster import Cluster
 
 from e2e.bring_up import bring_up
 from e2e.cluster import Kubectl, Provider, choose_provider, programs, until

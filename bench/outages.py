@@ -16,9 +16,9 @@ import time
 from pathlib import Path
 from typing import Final
 
-from process.chaos.apart import apart, environment, missing
-from process.chaos.network import Network, listen_at
-from process.harness import Cluster
+from chaos.apart import apart, environment, missing
+from chaos.network import Network, listen_at
+from support.processes.cluster import Cluster
 
 _INSIDE: Final = "--inside"
 _LOOK_S: Final = 0.005

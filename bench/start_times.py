@@ -17,9 +17,9 @@ import urllib.request
 from pathlib import Path
 from typing import Final
 
-from process.harness import Cluster
 from sequencer.client.blocking import Client
 from sequencer.node.config import MIB, Durability, Limits
+from support.processes.cluster import Cluster
 
 _LIMITS: Final = Limits(reserve_bytes=0, segment_bytes=2 * MIB)
 _PAYLOAD: Final = bytes(65_000)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 
 import pytest
-from process.harness import show
+from support.processes.cluster import show
 
 from e2e.bring_up import PREPARED, cluster_for_tests
 from e2e.cluster import Kubectl, KubeNode, Provider, choose_provider, programs

@@ -5,7 +5,7 @@ only if both the policy and the annotation demand it, and that no resource waits
 """
 
 import pytest
-from process.load import Load
+from support.processes.load import Load
 
 from e2e.cluster import until
 from e2e.installation import NAMESPACE as OPERATOR_NAMESPACE

@@ -10,7 +10,7 @@ import functools
 import re
 from collections.abc import Callable
 
-from process.harness import show
+from support.processes.cluster import show
 
 from e2e.canaries import try_versions
 from e2e.exchange import SERVICES, Exchange, Trading

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from dev_cluster import wait_for
+from support.processes.dev_cluster import wait_for
 
 from e2e.cluster.cache import REPOSITORY
 from e2e.images.wheels import PIP, folder_of_wheels

@@ -8,8 +8,8 @@ twice.
 import asyncio
 import threading
 
-from process.harness import show
 from sequencer.client import Client
+from support.processes.cluster import show
 
 from e2e.cluster import KubeNode, until
 from e2e.installation import Installation

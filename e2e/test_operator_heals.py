@@ -10,8 +10,8 @@ import random
 import time
 
 import pytest
-from process.harness import show
-from process.load import Load
+from support.processes.cluster import show
+from support.processes.load import Load
 
 from e2e.cluster import Provider, until
 from e2e.images import image_named

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
-from fake_kubernetes import merged
+from support.fakes.kubernetes_api import merged
 
 from e2e.cluster import ClusterError
 from e2e.cluster.cache import REPOSITORY

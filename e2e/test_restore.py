@@ -7,7 +7,7 @@ acknowledged message is in the restored log.
 import asyncio
 
 import pytest
-from process.load import Load
+from support.processes.load import Load
 
 from e2e.namespaces import Namespace
 from e2e.object_store import ObjectStorage

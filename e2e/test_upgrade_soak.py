@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 from bench.compare.client_waits import Events
-from process.harness import show
-from process.load import Load
 from sequencer.errors import FailedError, RefusedError
+from support.processes.cluster import show
+from support.processes.load import Load
 
 from e2e.cluster import Provider, until
 from e2e.exchange import READY_S, Exchange, Trading

@@ -79,7 +79,12 @@ IMAGES = (
         requirements="examples/exchange/requirements.txt",
         parent="sequencer-node",
     ),
-    Image("sequencer-s3", "tests/process/s3server/Dockerfile", "tests/process/s3server", has_program=True),
+    Image(
+        "sequencer-s3",
+        "tests/support/processes/s3server/Dockerfile",
+        "tests/support/processes/s3server",
+        has_program=True,
+    ),
 )
 """All images; parents precede their children."""
 

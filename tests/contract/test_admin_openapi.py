@@ -9,7 +9,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from fake_node import CLUSTER, DATA, FakeNode, status_tree
 from generate_reference import REFERENCE, admin_document
 from sequencer import _native
 from sequencer.node.admin import make_admin
@@ -20,6 +19,7 @@ from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, decode_status
 from starlette.testclient import TestClient
+from support.fakes.node import CLUSTER, DATA, FakeNode, status_tree
 
 DOCUMENT = json.loads((REFERENCE / "admin-openapi.json").read_text(encoding="utf-8"))
 PROMISED = {

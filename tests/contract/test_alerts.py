@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 import pytest
-from alert_series import ALERTS, rules
+from support.alert_series import ALERTS, rules
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs" / "guides" / "alerts.md"

@@ -1,5 +1,5 @@
 """Fixtures that several suites in this folder use."""
 
-from process.s3_server import s3, s3_program
+from support.processes.s3_server import s3, s3_program
 
 __all__ = ["s3", "s3_program"]

@@ -33,11 +33,11 @@ from exchange.messages import (
     order_id,
 )
 from exchange.risk import Risk
-from exchange_twin import ListBook, balances_of
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sequencer.testing import MemoryLog, TestedService
 from sequencer.types import FrameKind
+from support.reference.exchange import ListBook, balances_of
 
 ACCOUNTS, INSTRUMENTS = (1, 2, 3), (1, 2)
 RISK, MATCHING = 5, 6

@@ -21,7 +21,7 @@ from sequencer import (
     UnsupportedError,
     _native,
 )
-from wire_twin import Fault, TwinError, TwinFrame, decode, encode, new_term_payload
+from support.reference.frames import Fault, TwinError, TwinFrame, decode, encode, new_term_payload
 
 U16 = st.integers(0, 2**16 - 1)
 U32 = st.integers(0, 2**32 - 1)

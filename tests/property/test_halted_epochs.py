@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from sequencer._bodies import ABANDON
 from sequencer.types import FrameKind
-from service_bank import Balance, Bank, Till
+from support.machines.bank import Balance, Bank, Till
 
 QUIET_TURNS = 150
 """Longer than a replica waits for the previous version."""

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
-from log_builder import LogBuilder
 from sequencer._native import decode_inputs
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, migrates, on_timer
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
+from support.logs.builder import LogBuilder
 
 SERVICE = 9
 

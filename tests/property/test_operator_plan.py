@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from operator_world import BROKEN, World, owner, settle, spec
 from sequencer_operator.plan import Action
 from sequencer_operator.plan.actions import DeletePod
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.facts import Owner
 from sequencer_operator.plan.names import CONFIRM_DELETE_ANNOTATION, FINALIZER, REPLACE_ANNOTATION
+from support.operator.world import BROKEN, World, owner, settle, spec
 
 CHANGES: list[dict[str, Any]] = [
     {"image": "node:2"},

@@ -7,7 +7,6 @@ import re
 from pathlib import Path
 from uuid import UUID
 
-from fake_node import FakeNode
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry
@@ -19,6 +18,7 @@ from sequencer.node.admin_routes import ROUTES, Surface
 from sequencer.node.config_file import config_to_toml, parse_config
 from sequencer.node.health_log import Watch
 from starlette.testclient import TestClient
+from support.fakes.node import FakeNode
 
 EXAMPLES = os.environ.get("FUZZ_EXAMPLES")
 FUZZ = settings(max_examples=int(EXAMPLES or 300), deadline=None, derandomize=EXAMPLES is None)

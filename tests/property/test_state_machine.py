@@ -9,7 +9,6 @@ that its digest equals that of a kernel which read the whole log at once.
 import struct
 
 import msgspec
-import service_twin as twin
 from hypothesis import given
 from hypothesis import strategies as st
 from sequencer.state_machine import (
@@ -23,6 +22,7 @@ from sequencer.state_machine import (
     on_timer,
 )
 from sequencer.types import FrameKind, Position
+from support.reference import service as twin
 
 SERVICE = 9
 FRAME_BYTES = 56

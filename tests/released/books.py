@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
-from dev_cluster import WAIT_S, wait_for
 from released.bank import Balance, HowMuch, Pay
 from released.mixed_cluster import SERVICE, MixedCluster
 from sequencer.errors import RejectedError
+from support.processes.dev_cluster import WAIT_S, wait_for
 
 ACCOUNT = "ann"
 

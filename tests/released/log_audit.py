@@ -11,13 +11,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 
 import msgspec
-from process.audit import UNTOLD_POSITION
 from released.bank import PAID, PAY, REFUSED, REMIND_EVERY, REMINDER, Balance, Paid, Pay, Refused, Reminder
 from released.mixed_cluster import SERVICE
 from released.payers import PayerRecord
 from sequencer import _native
 from sequencer._native import Frame
 from sequencer.types import FrameKind, Position, Term, service_id
+from support.processes.audit import UNTOLD_POSITION
 
 
 def check_log(

@@ -11,9 +11,6 @@ from types import TracebackType
 from typing import Any, Self
 
 import pytest
-from dev_cluster import WAIT_S, wait_for
-from process.harness import SMALL, Cluster
-from process.service_processes import TESTS, ReplicaProcess
 from released.bank import HOW_MUCH, PAY
 from released.build import RELEASES, Build
 from sequencer.cli.exits import ExitCode
@@ -21,6 +18,9 @@ from sequencer.client.blocking import Client
 from sequencer.errors import RefusedError
 from sequencer.node.config import Limits
 from sequencer.node.status import Role
+from support.processes.cluster import SMALL, Cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.services import TESTS, ReplicaProcess
 
 SERVICE = "bank"
 

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from process.harness import SMALL
 from released.build import Build
 from released.mixed_cluster import MixedCluster
 from sequencer.local.cluster import config_path
 from sequencer.node.config_file import parse_config
+from support.processes.cluster import SMALL
 
 LIMITS: Final = msgspec.structs.replace(SMALL, snapshot_every_bytes=32 * 1024)
 

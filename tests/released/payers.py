@@ -6,15 +6,15 @@ from pathlib import Path
 from typing import Any, Self
 
 import msgspec
-from dev_cluster import WAIT_S, wait_for
-from process.harness import Cluster
-from process.service_processes import TESTS
 from released.bank import PAID, REFUSED, REMIND_EVERY, REMINDER
 from released.build import Build
 from released.mixed_cluster import JsonLines
 from sequencer import _native
 from sequencer.errors import CorruptionError
 from sequencer.types import Position, Term
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.services import TESTS
 
 
 class PayerRecord:

@@ -4,11 +4,11 @@ import contextlib
 from collections import Counter
 from collections.abc import Sequence
 
-from dev_cluster import wait_for
-from process.service_processes import ReplicaProcess
 from released.build import CURRENT, Build
 from released.mixed_cluster import SERVICE, MixedCluster, run_command, start_replica
 from sequencer.cli.exits import ExitCode
+from support.processes.dev_cluster import wait_for
+from support.processes.services import ReplicaProcess
 
 _STARTED = "following the log"
 

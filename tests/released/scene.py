@@ -5,9 +5,6 @@ import json
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from dev_cluster import wait_for
-from process.audit import check_same
-from process.service_processes import ReplicaProcess
 from released.build import CURRENT, Build
 from released.log_audit import check_log
 from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, start_replica
@@ -17,6 +14,9 @@ from sequencer.hosting.snapshots import Snapshot, read_snapshot
 from sequencer.local.cluster import data_path
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
+from support.processes.audit import check_same
+from support.processes.dev_cluster import wait_for
+from support.processes.services import ReplicaProcess
 
 
 class Scene:

@@ -8,7 +8,6 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from dev_cluster import wait_for
 from released.books import Books, balance_of
 from released.build import Build
 from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, running
@@ -20,6 +19,7 @@ from sequencer.backup import LogArchive
 from sequencer.cli.exits import ExitCode
 from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
+from support.processes.dev_cluster import wait_for
 
 KEY_VARIABLE = "SEQUENCER_STORE_KEY"
 

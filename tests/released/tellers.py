@@ -3,11 +3,11 @@
 import json
 from typing import Any
 
-from dev_cluster import wait_for
-from process.gateway_processes import GatewayProcess
 from released.build import Build
 from released.mixed_cluster import JsonLines, MixedCluster
 from sequencer.local.setup import free_ports
+from support.processes.dev_cluster import wait_for
+from support.processes.gateways import GatewayProcess
 
 GROUP = "tellers"
 IN_LINE = "ready: in line"

@@ -11,12 +11,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from dev_cluster import wait_for
 from released.build import CURRENT, FIRST, Build
 from released.mixed_cluster import MixedCluster, run, run_command, with_each_release
 from released.scene import Scene, audit
 from sequencer.cli.exits import ExitCode
 from sequencer.node.status import NodeStatus
+from support.processes.dev_cluster import wait_for
 
 
 @contextlib.contextmanager

@@ -11,8 +11,6 @@ from collections.abc import Iterator, Sequence
 import aiohttp
 import msgspec
 import pytest
-from dev_cluster import wait_for
-from process.service_processes import ReplicaProcess
 from released.build import CURRENT, Build
 from released.mixed_cluster import MixedCluster, read_metrics, run, running
 from released.scene import compare_snapshots
@@ -22,6 +20,8 @@ from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import NodeFacts
+from support.processes.dev_cluster import wait_for
+from support.processes.services import ReplicaProcess
 
 MESSAGES = 500
 

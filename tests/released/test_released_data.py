@@ -9,7 +9,6 @@ import contextlib
 from hashlib import blake2b
 from pathlib import Path
 
-from dev_cluster import wait_for
 from released.build import CURRENT, FIRST, LATEST, Build
 from released.mixed_cluster import SERVICE, MixedCluster, run, run_command, with_each_release
 from released.old_data import cluster_of, unpack
@@ -19,6 +18,7 @@ from released.tellers import Tellers
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.types import Position
+from support.processes.dev_cluster import wait_for
 
 PAYLOAD = bytes(4000)
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from dev_cluster import wait_for
-from process.load import Load
-from process.secure_cluster import Certificates
 from released.build import CURRENT, FIRST, Build
 from released.mixed_cluster import MixedCluster, run_command
 from sequencer.admin.endpoint import AdminClient
+from support.processes.dev_cluster import wait_for
+from support.processes.load import Load
+from support.processes.secure_cluster import Certificates
 
 TOKEN = 32 * "t"
 

@@ -27,7 +27,6 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
-from dev_cluster import wait_for
 from released.bank import FEE
 from released.books import Books, balance_of
 from released.build import FIRST, Build, released_build
@@ -39,6 +38,7 @@ from released.stores import KEY_VARIABLE, Store
 from released.tellers import GROUP, Tellers
 from sequencer.cli.exits import ExitCode
 from sequencer.node.config import MIB
+from support.processes.dev_cluster import wait_for
 
 HELD_MIB: Final = 0.03
 """Log that a leader of the first release retains for the service."""

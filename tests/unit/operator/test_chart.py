@@ -13,9 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
-from alert_series import ALERTS
 from generate_operator import CHART, FOR_KUBERNETES, INSTALL, ROOT, find_helm, install_text, render_chart
-from operator_world import settled
 from sequencer_operator.api import SequencerCluster, StateMachineService
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.plan.cluster.backup import backup_set
@@ -23,6 +21,8 @@ from sequencer_operator.plan.cluster.tls import dns_names
 from sequencer_operator.plan.facts import Identity, Owner, ServiceFacts
 from sequencer_operator.plan.names import tls_name
 from sequencer_operator.plan.service.stateful_set import service_set
+from support.alert_series import ALERTS
+from support.operator.world import settled
 
 
 @pytest.fixture(scope="module")

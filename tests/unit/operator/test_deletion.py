@@ -9,11 +9,11 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from operator_world import World, owner, settled, words
 from sequencer_operator.plan.actions import Reason
 from sequencer_operator.plan.facts import BackupFacts
 from sequencer_operator.plan.names import CONFIRM_DELETE_ANNOTATION, FINALIZER
 from sequencer_operator.plan.refusal import Refusal
+from support.operator.world import World, owner, settled, words
 
 
 @pytest.mark.parametrize(

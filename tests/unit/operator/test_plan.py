@@ -10,7 +10,6 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from operator_world import BROKEN, World, machines, owner, settle, settled, spec, words
 from sequencer_operator.plan import judge_cluster, plan_cluster
 from sequencer_operator.plan.actions import (
     ApplyObject,
@@ -23,6 +22,7 @@ from sequencer_operator.plan.cluster.member_set import member_set, template_hash
 from sequencer_operator.plan.cluster.objects import quorum
 from sequencer_operator.plan.cluster.placement import choose_machines, why_unfit
 from sequencer_operator.plan.names import covers
+from support.operator.world import BROKEN, World, machines, owner, settle, settled, spec, words
 
 
 def test_a_new_cluster_is_made_in_one_go() -> None:

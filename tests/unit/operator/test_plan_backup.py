@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from operator_world import World, settle, settled, spec, words
 from sequencer_operator.plan import judge_cluster
 from sequencer_operator.plan.facts import BackupFacts, PodFacts, StoredSnapshot
+from support.operator.world import World, settle, settled, spec, words
 
 STORES = ["s3://bucket/folder?region=eu"]
 OLD = "5b69402d-9d4e-44c9-ab83-0aa5b559c043"

@@ -7,23 +7,6 @@ promoted without the conditions and the approval, and that a repeated round repe
 from dataclasses import replace
 
 import pytest
-from operator_versions import (
-    ACTIVE,
-    GOOD,
-    LOG,
-    NEW,
-    OLD,
-    among,
-    approved,
-    beginning,
-    condition,
-    facts_of,
-    pods_of,
-    running,
-    set_of,
-    switches,
-    trying,
-)
 from sequencer._bodies import NO_SKIP
 from sequencer_operator.api.cluster import Backup
 from sequencer_operator.api.service import (
@@ -42,6 +25,23 @@ from sequencer_operator.plan.facts import (
 )
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service.versions import expected_arguments, next_lane, read_lane, version_of
+from support.operator.versions import (
+    ACTIVE,
+    GOOD,
+    LOG,
+    NEW,
+    OLD,
+    among,
+    approved,
+    beginning,
+    condition,
+    facts_of,
+    pods_of,
+    running,
+    set_of,
+    switches,
+    trying,
+)
 
 
 def test_a_changed_version_starts_beside_the_active_one_with_its_code() -> None:

@@ -6,9 +6,9 @@ Input: facts from `operator_world`; only the planner is real.
 from datetime import timedelta
 
 import pytest
-from operator_world import World, owner, settle, spec, words
 from sequencer_operator.plan.actions import ChangeMember, DeleteObject, TransferLeadership
 from sequencer_operator.plan.names import REPLACE_ANNOTATION
+from support.operator.world import World, owner, settle, spec, words
 
 
 def run(world: World, rounds: int = 60) -> list[str]:

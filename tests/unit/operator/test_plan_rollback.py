@@ -9,9 +9,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from operator_versions import ACTIVE, LOG, among, condition, running, switches
 from sequencer_operator.plan import judge_service
 from sequencer_operator.plan.facts import Halt, Lane, RollbackCheck
+from support.operator.versions import ACTIVE, LOG, among, condition, running, switches
 
 ONE, TWO, THREE = running(1, 2, 3).values()
 # Version 2 was promoted and withdrawn, and version 3 has continued version 1.

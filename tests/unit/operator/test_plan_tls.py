@@ -10,7 +10,6 @@ from typing import Any, cast
 import pytest
 from cryptography import x509
 from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
-from operator_world import settled, spec
 from sequencer.node.access import parse_rules
 from sequencer_operator.certificates import KeyPair, issue, new_authority
 from sequencer_operator.channel import Channel
@@ -24,6 +23,7 @@ from sequencer_operator.plan.cluster.tls_status import tls_claims
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import ClusterFacts
 from sequencer_operator.plan.permissions import next_state, write_rules
+from support.operator.world import settled, spec
 
 IDENTITIES = ("members", "operator", "monitor", "clients")
 Object = dict[str, Any]

@@ -7,13 +7,23 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 import pytest
-from operator_world import BROKEN, CRASHING, DIVERGING, LAGGING, RELEASED, World, settle, settled, spec
 from sequencer_operator.api.cluster import Versions
 from sequencer_operator.api.common import Condition
 from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan import judge_cluster
 from sequencer_operator.plan.actions import DeletePod
 from sequencer_operator.plan.facts import BackupFacts
+from support.operator.world import (
+    BROKEN,
+    CRASHING,
+    DIVERGING,
+    LAGGING,
+    RELEASED,
+    World,
+    settle,
+    settled,
+    spec,
+)
 
 STORE = {"stores": ["s3://backups"]}
 

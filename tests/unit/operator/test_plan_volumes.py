@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from operator_world import settled, spec, words
 from sequencer_operator.plan import plan_cluster
+from support.operator.world import settled, spec, words
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """The status that the operator writes replaces the previous one, although it is sent as a merge patch."""
 
-from fake_kubernetes import merged
 from sequencer_operator.apply.reporting import _replacing
+from support.fakes.kubernetes_api import merged
 
 
 def test_fields_are_removed_at_every_depth() -> None:

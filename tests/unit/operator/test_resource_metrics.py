@@ -5,11 +5,11 @@ Input: conditions, and a clock that the test sets. One test runs a real operator
 
 from pathlib import Path
 
-from operator_stage import Stage, run, until
 from prometheus_client import CollectorRegistry
 from sequencer_operator.api.common import Condition
 from sequencer_operator.plan.conditions import Claim, merge_conditions
 from sequencer_operator.resource_metrics import Key, ResourceCollector
+from support.operator.stage import Stage, run, until
 
 MAIN: Key = ("SequencerCluster", "trading", "main")
 

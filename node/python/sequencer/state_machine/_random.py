@@ -6,7 +6,7 @@ standard library, because a recorded log must produce the same numbers with ever
 secret: anybody with access to the log can compute them.
 
 Invariant: the numbers of a seed, and the way in which each method uses them, never change.
-tests/unit/test_state_machine_random.py checks both.
+tests/unit/state_machine/test_random.py checks both.
 """
 
 import hashlib

@@ -1,0 +1,143 @@
+"""The guides to state machines and backups run as printed, from an empty directory to a replicated service.
+
+Input: the shell commands of each section, executed in order in one shell. The cluster, its replicas, the debugger and
+pytest are real. Checked: the printed output.
+"""
+
+import contextlib
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support.processes.dev_cluster import WAIT_S, DevCluster, running, wait_for
+
+GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "state-machines.md"
+BACKUPS = GUIDE.with_name("backup-and-restore.md")
+CANARIES = GUIDE.with_name("canary.md")
+SHELL = re.compile(r"^```sh\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> Path:
+    """Copy the example that the guides to canaries and backups use."""
+    shutil.copytree(GUIDE.parents[2] / "examples" / "accounts", tmp_path, dirs_exist_ok=True)
+    return tmp_path
+
+
+def run_section(title: str, directory: Path, guide: Path = GUIDE, typed: bytes = b"") -> str:
+    """Run the shell commands of a section, which must succeed, and return their output."""
+    section = guide.read_text(encoding="utf-8").partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+    script = "\n".join(SHELL.findall(section))
+    assert script
+    paths = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
+    # The output goes to a file: background processes of the commands would keep a pipe open.
+    output = directory / "printed"
+    with output.open("wb") as file:
+        shell = subprocess.Popen(
+            ["bash", "-euc", script],
+            cwd=directory,
+            stdin=subprocess.PIPE,
+            stdout=file,
+            stderr=subprocess.STDOUT,
+            env={**os.environ, "PATH": paths, "COLUMNS": "200"},
+            start_new_session=True,
+        )
+    try:
+        shell.communicate(typed, 2 * WAIT_S)
+    finally:
+        # The nodes exit together with `sequencer dev`.
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+    printed = output.read_text(encoding="utf-8")
+    assert shell.returncode == 0, (printed, logs_in(directory))
+    return printed
+
+
+def logs_in(directory: Path) -> str:
+    """Return the log output of all processes."""
+    return "\n".join(path.read_text(encoding="utf-8") for path in directory.glob("*.log"))
+
+
+def wait_for_progress(cluster: DevCluster) -> None:
+    """Wait until the log proves that the last message has all its answers."""
+
+    def look() -> bool | None:
+        services = [one for status in cluster.statuses().values() for one in status.services]
+        return all(one.applied > one.last_cause for one in services) or None
+
+    wait_for(look, "progress of the service")
+
+
+def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "2 passed" in run_section("Create and test a project", tmp_path)
+    monkeypatch.chdir(project := tmp_path / "ledger")
+    (words,) = re.findall(r"^sequencer dev (.*)$", GUIDE.read_text(encoding="utf-8"), re.MULTILINE)
+    with running(Path(".sequencer"), *words.split()) as cluster:
+        assert cluster.event("serving")["version"] == 1
+        printed = run_section("Run it", project)
+        assert "account='ann', balance=9750)\nBalance(cents=250)" in printed
+        assert '"cents": 950' in printed
+        assert re.search(r"output +ledger .* Booked\(key=", printed)
+        assert re.search(r"ledger +1 +up +1, 2", printed)
+        wait_for_progress(cluster)
+        run_section("Change the rules", project)
+        report = cluster.event("replayed")["text"]
+        assert "1 of 2 answers would differ" in report and "'daily limit'" in report
+        assert cluster.event("serving")["version"] == 2
+        code = Path("ledger.py").read_text(encoding="utf-8")
+        for broken, why in (
+            (code + "def", "SyntaxError"),
+            (code.replace("-= cents", "//= 0"), "ZeroDivisionError"),
+        ):
+            Path("edited").write_text(broken, encoding="utf-8")
+            Path("edited").replace("ledger.py")
+            assert why in cluster.event("rejected")["text"]
+        Path("edited").write_text(code, encoding="utf-8")
+        Path("edited").replace("ledger.py")
+        run_section("Break it", project)
+        assert cluster.event("serving")["version"] == 3
+        printed = run_section("Debug it", project, typed=b"p transfer\nc\np target\nq\n")
+        assert "Balance(cents=9750)" in printed
+        assert "(Pdb) Transfer(key='gift'" in printed and "(Pdb) 'cy'" in printed
+        assert re.search(
+            r"service ledger .*KeyError: 'cy'.*\n.*sequencer service skip ledger \d+",
+            cluster.event("halted")["text"],
+        )
+        failed = subprocess.run([sys.executable, "-m", "pytest"], capture_output=True, text=True, check=False)
+        assert "1 failed, 2 passed" in failed.stdout
+        assert "3 passed" in run_section("Repair it", project)
+        assert cluster.event("serving")["version"] == 4
+        assert cluster.ask("query", "ledger", "ledger:GetBalance", '{"account": "cy"}')["answer"] == {
+            "cents": 5
+        }
+    # Code that was changed between two runs must not run as the old version.
+    Path("ledger.py").write_text(code.replace("= 500", "= 900"), encoding="utf-8")
+    with running(Path(".sequencer"), "ledger:Ledger") as cluster:
+        assert cluster.event("serving")["version"] == 5
+
+
+def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) -> None:
+    printed = run_section("Try it", directory, BACKUPS)
+    answers = [line for line in printed.splitlines() if line.startswith("Balance")]
+    expected = [f"Balance(account='ann', cents={cents})" for cents in (500, 520, 521)]
+    assert answers == expected, logs_in(directory)
+    assert "Intact snapshots: 1." in printed
+    assert 'message="snapshot loaded"' in printed
+    assert "can be restored to any time from" in printed
+
+
+def test_a_new_version_proves_itself_as_it_is_printed(directory: Path) -> None:
+    printed = run_section("Try it", directory, CANARIES)
+    answers = [line for line in printed.splitlines() if line.startswith("Balance")]
+    # Version 2 charges its fee for one deposit only, and the way back keeps the balance.
+    expected = [f"Balance(account='ann', cents={cents})" for cents in (500, 600, 700, 799, 899)]
+    assert answers == expected, (printed, logs_in(directory))
+    assert "1 messages get other answers than in the log" in printed
+    assert "*  cents    599                             600" in printed

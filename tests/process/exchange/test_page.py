@@ -1,0 +1,154 @@
+"""The exchange's page in a real browser: log in, trade by keyboard, see the book, and reconnect to the other gateway.
+
+Input: the host's Chromium, driven by Playwright, and two gateways on one in-memory log; the test decides which is
+active. Checked: the content of the page, at a width of 360 pixels and on a desktop, and that it has no errors.
+Screenshots are saved in the directory PAGE_SCREENSHOTS.
+"""
+
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+
+import pytest
+from exchange.messages import CancelOrder, Kind, NewOrder, Side
+from playwright.async_api import expect
+from support.exchange.browser import Chromium, chromium_running, log_in, shot
+from support.exchange.memory_gateway import Door, door
+
+
+@pytest.fixture(scope="module")
+def chromium() -> Iterator[Chromium]:
+    """Run the browser."""
+    with chromium_running() as one:
+        yield one
+
+
+def rest(one: Door, key: int, side: Side, quantity: int, price: int, account: int = 2) -> None:
+    """Add another client's order to the book."""
+    one.link.log.publish(NewOrder(account, key, 1, side, Kind.LIMIT, quantity, price, key))
+    one.link.read()
+
+
+def test_orders_by_keyboard_show_in_the_book_and_among_ones_own(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as page:
+            for key in range(1, 4):
+                rest(one, key, Side.SELL, 10 * key, 101 + key)
+            await log_in(page, "token-1")
+            await expect(page.locator("#connection")).to_have_text("Connected")
+            await expect(page.locator("#asks tbody tr")).to_have_count(3)
+            # The focus starts at the quantity, then moves to the price; Enter sends the order.
+            await page.keyboard.press("Control+A")
+            await page.keyboard.type("15")
+            await page.keyboard.press("Tab")
+            await page.keyboard.type("102")
+            await page.keyboard.press("Enter")
+            await expect(page.locator("#answer")).to_have_text("Buy 15 at 102: accepted")
+            await expect(page.locator("#trades tbody tr").first).to_have_text("10210bought")
+            await expect(page.locator("#last")).to_have_text("102")
+            own = page.locator("#orders tbody tr").first
+            await expect(own).to_contain_text("10 / 15open")
+            await expect(page.locator("#bids tbody tr")).to_have_text(["5102"])
+            await shot(page, "desk")
+            await own.get_by_role("button", name="Cancel order 1").press("Enter")
+            await expect(own).to_contain_text("cancelled")
+            await expect(page.locator("#bids tbody tr")).to_have_count(0)
+
+    chromium.run(story())
+
+
+def test_a_price_that_is_pressed_stays_under_the_finger_while_the_book_moves(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as page:
+            rest(one, 1, Side.SELL, 10, 103)
+            await log_in(page, "token-1")
+            price = page.get_by_role("button", name="103")
+            await price.hover()
+            await page.mouse.down()
+            rest(one, 2, Side.SELL, 5, 103)
+            rest(one, 3, Side.SELL, 5, 104)
+            await expect(page.locator("#asks tbody tr")).to_have_text(["10315", "1045"])
+            await page.mouse.up()
+            await expect(page.locator("#price")).to_have_value("103")
+            await expect(page.locator("#send")).to_have_text("Buy 1 at 103")
+
+    chromium.run(story())
+
+
+def test_it_fits_a_telephone_and_says_what_was_refused(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port, width=360) as page:
+            rest(one, 1, Side.SELL, 10, 101)
+            await log_in(page, "token-3")
+            await page.locator("#quantity").press("Alt+S")
+            await page.keyboard.press("Enter")
+            await expect(page.locator("#answer")).to_have_text("Sell 1 at 100: rejected, bad account")
+            assert await page.locator('input[value="sell"]').is_checked()
+            assert await page.evaluate("document.documentElement.scrollWidth") <= 360
+            await shot(page, "telephone")
+
+    chromium.run(story())
+
+
+def test_a_wrong_token_is_said_and_may_be_mended(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as page:
+            await log_in(page, "nobody's")
+            await expect(page.locator("#refusal")).to_have_text("The token is not known.")
+            await page.locator("#token").fill("")
+            await log_in(page, "token-1")
+            await expect(page.locator("#account")).to_have_text("Account 1")
+
+    chromium.run(story())
+
+
+def test_when_its_gateway_is_gone_it_goes_on_at_the_other_with_nothing_lost_or_twice(
+    chromium: Chromium,
+) -> None:
+    async def story() -> None:
+        async with AsyncExitStack() as stack:
+            west = await stack.enter_async_context(door())
+            west.link.demote()
+            gone = await stack.enter_async_context(AsyncExitStack())
+            east = await gone.enter_async_context(door(log=west.link.log, others=[west.url]))
+            page = await stack.enter_async_context(chromium.page(east.port))
+            rest(east, 1, Side.SELL, 10, 101)
+            await log_in(page, "token-1")
+            await expect(page.locator("#asks tbody tr")).to_have_text(["10110"])
+            # Of two orders, only one enters the log, and the client does not receive its decision.
+            east.link.is_lapsed = True
+            await page.locator("#quantity").press("Enter")
+            await expect(page.locator("#answer")).to_have_text("Buy 1 at 100: sent")
+            west.link.log.publish(NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 1, 100, 1))
+            await page.locator("#quantity").press("Enter")
+            # The gateway address in the log is outdated.
+            west.link.active_address = east.url
+            await gone.aclose()
+            await expect(page.locator("#connection")).to_have_text("On standby")
+            rest(west, 2, Side.SELL, 7, 103)
+            west.link.promote()
+            await expect(page.locator("#gateway")).to_contain_text("role epoch 2")
+            await expect(page.locator("#asks tbody tr")).to_have_text(["10110", "1037"])
+            await expect(page.locator("#orders tbody tr")).to_have_count(2)
+            assert [order.key for order in west.link.published if isinstance(order, NewOrder)] == [2]
+
+    chromium.run(story())
+
+
+def test_after_more_than_a_gateway_keeps_it_shows_the_orders_that_are_open(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door(kept=4) as one, chromium.page(one.port) as page:
+            await log_in(page, "token-1")
+            await page.locator("#quantity").press("Enter")
+            await expect(page.locator("#orders tbody tr")).to_have_count(1)
+            one.link.demote()
+            await expect(page.locator("#connection")).to_have_text("On standby")
+            for key in range(2, 22):
+                rest(one, key, Side.BUY, 1, 50 + key, account=1)
+            one.link.log.publish(CancelOrder(1, 1, 22))
+            one.link.promote()
+            await expect(page.locator("#orders tbody tr")).to_have_count(20)
+            await expect(page.locator("#orders tbody tr").first).to_contain_text("21buy71")
+            await page.locator("#quantity").press("Enter")
+            await expect(page.locator("#answer")).to_have_text("Buy 1 at 100: accepted")
+
+    chromium.run(story())

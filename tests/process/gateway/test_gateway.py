@@ -1,0 +1,323 @@
+"""Gateways of one group as real processes: one is active, and its successor continues where it stopped.
+
+Two gateways publish a word every few milliseconds while active, and record their actions with times (all processes of a
+host share one clock). Processes, loopback sockets and files are real. The active gateway is killed, paused for longer
+than its timeout, or asked to hand over; the leader is killed; a gateway is started twice. Checked: role epochs never
+decrease in the order of the records, each successor has read all earlier words, and the log contains each word and its
+reply once.
+"""
+
+import asyncio
+import contextlib
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from http.client import HTTPConnection
+from typing import Any
+from uuid import uuid4
+from zlib import crc32
+
+import msgspec
+import pytest
+from sequencer.cli.exits import ExitCode
+from sequencer.client import Client
+from sequencer.local.setup import free_ports
+from sequencer.types import FrameKind
+from support.machines.gateways import HEARD, WORD, Heard, Word
+from support.processes.cluster import Cluster, show
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.gateways import TIMEOUT_S, GatewayProcess, read_lines
+from support.processes.services import TESTS, ReplicaProcess
+
+GROUP = "doors"
+IN_LINE = "ready: in line"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Run three nodes, and a service that replies to words."""
+    place = tmp_path_factory.mktemp("doors")
+    with (
+        Cluster(place, wrap=lambda node: ["env", f"SEQUENCER_LIFELINE={place}/lifeline-{node}"]) as cluster,
+        ReplicaProcess(
+            cluster, "listener", 0, machine="support.machines.gateways:Listener", schemas=(WORD,)
+        ) as replica,
+    ):
+        replica.wait_for_text("ready: this version is active")
+        yield cluster
+
+
+@pytest.fixture
+def doors(cluster: Cluster, request: pytest.FixtureRequest) -> "Doors":
+    """Give each test its own group."""
+    return Doors(cluster, f"{GROUP}-{crc32(request.node.name.encode()):x}")
+
+
+class Doors:
+    """Two gateways of a group, and the file for their records."""
+
+    def __init__(self, cluster: Cluster, group: str) -> None:
+        self.cluster = cluster
+        self.said = cluster.directory / f"{group}.jsonl"
+        self._group = group
+        self._probes: dict[str, int] = {}
+        self._config = cluster.directory / f"{group}.toml"
+        self._config.write_text(f"said = {json.dumps(str(self.said))}\n", encoding="utf-8")
+
+    def start(self, name: str, *options: str, gateway: str = "Talker") -> GatewayProcess:
+        """Start a gateway."""
+        port = self._probes[name] = free_ports(1)[0]
+        given = (
+            "--config",
+            str(self._config),
+            "--public",
+            f"door://{name}",
+            "--metrics",
+            f"127.0.0.1:{port}",
+        )
+        return GatewayProcess(
+            self.cluster, f"support.machines.gateways:{gateway}", self._group, name, *given, *options
+        )
+
+    def probe(self, one: GatewayProcess, path: str) -> tuple[int, str]:
+        """Request a path of a gateway's probe endpoint; return status and text."""
+        connection = HTTPConnection("127.0.0.1", self._probes[one.name], timeout=10)
+        with contextlib.closing(connection):
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode().strip()
+
+    def of(self, one: GatewayProcess, what: str) -> list[dict[str, Any]]:
+        """Return the records of one kind that a gateway has written."""
+        return [it for it in read_lines(self.said) if it["pid"] == one.process.pid and it["what"] == what]
+
+    def wait_until_it_speaks(self, one: GatewayProcess, *, more: int = 5) -> float:
+        """Wait until a gateway has recorded `more` further words; return the time of the first."""
+        before = len(self.of(one, "word"))
+
+        def look() -> float | None:
+            words = self.of(one, "word")
+            return float(words[before]["at"]) if len(words) >= before + more else None
+
+        return wait_for(look, f"words of {one.name}")
+
+    def check(self) -> int:
+        """Check all records and the log; return the number of this group's words in the log."""
+        lines = sorted(read_lines(self.said), key=lambda it: float(it["at"]))
+        words = [it for it in lines if it["what"] == "word"]
+        epochs = [it["epoch"] for it in words]
+        assert epochs == sorted(epochs), "one spoke after its successor had begun to"
+        counts = [it["count"] for it in words]
+        assert counts == sorted(set(counts)), "a word was said twice, or out of order"
+        assert not [it for it in lines if it["what"] == "refused"]
+        return asyncio.run(self._check_log(words))
+
+    async def _check_log(self, said: list[dict[str, Any]]) -> int:
+        # Include the words of other groups, because the service counts all words together.
+        words: list[tuple[int, Word]] = []
+        heard: list[Heard] = []
+        async with Client(list(self.cluster.addresses.values()), cluster=self.cluster.name) as client:
+            async for frame in client.subscribe(live=False):
+                if frame.kind == FrameKind.MESSAGE and frame.schema_id == WORD:
+                    words.append((frame.epoch, msgspec.msgpack.decode(frame.payload, type=Word)))
+                elif frame.kind == FrameKind.OUTPUT and frame.schema_id == HEARD:
+                    heard.append(msgspec.msgpack.decode(frame.payload, type=Heard))
+        assert len(words) == len(set(words)), "a word stands in the log twice"
+        speakers = {str(it["pid"]) for it in read_lines(self.said)}
+        epochs = [epoch for epoch, word in words if word.speaker in speakers]
+        assert epochs == sorted(epochs)
+        assert [one.count for one in heard] == list(range(1, len(heard) + 1))
+        assert [(one.speaker, one.number) for one in heard] == [(it.speaker, it.number) for _, it in words][
+            : len(heard)
+        ]
+        for one in said:
+            # The recorded word is in the log at the same index, with the epoch of the recording gateway or an earlier
+            # one.
+            assert words[one["count"] - 1][0] <= one["epoch"]
+        return len(epochs)
+
+
+def pair(doors: Doors, stack: contextlib.ExitStack) -> tuple[GatewayProcess, GatewayProcess]:
+    """Start two gateways; the first one is active."""
+    first = stack.enter_context(doors.start("east"))
+    doors.wait_until_it_speaks(first)
+    second = stack.enter_context(doors.start("west"))
+    second.wait_for_text(IN_LINE)
+    return first, second
+
+
+def test_after_a_kill_the_other_one_goes_on_within_its_time_out(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first, second = pair(doors, stack)
+        for _ in range(2):
+            first.kill()
+            last_s = float(doors.of(first, "word")[-1]["at"])
+            began_s = doors.wait_until_it_speaks(second)
+            show("takeover after a kill", seconds=round(began_s - last_s, 3), timeout=TIMEOUT_S)
+            lined_up = first.text().count(IN_LINE)
+            first.again()
+            first.wait_for_text(IN_LINE, lined_up + 1)
+            first, second = second, first
+        assert doors.check() > 20
+
+
+def test_one_that_was_stopped_says_nothing_when_it_wakes_up(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first, second = pair(doors, stack)
+        first.pause()
+        doors.wait_until_it_speaks(second)
+        before = len(doors.of(first, "word"))
+        first.resume()
+        wait_for(lambda: doors.of(first, "demoted") or None, "it finds out")
+        doors.wait_until_it_speaks(second, more=50)
+        assert len(doors.of(first, "word")) == before
+        # The first gateway is warm again, and takes over next.
+        second.kill()
+        doors.wait_until_it_speaks(first)
+        assert doors.check() > 20
+
+
+def test_a_planned_hand_over_takes_no_time_out(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first, second = pair(doors, stack)
+        assert doors.probe(first, "/readyz") == (200, "active")
+        assert doors.probe(second, "/readyz") == (503, "warm")
+        assert doors.probe(second, "/startedz") == doors.probe(second, "/healthz") == (200, "warm")
+        assert "sequencer_gateway_role_epoch" in doors.probe(second, "/metrics")[1]
+        gaps = []
+        for _ in range(4):
+            lined_up = first.text().count(IN_LINE)
+            first.hand_over()
+            began_s = doors.wait_until_it_speaks(second)
+            last_s = max(float(it["at"]) for it in doors.of(first, "demoted"))
+            gaps.append(round((began_s - last_s) * 1000, 1))
+            first.wait_for_text(IN_LINE, lined_up + 1)
+            first, second = second, first
+        show("hand-overs, from the last word of one to the first of the next", ms=gaps)
+        # Far below any timeout, even on a busy host.
+        assert min(gaps) < TIMEOUT_S * 1000 / 8
+        assert first.stop() == ExitCode.OK
+        doors.wait_until_it_speaks(second)
+        assert second.stop() == ExitCode.OK
+        assert doors.check() > 20
+
+
+def test_after_the_leader_is_killed_one_of_them_speaks_again(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first, second = pair(doors, stack)
+        cluster = doors.cluster
+        leader = cluster.leader()
+        before = len(doors.of(first, "word")) + len(doors.of(second, "word"))
+        cluster.kill(leader)
+        wait_for(
+            lambda: len(doors.of(first, "word")) + len(doors.of(second, "word")) > before + 50 or None,
+            "words after the leader's end",
+        )
+        cluster.start(leader)
+        assert doors.check() > 20
+
+
+def test_a_second_process_of_the_same_name_ends_the_first(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first = stack.enter_context(doors.start("east"))
+        doors.wait_until_it_speaks(first)
+        state = ("--state", str(doors.cluster.directory / "elsewhere"))
+        twin = stack.enter_context(doors.start("east", *state))
+        assert first.wait() == ExitCode.FAILED
+        assert "Another process has opened session" in first.text()
+        doors.wait_until_it_speaks(twin)
+        doors.check()
+
+
+def test_a_gateway_goes_on_from_its_snapshot(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first = stack.enter_context(doors.start("east"))
+        doors.wait_until_it_speaks(first)
+        assert first.stop() == ExitCode.OK
+        assert list(first.state.glob("snapshot-*"))
+        first.again()
+        first.wait_for_text("a snapshot was taken up")
+        doors.wait_until_it_speaks(first)
+        assert first.stop() == ExitCode.OK
+        doors.check()
+
+
+def test_changed_code_takes_the_role_only_if_it_computes_the_same_state(doors: Doors) -> None:
+    with contextlib.ExitStack() as stack:
+        first = stack.enter_context(doors.start("east", "--check-code"))
+        doors.wait_until_it_speaks(first)
+        assert first.stop() == ExitCode.OK
+        first.again()
+        doors.wait_until_it_speaks(first)
+        assert first.stop() == ExitCode.OK
+        (first.state / "code").write_text("the code before")
+        first.again()
+        first.wait_for_text("the changed code computes the same state")
+        doors.wait_until_it_speaks(first)
+        assert first.stop() == ExitCode.OK
+        (first.state / "code").write_text("the code before")
+        forgetful = stack.enter_context(doors.start("east", "--check-code", gateway="Forgetful"))
+        assert forgetful.wait() == ExitCode.FAILED
+        assert "computes another state from the log" in forgetful.text()
+        first.again()
+        doors.wait_until_it_speaks(first)
+        assert first.stop() == ExitCode.OK
+        doors.check()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "said"),
+    [
+        (["support.machines.gateways:Talker"], ExitCode.CONFIGURATION, "--config"),
+        (["support.machines.gateways:Word"], ExitCode.CONFIGURATION, "Derive the class from Gateway"),
+        (["support.machines.gateways:Nobody"], ExitCode.CONFIGURATION, "has no class 'Nobody'"),
+        (["support.machines.gateways:Talker", "--config", "/dev/null"], ExitCode.CONFIGURATION, "said"),
+    ],
+)
+def test_what_a_new_user_gets_wrong_is_said_in_a_sentence(
+    arguments: list[str], code: ExitCode, said: str
+) -> None:
+    """The error comes before the search for a cluster, which does not exist here."""
+    nowhere = ("--connect", "127.0.0.1:1", "--cluster", str(uuid4()))
+    command = [sys.executable, "-m", "sequencer.cli", "gateway", *arguments]
+    done = subprocess.run(
+        [*command, *nowhere, "--group", GROUP, "--name", "wrong"],
+        cwd=TESTS,
+        capture_output=True,
+        text=True,
+        timeout=WAIT_S,
+        check=False,
+    )
+    assert done.returncode == code
+    assert said in done.stderr
+    assert "Traceback" not in done.stderr
+
+
+def test_a_node_on_the_same_host_sees_that_a_gateway_has_died_so_the_other_one_need_not_wait(
+    cluster: Cluster, doors: Doors
+) -> None:
+    options = ("--timeout", "24", "--lifeline", f"{cluster.directory}/lifeline-*")
+    with contextlib.ExitStack() as stack:
+        east = stack.enter_context(doors.start("east", *options))
+        doors.wait_until_it_speaks(east)
+        west = stack.enter_context(doors.start("west", *options))
+        west.wait_for_text(IN_LINE)
+        for one in (east, west):
+            one.wait_for_text("a node watches this process")
+        east.kill()
+        doors.wait_until_it_speaks(west)
+        cluster.wait_for_log(1, "a gateway has died")
+        east.again()
+        east.wait_for_text(IN_LINE, count=2)
+        # A planned stop closes the session itself.
+        assert west.stop() == 0
+        doors.wait_until_it_speaks(east)
+        # If a node is killed, no gateway has died.
+        cluster.kill(1)
+        cluster.start(1)
+        east.wait_for_text("a node watches this process", count=3)
+        doors.wait_until_it_speaks(east)
+        deaths = sum(cluster.log_text(node).count("a gateway has died") for node in cluster.configs)
+        assert deaths == 1
+    doors.check()

@@ -1,0 +1,159 @@
+"""`kubectl sequencer upgrade`: it sets the image, and follows the operation to its end.
+
+Input: the status that an operator would write, one step after each line of the plugin. See `plugin_stage`.
+"""
+
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.operator.plugin_stage import WAIT_S, PluginStage, member, plugin_stage
+
+STEP = {
+    "type": "Upgrade",
+    "member": 3,
+    "image": "node:2",
+    "previousImage": "node:1",
+    "updated": 0,
+    "state": "",
+    "message": "",
+}
+PAST = {"type": "Upgrade", "image": "node:2", "previousImage": "node:1", "beganAt": "2026-05-31T14:30:00Z"}
+
+
+@pytest.fixture
+def stage(tmp_path: Path) -> Iterator[PluginStage]:
+    """Serve a healthy cluster with three members."""
+    with plugin_stage(tmp_path) as stage:
+        stage.add_cluster()
+        yield stage
+
+
+def report(stage: PluginStage, phase: str, **status: Any) -> None:  # fields of the status
+    """Write the status like the operator, for the newest generation."""
+    generation = stage.kube.get("sequencerclusters", "main")["metadata"]["generation"]
+    changes = {"observedGeneration": generation, "phase": phase, "operation": None, **status}
+    stage.set("sequencerclusters", "main", status=changes)
+
+
+def read(process: subprocess.Popen[str]) -> str:
+    """Return the next line of the plugin."""
+    assert process.stdout is not None
+    return process.stdout.readline().rstrip()
+
+
+def end(process: subprocess.Popen[str]) -> tuple[int, str, str]:
+    """Wait until the plugin ends, and return its exit code and the rest of its output."""
+    out, err = process.communicate(timeout=WAIT_S)
+    return process.returncode, out.strip(), err.strip()
+
+
+def test_it_follows_an_upgrade_to_its_end(stage: PluginStage) -> None:
+    with stage.started("upgrade", "main", "--image", "node:2") as process:
+        assert read(process).startswith("The requested image of main is now node:2.")
+        assert read(process) == "Waiting for the operator."
+        report(stage, "Restarting", operation={**STEP, "state": "Pulling"})
+        assert read(process) == "Upgrade to node:2, 0 of 3 members done; member 3: Pulling."
+        report(stage, "Restarting", operation={**STEP, "member": 2, "updated": 1, "message": "it stops"})
+        assert read(process) == "Upgrade to node:2, 1 of 3 members done; member 2. It stops."
+        report(stage, "Ready", history=[{**PAST, "result": "Succeeded"}])
+        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+    assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:2"
+
+
+@pytest.mark.parametrize(
+    "history",
+    [
+        [{**PAST, "result": "Returned", "message": "member 3 did not start"}],
+        [
+            {
+                "type": "Return",
+                "image": "node:1",
+                "previousImage": "node:2",
+                "result": "Succeeded",
+                "beganAt": "b",
+            },
+            {**PAST, "result": "Returned", "message": "member 3 did not start"},
+        ],
+    ],
+)
+def test_it_fails_if_the_cluster_went_back(stage: PluginStage, history: list[dict[str, str]]) -> None:
+    # The result of an earlier attempt does not count.
+    old = {**PAST, "beganAt": "2026-05-30T08:00:00Z", "result": "Succeeded"}
+    stage.set("sequencerclusters", "main", status={"history": [old]})
+    with stage.started("upgrade", "--image", "node:2") as process:
+        assert read(process).startswith("The requested image")
+        assert read(process) == "Waiting for the operator."
+        report(stage, "Ready", history=[*history, old])
+        code, _, error = end(process)
+    assert code == 1
+    assert error.startswith("Upgrade to node:2 went back. Member 3 did not start. Fix the cause")
+
+
+def test_an_older_operator_has_no_history(stage: PluginStage) -> None:
+    with stage.started("upgrade", "--image", "node:2") as process:
+        read(process)
+        assert read(process) == "Waiting for the operator."
+        sick = [member(1), member(2), member(3, healthy=False, reason="ErrImagePull: no such image")]
+        report(stage, "Restarting", operation={"type": "Restart", "member": 3}, members=sick)
+        assert read(process) == "Restart; member 3. ErrImagePull: no such image."
+        report(stage, "Ready")
+        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+
+
+def test_ctrl_c_only_stops_following(stage: PluginStage) -> None:
+    report(stage, "Restarting", operation=STEP)
+    with stage.started("upgrade") as process:
+        assert read(process).startswith("Upgrade to node:2, 0 of 3")
+        process.send_signal(signal.SIGINT)
+        code, out, error = end(process)
+    assert (code, error) == (130, "")
+    assert out == (
+        "No longer following. The operation continues; follow it again with `kubectl sequencer upgrade main`."
+    )
+
+
+def test_it_survives_a_restart_of_the_api_server(stage: PluginStage) -> None:
+    report(stage, "Restarting", operation=STEP)
+    with stage.started("upgrade") as process:
+        read(process)
+        stage.kube.has_definitions = False
+        seen = len(stage.calls())
+        while len(stage.calls()) < seen + 2:
+            assert process.poll() is None
+        report(stage, "Ready", history=[{**PAST, "result": "Succeeded"}])
+        stage.kube.has_definitions = True
+        assert end(process) == (0, "Upgrade to node:2 succeeded.", "")
+
+
+def test_it_may_return_at_once(stage: PluginStage) -> None:
+    assert len(stage.lines("upgrade", "--image", "node:2", "--no-wait")) == 1
+    assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:2"
+
+
+def test_without_an_operation_it_reports_the_last_one(stage: PluginStage) -> None:
+    assert stage.lines("upgrade") == ["No operation is in progress.", "The image of main is node:1."]
+    assert stage.lines("upgrade", "--image", "node:1")[0] == "No operation is in progress."
+    report(stage, "Ready", history=[{**PAST, "result": "Stopped", "message": "the image was changed"}])
+    done = stage.run("upgrade")
+    assert done.returncode == 1
+    assert done.stderr.startswith("Upgrade to node:2 was stopped. The image was changed.")
+
+
+def test_bad_input_changes_nothing(stage: PluginStage) -> None:
+    assert stage.run("upgrade", "--image", " ").returncode == 2
+    assert "no SequencerCluster other" in stage.refusal("upgrade", "other", "--image", "node:2")
+    stage.kube.refuses = lambda method, key: "images must come from our registry"
+    assert "images must come from our registry" in stage.refusal("upgrade", "--image", "node:2")
+    assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:1"
+
+
+def test_a_paused_cluster_is_not_followed(stage: PluginStage) -> None:
+    stage.set("sequencerclusters", "main", spec={"paused": True})
+    done = stage.run("upgrade", "--image", "node:2")
+    assert done.returncode == 1
+    assert "`kubectl sequencer resume main`" in done.stderr
+    assert stage.kube.get("sequencerclusters", "main")["spec"]["image"] == "node:1"

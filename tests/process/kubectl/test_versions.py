@@ -1,0 +1,141 @@
+"""`kubectl sequencer approve`, `abort` and `rollback` report what the operator has really done.
+
+The plugin's process and the operator's rounds are real. API server, nodes and replicas are those of `operator_stage`.
+"""
+
+import asyncio
+import contextlib
+from typing import Any
+
+import aiohttp
+from kubernetes.aio.client import ApiClient, Configuration
+from sequencer_operator.kube import Conflict, KubeApi, Lease
+from sequencer_operator.metrics import Watching
+from sequencer_operator.node_admin import NodeAdmin
+from sequencer_operator.resource_loop import Reconciler
+from sequencer_operator.tasks import background
+from support.operator.plugin_stage import PluginStage
+from support.operator.stage import Stage, run, until
+
+SERVICES = "statemachineservices"
+
+
+class Bank:
+    """The service `till`, its operator, and the plugin."""
+
+    def __init__(self, stage: Stage) -> None:
+        self.stage, self.nodes = stage, stage.nodes
+        self.plugin = PluginStage(stage.directory, stage.server, stage.kube)
+        self.has_operator = True
+
+    @property
+    def found(self) -> dict[str, Any]:
+        return self.stage.kube.get(SERVICES, "till")
+
+    def sets(self):
+        names = (one["metadata"]["name"] for one in self.stage.kube.all("statefulsets"))
+        return {name for name in names if name.startswith("till")}
+
+    async def operate(self, reconciler):
+        while True:
+            if self.has_operator:
+                with contextlib.suppress(Conflict):
+                    if self.stage.phase() != "Ready":
+                        await reconciler.look(("SequencerCluster", "trading", "main"))
+                    await reconciler.look(("StateMachineService", "trading", "till"))
+            await asyncio.sleep(0.1)
+
+    async def deploy(self, version, phase="AwaitingApproval"):
+        self.nodes.trial = version
+        self.plugin.set(SERVICES, "till", spec={"version": version, "image": f"bank:{version}"})
+        await until(lambda: self.found["status"].get("canary", {}).get("phase") == phase, phase)
+
+    async def says(self, command, *words):
+        return " ".join(await asyncio.to_thread(self.plugin.lines, command, "till", *words))
+
+    async def refuses(self, command, *words):
+        return await asyncio.to_thread(self.plugin.refusal, command, "till", *words)
+
+
+def play(directory, story):
+    """Run a story that begins with version 1."""
+
+    async def begin(stage):
+        bank = Bank(stage)
+        stage.add_cluster()
+        spec = {"clusterRef": "main", "image": "bank:1", "entrypoints": ["bank:Till"]}
+        stage.kube.put(SERVICES, {"metadata": {"name": "till", "namespace": "trading"}, "spec": spec})
+        async with ApiClient(Configuration(host=stage.server)) as client, aiohttp.ClientSession() as session:
+            api = KubeApi(client)
+            lease = Lease(api, namespace="sequencer-system", name="operator", identity="one", duration_s=3600)
+            await lease.step()
+            watching = Watching(is_holding=lambda: True, lease_age_s=lambda: 0.0)
+            async with background(bank.operate(Reconciler(api, NodeAdmin(session), lease, watching))):
+                await until(
+                    lambda: stage.phase() == stage.phase("till", SERVICES) == "Ready", "version 1 is ready"
+                )
+                await until(lambda: "active" in bank.found["status"], "the log is read")
+                await story(bank)
+
+    run(directory, begin)
+
+
+def test_rollbacks_are_refused_or_name_the_version_that_answers(tmp_path):
+    async def story(bank):
+        assert "do not have the code of an earlier version" in await bank.refuses("rollback")
+        await bank.deploy(2)
+        assert "till: version 2 answers, in epoch 2." in await bank.says("approve")
+        await until(lambda: bank.sets() == {"till-v2"}, "version 1 is deleted")
+
+        # The old manifest changes nothing, and the command that the condition names works.
+        bank.plugin.set(SERVICES, "till", spec={"version": 1, "image": "bank:1"})
+        await until(
+            lambda: bank.stage.condition("Canary", "till", SERVICES)["reason"] == "VersionTooLow",
+            "the reason",
+        )
+        bank.nodes.check["lost"] = ["Till.uncleared"]
+        assert "`kubectl sequencer rollback till --may-lose`" in await bank.refuses("rollback")
+        said = await bank.says("rollback", "--may-lose")
+        assert said == "till: version 1 answers, run by the replicas of version 2, in epoch 3."
+        assert "already" in await bank.refuses("rollback")
+
+        await bank.deploy(3)
+        await bank.says("approve")
+        bank.nodes.check = None
+        assert "--unchecked-to VERSION" in await bank.refuses("rollback")
+        bank.has_operator = False
+        assert "the request is withdrawn" in await bank.refuses(
+            "rollback", "--unchecked-to", "2", "--wait", "0.1"
+        )
+        assert set(bank.found["metadata"]["annotations"]) == {"sequencer.dev/approve"}
+        bank.has_operator = True
+        assert "version 1 answers" in await bank.says("rollback", "--unchecked-to", "1")
+        assert [order["version"] for order in bank.nodes.orders] == [2, 1, 3, 1]
+
+    play(tmp_path, story)
+
+
+def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
+    async def story(bank):
+        bank.nodes.unmet = ["it lags"]
+        await bank.deploy(2, "Comparing")
+        said = await bank.says("approve")
+        assert ("not promoted yet" in said, "it lags" in said) == (True, True)
+        bank.nodes.service["connected"] = [{"is_active": True, "halted_at": 80, "reason": "KeyError"}]
+        await until(
+            lambda: bank.stage.condition("Ready", "till", SERVICES)["reason"] == "Stopped", "the halt"
+        )
+        assert "stopped at the message at position 80: KeyError." in await bank.refuses("approve")
+        del bank.nodes.service["connected"]
+        assert "till: version 1 answers" in await bank.says("abort")
+        assert (bank.found["spec"]["image"], bank.found["metadata"]["annotations"]) == ("bank:1", {})
+        await until(lambda: bank.sets() == {"till"}, "version 2 is deleted")
+
+        bank.nodes.unmet, bank.nodes.is_slow = [], True
+        await bank.deploy(2)
+        assert "does not answer after 0.1 s" in await bank.refuses("approve", "--wait", "0.1")
+        await until(lambda: bank.nodes.orders, "the switch")
+        assert "being promoted" in await bank.refuses("abort")
+        assert (bank.found["spec"]["version"], bank.sets()) == (2, {"till", "till-v2"})
+
+    play(tmp_path, story)

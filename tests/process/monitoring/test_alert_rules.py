@@ -1,0 +1,348 @@
+"""Each alert fires in the situation that it describes, no other alert fires then, and none during a rolling restart.
+
+Input: the series of a healthy system with some changes. promtool, which belongs to Prometheus, evaluates the rules.
+"""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+from support.alert_series import (
+    ALERTS,
+    MEMBERS,
+    REPLICAS,
+    STEP_S,
+    STEPS,
+    always,
+    changed,
+    condition,
+    gateway,
+    healthy,
+    member,
+    replica,
+    resource,
+    rules,
+    series,
+)
+from support.processes.prometheus_server import find_program
+
+CLUSTER = {"namespace": "trading", "sequencer_cluster": "main"}
+SERVICE = {"namespace": "trading", "service": "risk"}
+OF_CLUSTER = {"kind": "SequencerCluster", "namespace": "trading", "name": "main"}
+RISK = ("StateMachineService", "risk")
+WEB = ("StateMachineService", "web")
+Changes = dict[str, str | None]
+"""Samples of changed series by name; None removes a series."""
+
+CASES: list[tuple[str, Changes, dict[str, str], str]] = [
+    (
+        "SequencerNoLeader",
+        {member("admits"): always(0), member("is_caught_up"): always(0)},
+        CLUSTER,
+        "Cluster trading/main has no leader and accepts no messages.",
+    ),
+    (
+        # No member runs, so only the operator knows.
+        "SequencerNoLeader",
+        {
+            **{name: None for name in healthy() if 'pod="main-' in name},
+            **changed("Ready", "MembersUnwell", 0),
+            **changed("Available", "NotServing", 0),
+            **changed("QuorumLost", "TooFewMembers", 1),
+        },
+        CLUSTER,
+        "Cluster trading/main has no leader and accepts no messages.",
+    ),
+    (
+        "SequencerMemberDown",
+        {
+            **{name: None for name in healthy() if 'pod="main-3-0"' in name},
+            **{member("member_is_connected", one, member="3", role="voter"): always(0) for one in ("1", "2")},
+            **changed("Ready", "MembersUnwell", 0),
+        },
+        {**CLUSTER, "member": "3"},
+        "Member 3 of cluster trading/main is down.",
+    ),
+    (
+        "SequencerMemberUnhealthy",
+        {member("is_caught_up", "2"): always(0), **changed("Ready", "MembersUnwell", 0)},
+        CLUSTER,
+        "A member of cluster trading/main runs, but does not catch up or is not healthy.",
+    ),
+    (
+        "SequencerLogHeld",
+        {
+            member("disk_is_filling"): always(1),
+            member("log_held_bytes", kind="service", holder="risk"): always(9_437_184),
+        },
+        {**CLUSTER, "kind": "service", "holder": "risk"},
+        "The log of cluster trading/main fills the disks, because the service risk needs 9MiB of it.",
+    ),
+    (
+        "SequencerDiskFilling",
+        {member("disk_is_filling"): always(1)},
+        {**CLUSTER, "pod": "main-1-0"},
+        "The log of cluster trading/main will fill the disk of member main-1-0.",
+    ),
+    (
+        "SequencerDiskFull",
+        {member("disk_is_low", "2"): always(1)},
+        {**CLUSTER, "pod": "main-2-0"},
+        "The disk of member main-2-0 of cluster trading/main is full up to its reserve.",
+    ),
+    (
+        "SequencerClockOff",
+        {member("clock_held_back_seconds", "1"): always(60)},
+        CLUSTER,
+        "The timestamps in the log of cluster trading/main differ from the leader's clock by more than 5 s.",
+    ),
+    (
+        "SequencerServiceStopped",
+        {
+            **{replica("is_stopped", one): always(1) for one in REPLICAS},
+            **{replica("is_ready", one): always(0) for one in REPLICAS},
+            **changed("Ready", "ReplicasNotReady", 0, *RISK),
+            **changed("Available", "NothingAnswers", 0, *RISK),
+        },
+        SERVICE,
+        "Service trading/risk has stopped at a message that its code cannot process.",
+    ),
+    (
+        # Replicas that differ end, so only the operator knows.
+        "SequencerServiceDiverged",
+        {
+            **{name: None for name in healthy() if name.startswith("sequencer_service_")},
+            **changed("Ready", "Diverged", 0, *RISK),
+            **changed("Available", "NothingAnswers", 0, *RISK),
+        },
+        SERVICE,
+        "Replicas of service trading/risk compute different outputs or states.",
+    ),
+    (
+        "SequencerServiceDiverged",
+        # A replica that differs ends within seconds.
+        {replica("has_diverged"): "0+0x44 1 stale"},
+        SERVICE,
+        "Replicas of service trading/risk compute different outputs or states.",
+    ),
+    (
+        "SequencerServiceDown",
+        {
+            **{name: None for name in healthy() if name.startswith("sequencer_service_")},
+            **changed("Ready", "ReplicasNotReady", 0, *RISK),
+            **changed("Available", "NothingAnswers", 0, *RISK),
+        },
+        SERVICE,
+        "No replica of service trading/risk answers.",
+    ),
+    (
+        "SequencerGatewayInactive",
+        {
+            gateway("state", state="active"): always(0),
+            **changed("Ready", "ReplicasNotReady", 0, *WEB),
+            **changed("Available", "NothingAnswers", 0, *WEB),
+        },
+        {"namespace": "trading", "group": "web"},
+        "The gateways trading/web run, but none is active, so clients are not served.",
+    ),
+    (
+        "SequencerReplicaLags",
+        {
+            replica("lag_bytes", "1"): always(2_097_152),
+            replica("is_ready", "1"): always(0),
+            **changed("Ready", "ReplicasNotReady", 0, *RISK),
+        },
+        {**SERVICE, "replica": "1"},
+        "Replica 1 of trading/risk is 2MiB behind the log.",
+    ),
+    (
+        "SequencerReplicaLags",
+        {gateway("lag_bytes", "1"): always(2_097_152)},
+        {"namespace": "trading", "service": "web", "replica": "1"},
+        "Replica 1 of trading/web is 2MiB behind the log.",
+    ),
+    (
+        "SequencerReplicaDown",
+        changed("Ready", "ImagePullFailed", 0, *RISK),
+        SERVICE,
+        "A replica of trading/risk is down, and the others answer.",
+    ),
+    (
+        "SequencerCanaryFailed",
+        changed("Canary", "Failed", 0, *RISK),
+        {"namespace": "trading", "name": "risk"},
+        "The new version of service trading/risk has failed, and will not be promoted.",
+    ),
+    (
+        "SequencerBackupLate",
+        changed("Archiving", "StoreFails", 0),
+        CLUSTER,
+        "The log of cluster trading/main is not copied to its object stores.",
+    ),
+    (
+        "SequencerBackupIncomplete",
+        changed("BackupReady", "SnapshotOverdue", 0),
+        {"namespace": "trading", "name": "main"},
+        "The backup of cluster trading/main lacks a recent snapshot, so a restore would fail or take long.",
+    ),
+    (
+        "SequencerDrillFailed",
+        changed("BackupVerified", "DrillFailed", 0, *RISK),
+        {"namespace": "trading", "name": "risk"},
+        "The last test of the backup of service trading/risk has failed.",
+    ),
+    (
+        "SequencerOperatorDown",
+        {series("sequencer_operator_is_holder", pod="operator-a"): always(0)},
+        {},
+        "No operator is active, so nobody replaces failed pods or applies changes.",
+    ),
+    (
+        "SequencerNotReconciled",
+        {resource("unreconciled_seconds"): always(720)},
+        OF_CLUSTER,
+        "The operator has failed to reconcile SequencerCluster trading/main for 12m 0s.",
+    ),
+    (
+        "SequencerChangesRefused",
+        {**changed("ChangesApplied", "QuotaExceeded", 0), resource("unreconciled_seconds"): always(720)},
+        OF_CLUSTER,
+        "The API server refuses the operator's changes for SequencerCluster trading/main.",
+    ),
+    (
+        "SequencerRestartStuck",
+        {
+            **changed("Progressing", "Restarting", 1),
+            **changed("Ready", "MembersUnwell", 0),
+            member("is_caught_up", "2"): always(0),
+            resource("unchanged_seconds"): always(1200),
+        },
+        OF_CLUSTER,
+        "The rolling restart of SequencerCluster trading/main has not advanced for 20m 0s.",
+    ),
+    (
+        "SequencerCertificatesExpiring",
+        {**condition("CertificatesValid", "Expiring", 0)},
+        OF_CLUSTER,
+        "Certificates of cluster trading/main are not being renewed.",
+    ),
+    (
+        # A condition that no other rule knows.
+        "SequencerConditionReported",
+        {**condition("Encrypted", "PlainPrograms", 0)},
+        {**OF_CLUSTER, "type": "Encrypted"},
+        "The condition Encrypted of SequencerCluster trading/main reports a problem.",
+    ),
+    (
+        "SequencerMembersNotScraped",
+        {name: None for name in healthy() if 'pod="main-' in name},
+        {"namespace": "trading", "name": "main"},
+        "Prometheus reads no metrics of the members of cluster trading/main, so most alerts cannot fire for them.",
+    ),
+]
+ALARMED_M = 30
+"""Minute at which a lasting problem must have raised its alert, unless the rule waits for an hour."""
+
+
+def check(folder: Path, changes: Changes, expected: dict[int, list[tuple[str, dict[str, str], str]]]) -> None:
+    """Require that exactly the expected alerts fire at each of the given minutes."""
+    samples = {name: values for name, values in {**healthy(), **changes}.items() if values is not None}
+    tests = []
+    for minute, firing in expected.items():
+        for name, rule in rules().items():
+            alerts = [
+                {
+                    "exp_labels": {**labels, **rule["labels"]},
+                    "exp_annotations": {
+                        "summary": summary,
+                        "runbook_url": rule["annotations"]["runbook_url"],
+                    },
+                }
+                for alert, labels, summary in firing
+                if alert == name
+            ]
+            tests.append({"eval_time": f"{minute}m", "alertname": name, "exp_alerts": alerts})
+    plan = {
+        "rule_files": [str(ALERTS)],
+        "evaluation_interval": f"{STEP_S}s",
+        "tests": [
+            {
+                "interval": f"{STEP_S}s",
+                "input_series": [{"series": name, "values": values} for name, values in samples.items()],
+                "alert_rule_test": tests,
+            }
+        ],
+    }
+    path = folder / "test.yaml"
+    path.write_text(yaml.safe_dump(plan), encoding="utf-8")
+    command = [find_program("promtool"), "test", "rules", str(path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("alert", "changes", "labels", "summary"), CASES, ids=[f"{one[0]}-{i}" for i, one in enumerate(CASES)]
+)
+def test_an_alert_fires_alone(
+    tmp_path: Path, alert: str, changes: Changes, labels: dict[str, str], summary: str
+) -> None:
+    minute = ALARMED_M + (60 if rules()[alert].get("for") == "1h" else 0)
+    check(tmp_path, changes, {minute: [(alert, labels, summary)]})
+
+
+def test_every_alert_has_a_case_and_every_series_a_healthy_value() -> None:
+    assert {alert for alert, *_ in CASES} == rules().keys()
+    used = {name for rule in rules().values() for name in re.findall(r"\bsequencer_\w+", rule["expr"])}
+    assert used - {"sequencer_cluster"} == {name.partition("{")[0] for name in healthy()}
+
+
+def restarted(at: int, steps: int, before: int, meanwhile: str, after: int) -> str:
+    """Return samples with another value, or `stale` for none, for some steps."""
+    during = " ".join([meanwhile] * steps)
+    return f"{before}+0x{at - 1} {during} {after}+0x{STEPS - at - steps}"
+
+
+def test_a_rolling_restart_raises_no_alert(tmp_path: Path) -> None:
+    # Each member, replica and gateway is away for two minutes, and the leader last. A new leader is elected within the
+    # interval of one sample. The operator and the backup restart too.
+    away, first = 4, 20
+    changes: Changes = {}
+    for index, number in enumerate(("2", "3", "1")):
+        at = first + index * 6
+        for name in healthy():
+            if f'pod="main-{number}-0"' in name:
+                value = int(healthy()[name].partition("+")[0])
+                changes[name] = restarted(at, away, value, "stale", value)
+        for other in MEMBERS:
+            if other != number:
+                name = member("member_is_connected", other, member=number, role="voter")
+                # The other member restarts later or earlier, so its own gap is not repeated here.
+                changes[name] = restarted(at, away, 1, "0", 1)
+        changes[member("is_caught_up", number)] = restarted(at, away + 1, 1, "0", 1)
+    took_over = first + 2 * 6
+    changes[member("admits", "1")] = restarted(took_over, away, 1, "stale", 0)
+    changes[member("admits", "2")] = f"0+0x{took_over} 1+0x{STEPS - took_over - 1}"
+    busy = "".join(str(int(first <= step < first + 18)) for step in range(STEPS + 1))
+    calm = "".join(str(1 - int(one)) for one in busy)
+    for kind, name in (("SequencerCluster", "main"), RISK, WEB):
+        ready = "MembersWell" if kind == "SequencerCluster" else "ReplicasReady"
+        changes |= condition("Progressing", "Idle", busy, kind, name)
+        changes |= condition("Ready", ready, calm, kind, name)
+        changes[resource("unchanged_seconds", kind, name)] = (
+            f"100000+0x{first - 1} " + "0 30 60 90 120 150 " * 3 + f"180+30x{STEPS - first - 18}"
+        )
+    for index, number in enumerate(("1", "0")):
+        at = first + index * 6
+        changes[replica("is_ready", number)] = restarted(at, away, 1, "0", 1)
+        changes[replica("lag_bytes", number)] = restarted(at, away, 100, "50000000", 100)
+        changes[gateway("lag_bytes", number)] = restarted(at, away, 100, "50000000", 100)
+    handed_over = first + 6
+    changes[gateway("state", "0", state="active")] = f"1+0x{handed_over - 1} 0+0x{STEPS - handed_over}"
+    changes[gateway("state", "1", state="active")] = f"0+0x{handed_over} 1+0x{STEPS - handed_over - 1}"
+    archiving = "".join(str(int(not 30 <= step < 34)) for step in range(STEPS + 1))
+    changes |= condition("Archiving", "UpToDate", archiving)
+    holder = series("sequencer_operator_is_holder", pod="operator-a")
+    changes[holder] = restarted(40, 4, 1, "stale", 1)
+    check(tmp_path, changes, {minute: [] for minute in range(8, 60)})

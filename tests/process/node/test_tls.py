@@ -1,0 +1,319 @@
+"""Permissions on a cluster that requires TLS. Nodes, replicas and clients are real."""
+
+import asyncio
+import contextlib
+import socket
+import ssl
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+from sequencer._tls import Tls
+from sequencer.admin.endpoint import AdminClient
+from sequencer.client import Client as AsyncClient
+from sequencer.client.blocking import Client
+from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, UnavailableError
+from sequencer.local.setup import free_ports
+from sequencer.types import FrameKind, Position
+from sequencer_operator.certificates import new_authority
+from support.machines.typed import Divide, Quotient
+from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.load import Load
+from support.processes.secure_cluster import Certificates, SecureCluster
+from support.processes.services import ReplicaProcess
+
+RULES = """
+[identities]
+monitor = {monitor = true}
+desk = {publish = [801], read = ["divider"]}
+feed = {publish = [0]}
+divider = {run = "divider", read = "all", publish = [802, 803], register = [801]}
+"""
+
+
+def replica(
+    cluster: SecureCluster, machine: str, number: int, *options: str, declared: str = "802,803"
+) -> ReplicaProcess:
+    wrap = (
+        "env",
+        f"SEQUENCER_TLS_DIR={cluster.certificates.write('divider')}",
+        f"SEQUENCER_PUBLISH={declared}",
+    )
+    return ReplicaProcess(
+        cluster,
+        machine.lower(),
+        number,
+        *options,
+        machine=f"support.machines.typed:{machine}",
+        schemas=(801,) if machine == "Divider" else (),
+        wrap=wrap,
+    )
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]:
+    with SecureCluster(tmp_path_factory.mktemp("tls"), RULES) as cluster:
+        cluster.wait_until_all_agree()
+        with replica(cluster, "Divider", 1) as one:
+            one.wait_until_ready()
+            yield cluster
+
+
+def client(cluster: SecureCluster, identity: str = "", *, tls: str = "") -> Client:
+    return Client(
+        list(cluster.addresses.values()),
+        cluster=cluster.name,
+        tls=cluster.certificates.write(identity) if identity else tls,
+    )
+
+
+def place(address: str) -> tuple[str, int]:
+    host, _, port = address.rpartition(":")
+    return host, int(port)
+
+
+@pytest.mark.parametrize("kind", ["none", "other CA", "other cluster", "unknown identity"])
+def test_without_a_valid_certificate_nobody_reads_publishes_or_administers(
+    cluster: SecureCluster, kind: str, tmp_path: Path
+) -> None:
+    own, other = cluster.certificates, Certificates(tmp_path / "other")
+    other.trusted = own.trusted
+    tls = {
+        "none": "",
+        "other CA": other.write("operator"),
+        "other cluster": own.write("operator", domain="other", name="foreign"),
+        "unknown identity": own.write("nobody"),
+    }[kind]
+    why = "no CA that it trusts has signed it" if kind == "other CA" else None
+    with pytest.raises(NotAuthorizedError, match=why), client(cluster, tls=tls) as one:
+        one.open_session("stranger")
+    with pytest.raises(NotAuthorizedError), client(cluster, tls=tls) as one:
+        list(one.subscribe(Position(0), live=False))
+    admin = AdminClient(cluster.configs[cluster.leader()].admin, tls=tls)
+    for request in (admin.metrics, admin.status, lambda: admin.send("POST", "/v1/leader/transfer", {})):
+        with pytest.raises((RefusedError, FailedError, UnavailableError)):
+            request()
+    assert AdminClient(cluster.configs[1].admin).is_ready()
+
+
+@pytest.mark.parametrize("kind", ["no certificate", "TLS 1.2"])
+def test_both_ports_end_a_weaker_handshake(cluster: SecureCluster, kind: str) -> None:
+    context = ssl.create_default_context(cadata=cluster.certificates.trusted)
+    if kind == "TLS 1.2":
+        context = Tls(cluster.certificates.write("monitor"), is_server=False).context
+        context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_2
+    for address in (cluster.configs[1].listen, cluster.configs[1].admin):
+        answer = b""
+        with (
+            socket.create_connection(place(address), WAIT_S) as plain,
+            contextlib.suppress(ssl.SSLError, ConnectionError),
+            context.wrap_socket(plain, server_hostname="members.test") as secured,
+        ):
+            secured.sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
+            answer = secured.recv(1)
+        assert answer == b""
+
+
+def test_the_letter_case_of_the_domain_does_not_count(cluster: SecureCluster) -> None:
+    tls = cluster.certificates.write("feed", domain="TEST", name="capitals")
+    with client(cluster, tls=tls) as one, one.open_session("feed/capitals") as session:
+        assert session.publish(b"loud")
+
+
+def test_no_answer_to_a_stranger_contains_the_id_of_the_data(cluster: SecureCluster) -> None:
+    """The operator believes a status without TLS only with this id."""
+    config = cluster.configs[1]
+    for path in ("/healthz", "/readyz", "/v1/status", "/metrics"):
+        with contextlib.closing(HTTPConnection(config.admin, timeout=WAIT_S)) as connection:
+            connection.request("GET", path)
+            assert str(config.data) not in connection.getresponse().read().decode()
+
+
+def test_an_identity_has_only_its_permissions_and_refusals_name_the_missing_one(
+    cluster: SecureCluster,
+) -> None:
+    async def join_group() -> None:
+        async with AsyncClient(
+            list(cluster.addresses.values()), cluster=cluster.name, tls=cluster.certificates.write("desk")
+        ) as one:
+            await one.open_session("desk/2", group=7)
+
+    with client(cluster, "desk") as desk, desk.open_session("desk/1") as session:
+        assert session.call("divider", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
+        with pytest.raises(NotAuthorizedError, match="`publish` for schema 0"):
+            session.publish(b"forbidden")
+        assert session.call("divider", Divide(8, 2), Quotient, timeout_s=WAIT_S) == Quotient(4)
+        with pytest.raises(NotAuthorizedError, match="`sessions`"):
+            desk.open_session("feed/1")
+        with pytest.raises(NotAuthorizedError, match="`groups`"):
+            asyncio.run(join_group())
+        with pytest.raises(NotAuthorizedError, match="`ask`"):
+            desk.query("divider", Divide(1, 1), Quotient)
+        assert {frame.kind for frame in desk.subscribe(Position(0), live=False)} - {FrameKind.PROGRESS} == {
+            FrameKind.OUTPUT
+        }
+    with client(cluster, "feed") as feed, feed.open_session("feed/1") as session:
+        session.publish(b"permitted")
+        with pytest.raises(NotAuthorizedError, match="`read`"):
+            list(feed.subscribe(Position(0), live=False))
+    log = cluster.read_from_disk(cluster.leader(), cluster.wait_until_all_agree())
+    assert b"permitted" in log
+    assert b"forbidden" not in log
+
+
+def test_administration_is_logged_with_its_identity(
+    cluster: SecureCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monitor = AdminClient(cluster.configs[1].admin, tls=cluster.certificates.write("monitor"))
+    assert "sequencer_plain_programs 0.0" in monitor.metrics()
+    with pytest.raises((RefusedError, FailedError), match="'monitor' lacks the permission `administer`"):
+        monitor.send("POST", "/v1/leader/transfer", {})
+    options = ("--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name)
+    monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("feed"))
+    assert sequencer("publish", "no administration", *options).returncode == 0
+    monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("divider"))
+    assert "`administer`" in sequencer("service", "skip", "divider", "4096", *options).stderr
+    monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("operator"))
+    assert sequencer("service", "snapshot", "divider", *options).returncode == 0
+
+    def has_all() -> bool | None:
+        lines = [
+            line
+            for node in cluster.configs
+            for line in cluster.log_text(node).splitlines()
+            if "administrative" in line
+        ]
+        wanted = (("monitor", "not_permitted"), ("divider", "not_permitted"), ("operator", "SnapshotMarker"))
+        return all(any(who in line and what in line for line in lines) for who, what in wanted) or None
+
+    wait_for(has_all, "the audit lines")
+
+
+def test_an_image_cannot_exceed_what_is_declared(cluster: SecureCluster) -> None:
+    with (
+        replica(cluster, "Divider", 2, declared="802") as undeclared,
+        replica(cluster, "Drifter", 1) as other,
+    ):
+        assert undeclared.wait() != 0
+        assert "Rest (schema 803)" in undeclared.text()
+        other.wait_for_text("permission `run`")
+
+
+def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureCluster) -> None:
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+
+    def status(path: str, identity: str = "") -> int:
+        context = Tls(cluster.certificates.write(identity), is_server=False).context if identity else None
+        try:
+            with urllib.request.urlopen(  # noqa: S310
+                f"http{'s' if identity else ''}://{address}{path}", timeout=WAIT_S, context=context
+            ):
+                return 200
+        except urllib.error.HTTPError as error:
+            with error:
+                return error.code
+
+    with replica(cluster, "Divider", 3, "--metrics", address) as one:
+        one.wait_until_ready()
+        assert {status("/healthz"), status("/metrics", "monitor"), status("/canary", "operator")} == {200}
+        assert {
+            status("/metrics"),
+            status("/"),
+            status("/metrics", "desk"),
+            status("/canary", "monitor"),
+        } == {403}
+
+
+def test_unfinished_handshakes_lock_nobody_out(cluster: SecureCluster) -> None:
+    leader = cluster.leader()
+    with contextlib.ExitStack() as stack:
+        addresses = (cluster.configs[leader].listen, cluster.configs[leader].admin) * 150
+        idle = [stack.enter_context(socket.create_connection(place(one), WAIT_S)) for one in addresses]
+        for one in idle[-20:]:
+            one.send(b"\x16\x03\x01\x3f\xff")
+        assert cluster.admin(leader).status().node == leader
+        with client(cluster, "desk") as desk, desk.open_session("desk/3") as session:
+            assert session.call("divider", Divide(2, 2), Quotient, timeout_s=WAIT_S) == Quotient(1)
+        for one in idle:
+            with contextlib.suppress(ConnectionError):
+                while one.recv(4096):
+                    pass
+
+
+def test_a_withdrawn_permission_ends_on_open_connections_and_broken_rules_change_nothing(
+    cluster: SecureCluster,
+) -> None:
+    before = cluster.rules
+    cluster.rules += "[identities.guest]\npublish = [0, 801]\n"
+    cluster.renew()
+    with client(cluster, "guest") as guest, guest.open_session("guest/1") as session:
+        cluster.certificates.write("members", "[identities", name=str(leader := cluster.leader()))
+        cluster.wait_for_log(leader, "access.toml is invalid")
+        session.publish(b"still")
+        cluster.rules = before + "[identities.guest]\npublish = [801]\n"
+        cluster.renew()
+        with pytest.raises(NotAuthorizedError, match="`publish`"):
+            session.publish(b"no more")
+
+
+def test_members_say_that_they_refuse_each_other(cluster: SecureCluster, tmp_path: Path) -> None:
+    """Files of another CA fit together, so only a connection shows the mistake."""
+    away = next(node for node in cluster.configs if node != cluster.leader())
+    directory = cluster.certificates.directory / str(away)
+    cluster.kill(away)
+    directory.unlink()
+    directory.symlink_to(Certificates(tmp_path / "other").write("members", cluster.rules))
+    cluster.start(away)
+    line = "TLS with a member fails"
+    wait_for(lambda: any(line in cluster.log_text(node) for node in cluster.configs) or None, line)
+    cluster.renew(away)
+    cluster.wait_until_all_agree()
+
+    def is_forgotten() -> bool | None:
+        return not any(cluster.admin(node).status().tls.refusals for node in cluster.configs) or None
+
+    wait_for(is_forgotten, "the end of the refusals")
+
+
+def test_the_ca_changes_under_load_and_an_expired_renewal_changes_nothing(tmp_path: Path) -> None:
+    with SecureCluster(tmp_path, "") as cluster:
+        cluster.wait_until_all_agree()
+        certificates = cluster.certificates
+        old, new = certificates.authority, new_authority(datetime.now(UTC), 100)
+        # Nobody renews this certificate, so its subscription could not connect again.
+        with (
+            client(cluster, tls=certificates.write("operator", name="old")) as reader,
+            reader.subscribe(Position(0)) as frames,
+            Load(cluster, rate_per_s=200, client=cluster.client) as load,
+        ):
+            next(frames)
+            for authority, trusted in (
+                (old, old.chain + new.chain),
+                (new, old.chain + new.chain),
+                (new, new.chain),
+            ):
+                certificates.authority, certificates.trusted = authority, trusted
+                certificates.write("operator")
+                cluster.renew()
+            end = cluster.admin(cluster.leader()).status().positions.commit
+            assert any(frame.at > end for frame in frames)
+            with pytest.raises(NotAuthorizedError):
+                reader.open_session("late")
+            load.finish("change of the CA")
+        away = 3
+        cluster.start(1, 2, away)
+        cluster.wait_until_all_agree()
+        certificates.write("members", cluster.rules, age_days=2, name=str(away))
+        cluster.wait_for_log(away, "the certificate expired at")
+        assert cluster.admin(away).status().node == away
+        with Client(
+            [cluster.addresses[away]], cluster=cluster.name, tls=certificates.write("operator")
+        ) as one:
+            assert next(iter(one.subscribe(Position(0), live=False)))
+            # Neither side has taken its expired renewal.
+            certificates.write("operator", age_days=2)
+            assert next(iter(one.subscribe(Position(0), live=False)))

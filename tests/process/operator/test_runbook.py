@@ -1,0 +1,149 @@
+"""The operator's verdicts on real replicas, and the commands that its conditions and the runbook name.
+
+Input: three nodes with TLS, and a service that stops at a message twice. The commands run as in the pod of a member,
+with its certificate; see `plugin_stage`. Checked: each advice gets the service going again, and
+the operator understands the check of a rollback.
+"""
+
+import asyncio
+import re
+import ssl
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import aiohttp
+from sequencer.local.setup import free_ports
+from sequencer_operator.node_admin import NodeAdmin
+from sequencer_operator.plan.cluster.health import committed
+from sequencer_operator.plan.facts import Identity
+from support.machines.services import POISON
+from support.operator.plugin_stage import plugin_stage
+from support.operator.versions import LOG, among, condition, running, switches
+from support.operator.world import World, spec
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.secure_cluster import SecureCluster
+from support.processes.services import Asker, ReplicaProcess
+
+RUNBOOK = Path(__file__).parents[3] / "docs" / "guides" / "alerts.md"
+ONE, TWO = running(1, 2).values()
+
+
+def ask_as_operator(cluster, request, of="members"):
+    """Send a request with the operator's client and certificate."""
+    folder = cluster.certificates.directory / "operator"
+    context = ssl.create_default_context(cafile=folder / "ca.crt")
+    context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
+
+    async def send():
+        async with aiohttp.ClientSession() as session:
+            return await request(
+                NodeAdmin(session, (("https", {"ssl": context, "server_hostname": f"{of}.test"}),))
+            )
+
+    return asyncio.run(send())
+
+
+def read_nodes(cluster):
+    addresses = {node: config.admin for node, config in cluster.configs.items()}
+    return ask_as_operator(cluster, lambda admin: admin.read_all(addresses, ""))
+
+
+def observe(cluster, version, *sets):
+    """Return the facts of the service, with what the real leader says."""
+    leader = read_nodes(cluster)[cluster.leader()]
+    return replace(
+        among(version, *sets, log=LOG),
+        log=leader.services[0],
+        leader=leader.id,
+        identity=Identity(cluster=cluster.name, members=()),
+        addresses=",".join(cluster.addresses.values()),
+    )
+
+
+def test_the_advice_for_a_stopped_service_works_in_the_pod_of_a_member(tmp_path, monkeypatch):
+    (folder := tmp_path / "kubernetes").mkdir()
+    (nodes := tmp_path / "nodes").mkdir()
+    functions, *blocks = re.findall(r"```sh\n([^`]*in_cluster[^`]*)```", RUNBOOK.read_text(encoding="utf-8"))
+    with (
+        plugin_stage(folder) as stage,
+        SecureCluster(nodes, "[identities.members]\nadminister = true") as cluster,
+    ):
+        monkeypatch.setenv("SEQUENCER_TLS_DIR", str(cluster.certificates.directory / "operator"))
+        stage.environment["SEQUENCER_TLS_DIR"] = str(cluster.certificates.directory / "1")
+        for name in ("services", "admin-token"):
+            (folder / "secrets" / name).write_text(name * 8, encoding="ascii")
+        data = {
+            "cluster": cluster.name,
+            "addresses": ",".join(cluster.addresses.values()),
+            "admin": ",".join(config.admin for config in cluster.configs.values()),
+        }
+        stage.kube.put(
+            "configmaps", {"metadata": {"name": "main-members", "namespace": "trading"}, "data": data}
+        )
+
+        def shell(commands):
+            script = f"{functions}\n{commands.replace(' risk', ' till')}"
+            done = subprocess.run(
+                ["/bin/sh", "-ec", script],
+                env=stage.environment,
+                capture_output=True,
+                text=True,
+                timeout=WAIT_S,
+                check=False,
+            )
+            assert done.returncode == 0, done.stderr
+
+        def stop():
+            """Publish a poison message and another one, and return the condition."""
+            before = asker.positions.get(POISON)
+            asker.ask(1, POISON)
+            asker.ask(1)
+            asker.until(lambda: asker.positions.get(POISON) != before, "the poison in the log")
+            wait_for(lambda: observe(cluster, 1, ONE).log.halt, "the halt")
+            return condition(observe(cluster, 1, ONE), "Ready")
+
+        asker = Asker(cluster, "till")
+        with ReplicaProcess(cluster, "till", 0):
+            asker.begin()
+            ready = stop()
+            assert (ready.reason, f"position {asker.positions[POISON]}: " in ready.message) == (
+                "Stopped",
+                True,
+            )
+            assert (
+                committed(replace(World(spec()).facts(), nodes=read_nodes(cluster))) > asker.answers[0][1].at
+            )
+            shell(re.search(r"`(kubectl [^`]*)`\.$", ready.message)[1])
+            asker.until(lambda: len(asker.answers) == 2, "the answer behind the skipped message")
+            shell("at_members status")
+
+            stop()
+            metrics = f"127.0.0.1:{free_ports(1)[0]}"
+            options = (
+                "--version",
+                "2",
+                "--previous",
+                "1=support.machines.services:Echo",
+                "--metrics",
+                metrics,
+            )
+            with ReplicaProcess(cluster, "till", 64, *options, machine="Mended") as new:
+                new.wait_for_text("stopped at an input")
+                (take_over,) = blocks
+                shell(take_over)
+                asker.until(lambda: asker.answers[-1][0].number == asker.asked, "the answer of version 2")
+                log = observe(cluster, 2, ONE, TWO).log
+                assert (log.version, log.is_switching, log.halt) == (2, False, None)
+
+                def plan_rollback():
+                    query = {"rollback": "true"}
+                    report = ask_as_operator(
+                        cluster, lambda admin: admin.read_canary(metrics, query), "operator"
+                    )
+                    facts = observe(cluster, 2, replace(TWO, reports=(report, report)))
+                    facts.owner.annotations["sequencer.dev/return-from"] = "2"
+                    return next(iter(switches(facts)), None)
+
+                switch = wait_for(plan_rollback, "the replica's check of a rollback")
+                assert (switch.version, switch.run_by, switch.epoch) == (1, 2, 2)

@@ -1,0 +1,61 @@
+"""The operator watches only its own objects, as soon as the API server serves their definitions.
+
+`operator_stage` describes which parts are real. Checked: memory use with 5,000 foreign pods, definitions that are
+served late, and that operators stay inactive after `release`.
+"""
+
+from pathlib import Path
+
+from support.operator.stage import Stage, run, until
+
+
+def test_thousands_of_foreign_pods_cost_no_memory(tmp_path: Path) -> None:
+    async def story(stage: Stage) -> None:
+        # About the size of pods in real clusters.
+        foreign = {"labels": {"app": "shop"}, "annotations": {"filler": "x" * 8000}}
+        for number in range(5000):
+            metadata = {"name": f"shop-{number}", "namespace": f"team-{number % 40}", **foreign}
+            stage.kube.put("pods", {"metadata": metadata, "spec": {}, "status": {}})
+        stage.add_cluster()
+        operator = await stage.start()
+        await until(lambda: stage.kube.watched("pods"), "pods are watched")
+        await until(lambda: stage.phase() != "", "the cluster was looked at")
+        assert operator.peak_mib() < 80
+
+    run(tmp_path, story)
+
+
+def test_definitions_that_are_served_late_are_noticed(tmp_path: Path) -> None:
+    async def story(stage: Stage) -> None:
+        stage.kube.has_definitions = False
+        operator = await stage.start()
+        await until(lambda: "install the chart" in operator.log.read_text(encoding="utf-8"), "it waits")
+        stage.kube.has_definitions = True
+        # The cluster is added after the watch has started, because the initial list would find it as well.
+        await until(lambda: stage.kube.watched("sequencerclusters"), "clusters are watched")
+        stage.add_cluster()
+        await until(lambda: stage.phase() != "", "the cluster is noticed")
+
+    run(tmp_path, story)
+
+
+def test_release_keeps_the_operator_away_from_its_end_on(tmp_path: Path) -> None:
+    async def story(stage: Stage) -> None:
+        def version(plural: str, name: str, namespace: str = "trading") -> int:
+            return int(stage.kube.get(plural, name, namespace)["metadata"]["resourceVersion"])
+
+        stage.add_cluster(deletionPolicy="Delete")
+        await stage.start()
+        await until(
+            lambda: bool(stage.kube.get("sequencerclusters", "main")["metadata"].get("finalizers")),
+            "the cluster waits for its operator",
+        )
+        assert await stage.release() == "Removed finalizers: 1."
+        # Other operators wait for the Lease's duration after its last renewal, so that renewal must be the last write.
+        lease = stage.kube.get("leases", "sequencer-operator", "sequencer-system")
+        assert lease["spec"]["leaseDurationSeconds"] == 15
+        assert version("leases", "sequencer-operator", "sequencer-system") > version(
+            "sequencerclusters", "main"
+        )
+
+    run(tmp_path, story)

@@ -1,0 +1,267 @@
+"""A new version proves itself on the live log, takes over the state, and gives it back, with real processes.
+
+Input: continuous messages, commands of an operator, and kills of replicas of both versions. Checked: each message has
+one reply, from the version at its position, which continues the count of the one before; differences are reported; a
+replica without any data computes the same from the log. Every wait is for a condition, with a time limit.
+"""
+
+import contextlib
+import http.server
+import json
+import shutil
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from process.service.test_promotion import audit, under_load
+from sequencer.backup import LogArchive
+from sequencer.cli.exits import ExitCode
+from sequencer.object_store import ObjectStore
+from sequencer.replay import RecordedLog, Replayer
+from sequencer.service.canary_report import REPORT, read_report
+from sequencer.types import FrameKind, Position, Term
+from support.machines.services import Echo, Next
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.processes.services import TESTS, Asker, ReplicaProcess, change_service
+
+CONTINUED = ("--version", "2", "--previous", "1=support.machines.services:Echo")
+EXPECTED = ("--expect", "Answer.count=the new version counts from a higher number")
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    """Run three nodes."""
+    with Cluster(tmp_path) as cluster:
+        yield cluster
+
+
+def compared(replica: ReplicaProcess, count: int) -> None:
+    """Wait until a canary has compared some messages."""
+
+    def look() -> bool | None:
+        report = read_report(replica.state / REPORT)
+        return True if report and report.state == "comparing" and report.compared >= count else None
+
+    wait_for(look, f"{count} compared messages")
+
+
+def promote(cluster: Cluster, *arguments: str) -> None:
+    """Promote a canary as soon as it meets all conditions."""
+    said = ""
+
+    def look() -> bool | None:
+        nonlocal said
+        done = change_service(cluster, "canary", "promote", *arguments)
+        said = done.stderr
+        return True if done.returncode == ExitCode.OK else None
+
+    try:
+        wait_for(look, "a promotion")
+    except AssertionError as error:
+        raise AssertionError(said) from error
+
+
+def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_replicas_are_killed(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(TESTS)
+    asker = Asker(cluster, "both")
+    with contextlib.ExitStack() as stack:
+        old = [stack.enter_context(ReplicaProcess(cluster, "both", replica)) for replica in (1, 2)]
+        asker.begin()
+        asker.ask(500)
+        new = [
+            stack.enter_context(
+                ReplicaProcess(cluster, "both", replica, *CONTINUED, *EXPECTED, machine="Next")
+            )
+            for replica in (3, 4)
+        ]
+        states = [argument for replica in new for argument in ("--state", str(replica.state))]
+        for replica in new:
+            replica.wait_for_text("another version is active, this one sends no outputs")
+        asker.ask(500)
+        asker.until_answered()
+        for replica in new:
+            compared(replica, 10)
+        new[0].kill()
+        new[0].again()
+        # The comparison begins again, at the end of the log.
+        new[0].wait_for_text("(?s)(another version is active.*){2}")
+        asker.ask(500)
+        asker.until_answered()
+        promote(cluster, "both", *states)
+        asker.ask(500)
+        asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
+        (start,) = (end.cause for end in asker.of(FrameKind.OUTPUT_END))
+        # The replicas of the old version have no part in the way back.
+        for replica in old:
+            assert replica.stop() == ExitCode.OK
+        new[1].kill()
+        asker.ask(500)
+        new[1].again()
+        new[1].wait_for_text("(?s)this version is active.*this version is active")
+        back = under_load(cluster, asker, "canary", "rollback", "both", *states)
+        new[0].kill()
+        shutil.rmtree(new[0].state)
+        new[0].again()
+        asker.ask(500)
+        asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
+        audit(asker, [(1, 1, 0), (2, 2, start), (3, 1, back["start"])])
+        new[0].wait_for_text("(?s)(following the log.*){3}run by replicas of version 2")
+        assert {replica.stop() for replica in new} == {ExitCode.OK}
+    cluster.wait_until_all_agree()
+    report = Replayer([Next], service=asker.service, version=2, previous={1: [Echo]}).run(
+        RecordedLog(cluster.log_directory(1))
+    )
+    assert report.is_equal, report
+    assert report.outputs
+    store = str(cluster.directory / "store")
+    LogArchive(ObjectStore(store), cluster=cluster.name).save(
+        cluster.read_from_disk(1, report.end), Position(0), Term(0)
+    )
+    drill = sequencer(
+        "backup", "drill", "support.machines.services:Next", "--name", "both", "--store", store, *CONTINUED
+    )
+    assert "All equal" in drill.stdout, drill.stderr
+    # Before the rollback, a drill without --version would test code that no longer answers.
+    LogArchive(ObjectStore(f"{store}-early"), cluster=cluster.name).save(
+        cluster.read_from_disk(1, back["start"]), Position(0), Term(0)
+    )
+    drill = sequencer(
+        "backup", "drill", "support.machines.services:Echo", "--name", "both", "--store", f"{store}-early"
+    )
+    assert (drill.returncode, "no longer active" in drill.stderr) == (ExitCode.FAILED, True), drill
+
+
+def test_a_version_that_answers_differently_is_shown_and_not_promoted(cluster: Cluster) -> None:
+    asker = Asker(cluster, "one")
+    with ReplicaProcess(cluster, "one", 1):
+        asker.begin()
+        with ReplicaProcess(cluster, "one", 2, *CONTINUED, machine="Next") as canary:
+            canary.wait_for_text("another version is active")
+            asker.ask(200)
+            asker.until_answered()
+            canary.wait_for_text("answers an input differently")
+            where = ("one", "--state", str(canary.state))
+            compared(canary, 1)
+            refused = change_service(cluster, "canary", "promote", *where)
+            assert refused.returncode == ExitCode.FAILED
+            assert "messages get other answers than in the log" in refused.stderr
+            shown = change_service(cluster, "canary", "diff", *where)
+            first = json.loads(shown.stdout.splitlines()[0])
+            assert first["computed"]["name"] == first["logged"]["name"] == "Answer"
+            answer = next(frame for _, frame in asker.answers if frame.at == first["position"])
+            assert answer.cause == first["cause"]
+            told = json.loads(change_service(cluster, "canary", "status", *where).stdout)
+            assert told["replicas"][0]["state"] == "comparing"
+            asker.ask(200)
+            asker.until_answered()
+        audit(asker, [(1, 1, 0)])
+
+
+def test_a_fault_of_the_active_version_is_not_blamed_on_the_canary(cluster: Cluster) -> None:
+    asker = Asker(cluster, "one")
+    same = ("--version", "2", "--previous", "1=support.machines.services:Wavering")
+    with (
+        ReplicaProcess(cluster, "one", 1, machine="Wavering"),
+        ReplicaProcess(cluster, "one", 2, *same, machine="Wavering") as canary,
+    ):
+        asker.begin()
+        canary.wait_for_text("another version is active")
+        asker.ask(200)
+        asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
+        said = []
+
+        def is_named() -> bool | None:
+            done = change_service(cluster, "canary", "promote", "one", "--state", str(canary.state))
+            said.append(done.stderr)
+            assert done.returncode == ExitCode.FAILED
+            return True if "that version is not deterministic" in done.stderr else None
+
+        wait_for(is_named, "the reason")
+        assert "the replica's copy of version 1 differs from the log" in said[-1]
+
+
+def test_a_version_waits_until_another_system_allows_its_promotion(cluster: Cluster) -> None:
+    asker = Asker(cluster, "one")
+    is_open, told = threading.Event(), []
+
+    class Calendar(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            told.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            self.send_response(200 if is_open.is_set() else 403)
+            self.end_headers()
+            self.wfile.write(b"" if is_open.is_set() else b"no changes today")
+
+        def log_message(self, *_: object) -> None: ...
+
+    with contextlib.ExitStack() as stack:
+        server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Calendar))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        stack.callback(server.shutdown)
+        stack.enter_context(ReplicaProcess(cluster, "one", 1))
+        gate = ("--gate", f"calendar=http://127.0.0.1:{server.server_port}/")
+        canary = stack.enter_context(ReplicaProcess(cluster, "one", 2, *CONTINUED, *gate, machine="Echo"))
+        asker.begin()
+        canary.wait_for_text("another version is active")
+        asker.ask(200)
+        asker.until_answered()
+        compared(canary, 10)
+        where = ("one", "--state", str(canary.state))
+        wait_for(lambda: True if told else None, "a question")
+        refused = change_service(cluster, "canary", "promote", *where)
+        assert refused.returncode == ExitCode.FAILED
+        assert "calendar: " in refused.stderr
+        is_open.set()
+        promote(cluster, *where)
+        assert told[-1]["service"] == "one"
+        assert told[-1]["version"] == 2
+
+
+def test_changed_code_of_the_same_version_answers_nothing_if_it_differs(cluster: Cluster) -> None:
+    asker = Asker(cluster, "both")
+    options = ("--check-code", "--replicas", "2", "--snapshot-mib", "0.01")
+    with ReplicaProcess(cluster, "both", 1, *options), ReplicaProcess(cluster, "both", 2, *options) as second:
+        asker.begin()
+        # The first replica alone may give all answers; the second one must have accepted its code, and read them.
+        wait_for(lambda: (second.state / "code").exists() or None, "the record of the code")
+        for _ in range(10):
+            asker.ask(100)
+            asker.until_answered()
+        assert change_service(cluster, "snapshot", "both").returncode == ExitCode.OK
+        second.wait_for_text("the log requests a snapshot")
+        assert second.stop() == ExitCode.OK
+        asker.ask(200)
+        with ReplicaProcess(cluster, "both", 2, *options, machine="Next") as changed:
+            changed.wait_for_text("a part of the log is computed again")
+            changed.wait_for_text("has changed, and differs from the log in output")
+            assert changed.process.wait(WAIT_S) == ExitCode.FAILED
+        asker.ask(200)
+        asker.until_answered()
+        # The other replica has not halted, and the previous code continues.
+        with ReplicaProcess(cluster, "both", 2, *options) as again:
+            again.wait_for_text("(?s)has sent nothing.*ready: this version is active")
+            asker.ask(200)
+            asker.until_answered()
+            assert again.stop() == ExitCode.OK
+
+
+def test_a_version_that_computes_everything_again_says_before_what_would_change(cluster: Cluster) -> None:
+    asker = Asker(cluster, "one")
+    with ReplicaProcess(cluster, "one", 1):
+        asker.begin()
+        asker.ask(299)
+        asker.until_answered()
+        with ReplicaProcess(cluster, "one", 2, "--version", "2", "--recompute", machine="Next") as new:
+            compared(new, 300)
+            where = ("one", "--state", str(new.state))
+            refused = change_service(cluster, "canary", "promote", *where)
+            assert refused.returncode == ExitCode.FAILED
+            assert "300 messages get other answers than in the log" in refused.stderr
+            promote(cluster, *where, "--max-differences", "300")
+            asker.ask(100)
+            asker.until(lambda: len(asker.answers) >= asker.asked, "all answers")
+            (start,) = (end.cause for end in asker.of(FrameKind.OUTPUT_END))
+        audit(asker, [(1, 1, 0), (2, 2, start)])

@@ -1,0 +1,107 @@
+"""Commands that change a service, off the straight path, with real nodes, replicas and commands.
+
+Input: rollbacks, take-overs, skips and promotions that cannot work. Checked: each is refused or reports its failure,
+`service status` does not say "up" meanwhile, and the step that it advises makes the service answer with its state.
+"""
+
+import contextlib
+import json
+
+import pytest
+from sequencer._bodies import ABANDON, continue_body, promote_body
+from sequencer.cli.exits import ExitCode
+from sequencer.cli.output import Output
+from sequencer.cli.service.target import ServiceAccess
+from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import FrameKind
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import sequencer, wait_for
+from support.processes.services import TESTS, Asker, ReplicaProcess, change_service
+
+PREVIOUS = ("--previous", "1=support.machines.services:Echo")
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        nodes = tuple(
+            LocalNode(id=one.node, address=one.listen, admin=one.admin) for one in cluster.configs.values()
+        )
+        write_cluster(cluster.directory, LocalCluster(cluster=cluster.name, insecure=True, nodes=nodes))
+        yield cluster
+
+
+def run(cluster, code, *words):
+    done = change_service(cluster, *words)
+    assert done.returncode == code, done.stderr
+    return done.stderr
+
+
+def remedies(cluster, state):
+    """Wait until the service has a state, and return the commands that `service status` advises."""
+
+    def look():
+        (found,) = json.loads(sequencer("service", "status", "--dir", cluster.directory, "-o", "json").stdout)
+        return found if found["state"] == state else None
+
+    return "\n".join(wait_for(look, f"the state {state}")["remedies"].values())
+
+
+def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(cluster, monkeypatch):
+    monkeypatch.chdir(TESTS)
+    asker, target = Asker(cluster, "till"), ServiceAccess(cluster.directory).target("till")
+
+    def answers():
+        asker.ask(1)
+        asker.until(lambda: len(asker.answers) == asker.asked, "all answers")
+        assert asker.answers[-1][0].count == asker.asked
+
+    with contextlib.ExitStack() as stack:
+
+        def start(number, *options):
+            return stack.enter_context(ReplicaProcess(cluster, "till", number, *options))
+
+        old, new = start(1), start(2, "--version", "2", *PREVIOUS)
+        asker.begin()
+        target.send(FrameKind.PROMOTE, continue_body(version=2, at=0, seen=1), Output.TEXT)
+        answers()
+        assert "service canary rollback till" in run(cluster, ExitCode.FAILED, "rollback", "till")
+        assert "No message begins" in run(cluster, ExitCode.FAILED, "skip", "till", "8")
+        answers()
+        assert not asker.of(FrameKind.ROLLBACK) + asker.of(FrameKind.SKIP)
+
+        # A return while all replicas are down.
+        old.kill()
+        new.wait_until_ready()
+        assert new.stop() == ExitCode.OK
+        target.send(
+            FrameKind.PROMOTE, continue_body(version=LogVersion(1, 2).number, at=0, seen=2), Output.TEXT
+        )
+        assert "start them instead" in run(cluster, ExitCode.REFUSED, "take-over", "till")
+        assert "take-over" not in remedies(cluster, "down")
+        lacking = start(2, "--version", "2")
+        advice = remedies(cluster, "halted")
+        assert ("skip" in advice, "take-over" in advice, "--replica 2" in advice) == (False, False, True)
+        lacking.kill()
+        new.again()
+        answers()
+
+        # A version without replicas is promoted. It has not run, so the rollback is harmless.
+        said = run(cluster, ExitCode.UNAVAILABLE, "promote", "till", "--version", "7", "--wait", "2")
+        asker.until(lambda: len(asker.of(FrameKind.OUTPUT_END)) == 3, "the end of the third epoch")
+        assert "The switch is in the log, but" in said
+        run(cluster, ExitCode.OK, "rollback", "till", "--wait", "0")
+        assert "take-over till" in remedies(cluster, "down")
+        run(cluster, ExitCode.OK, "take-over", "till")
+        answers()
+        assert remedies(cluster, "up") == ""
+
+        # After a take-over, connected replicas of the replaced version no longer count.
+        new.pause()
+        target.send(FrameKind.PROMOTE, promote_body(version=8, at=0), Output.TEXT)
+        target.send(FrameKind.OUTPUT_END, b"", Output.TEXT, sequence=ABANDON)
+        new.resume()
+        assert "--version 8 --replica 3" in remedies(cluster, "down")
+        start(3, "--version", "8")
+        answers()

@@ -1,0 +1,275 @@
+"""`canary promote` and `canary rollback` do what they print, or refuse with advice that works.
+
+Real: one node, and replicas with the code of each version in a directory. The commands run in this process. Each test
+has a service and schemas of its own. Checked: balances as a client sees them, before and after each command.
+"""
+
+import contextlib
+import io
+import itertools
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from sequencer.client.blocking import Client
+from sequencer.service.canary_report import REPORT, read_report
+from support.processes.dev_cluster import WAIT_S, running, wait_for
+
+MESSAGES = """
+import enum, msgspec
+from sequencer.state_machine import *
+@message(schema=FIRST_ID)
+class Deposit(msgspec.Struct, frozen=True):
+    cents: int
+@message(schema=FIRST_ID + 1)
+class Balance(msgspec.Struct, frozen=True):
+    cents: int
+"""
+BOOKS = """
+class Books(StateMachine):
+    def __init__(self):
+        self.cents = 0
+        #INIT
+    @handles(Deposit)
+    def deposit(self, m, ctx):
+        self.cents += m.cents
+        #DEPOSIT
+        ctx.emit(Balance(self.cents))
+    #METHODS
+"""
+_IDS = itertools.count(100, 10)
+
+
+@pytest.fixture(scope="module")
+def dev(tmp_path_factory):
+    with running(tmp_path_factory.mktemp("rollback") / "cluster", "--nodes", "1") as cluster:
+        yield cluster
+
+
+class Service:
+    """One service, with the code of its versions, its replicas and a client."""
+
+    def __init__(self, dev, directory, stack):
+        first_id = next(_IDS)
+        self.name, self.dev, self.directory, self.stack = f"books{first_id}", dev, directory, stack
+        self.messages = MESSAGES.replace("FIRST_ID", str(first_id))
+        self.types = {}
+        exec(self.messages, self.types)  # noqa: S102  # the text above
+        client = stack.enter_context(Client.from_directory(dev.directory))
+        self.session = stack.enter_context(client.open_session(self.name))
+
+    def write(self, version, messages=None, **parts):
+        code = BOOKS
+        for name, text in parts.items():
+            code = code.replace(f"#{name.upper()}", text)
+        (self.directory / str(version)).mkdir(exist_ok=True)
+        (self.directory / str(version) / "books.py").write_text((messages or self.messages) + code)
+
+    def start(self, version, *options, replica=None):
+        previous = [f"--previous={one}={self.directory / str(one)}" for one in range(1, version)]
+        command = [sys.executable, "-B", "-m", "sequencer.cli", "service", "books:Books", "--from-clients"]
+        command += [f"--name={self.name}", f"--version={version}", f"--replica={replica or version}"]
+        log = self.directory / f"{version}-{replica}.log"
+        with log.open("w") as errors:
+            process = subprocess.Popen(
+                [*command, f"--dir={self.dev.directory}", *previous, *options],
+                cwd=self.directory / str(version),
+                stderr=errors,
+            )
+        self.stack.callback(kill, process)
+        wait_for(lambda: "ready: " in log.read_text() or process.poll(), f"a ready replica in {log}")
+        assert process.poll() is None, log.read_text()
+        return process
+
+    def deposit(self, cents):
+        return self.session.call(
+            self.name, self.types["Deposit"](cents), self.types["Balance"], timeout_s=WAIT_S
+        ).cents
+
+    def command(self, *words):
+        """Return exit code, output and errors of `sequencer service ...`."""
+        out, err = io.StringIO(), io.StringIO()
+        with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
+            code = run(["service", *words, self.name, f"--dir={self.dev.directory}"])
+        return code, " ".join(out.getvalue().split()), " ".join(err.getvalue().split())
+
+    def refusal(self, *words):
+        code, out, err = self.command(*words)
+        assert (code, out) == (ExitCode.FAILED, ""), err
+        return err
+
+    def until_ready(self, version):
+        self.deposit(0)
+        path = self.dev.directory / "services" / f"{self.name}-{version}-{version}" / REPORT
+
+        def look():
+            report = read_report(path)
+            return True if report is not None and report.compared and not report.awaits_digest else None
+
+        wait_for(look, f"a ready version {version}")
+
+    def promote(self, version):
+        self.until_ready(version)
+        code, out, err = self.command("canary", "promote")
+        assert code == ExitCode.OK, err
+        assert f"version {version} answers all messages" in out
+
+    def rollback(self, version, *options):
+        code, out, err = self.command("canary", "rollback", *options)
+        assert code == ExitCode.OK, err
+        assert f"version {version} answers all messages" in out
+
+
+def kill(process):
+    process.kill()
+    process.wait()
+
+
+@pytest.fixture
+def service(dev, tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Service(dev, tmp_path, stack)
+
+
+def test_each_rollback_is_judged_on_the_current_state_and_goes_to_the_version_that_answered(service):
+    service.write(1)
+    hold = "self.held += m.cents * (m.cents == 9000)"
+    remind = "self.timer = ctx.schedule('remind', at=ctx.time_ns + 10**13) if m.cents == 11 else self.timer"
+    cancel = "if m.cents == -11: ctx.cancel(self.timer); self.timer = 0"
+    timer = "@on_timer('remind')\n    def remind(self, ctx): pass"
+    service.write(
+        2,
+        init="self.held, self.timer = 0, 0",
+        deposit="\n        ".join((hold, remind, cancel)),
+        methods=timer,
+    )
+    service.write(3, deposit="self.cents -= m.cents == 100", methods=timer)
+    one = service.start(1)
+    service.start(2)
+    service.promote(2)
+    kill(one)
+    service.deposit(9000)
+    assert "version 1 would lose Books.held" in service.refusal("canary", "rollback")
+    service.deposit(11)
+    assert "no method for the pending timers Books.remind" in service.refusal(
+        "canary", "rollback", "--may-lose"
+    )
+    assert service.deposit(-11) == 9000
+    service.rollback(1, "--may-lose")
+    assert "has returned to version 1 already" in service.refusal("canary", "rollback")
+
+    three = service.start(3)
+    service.promote(3)
+    assert service.deposit(100) == 9099
+    kill(three)
+    service.start(3)
+    service.rollback(1)
+    assert service.deposit(100) == 9199
+
+
+def test_unseen_replicas_and_newer_messages_are_refused(service, tmp_path):
+    service.write(1)
+    upcast = (
+        "class Old(msgspec.Struct, frozen=True):\n    cents: int\n"
+        "@upcast(Deposit, from_version=1)\ndef newer(old: Old) -> Deposit: return Deposit(old.cents)\n"
+    )
+    service.write(2, service.messages.replace(")\nclass Deposit", ", version=2)\nclass Deposit") + upcast)
+    service.start(1)
+    service.start(2, "--replicas=2")
+    service.until_ready(2)
+    assert "reports of only 1 of 2 replicas" in service.refusal("canary", "promote")
+    assert "contains no report" in service.refusal("canary", "promote", f"--state={tmp_path}")
+    service.start(2, f"--state={tmp_path / 'elsewhere'}", replica=7)
+    assert "which are connected: 7" in service.refusal("canary", "promote")
+    assert service.command("canary", "promote", "--allow-unseen")[0] == ExitCode.OK
+    said = service.refusal("canary", "rollback", "--may-lose", "--allow-unseen")
+    assert "admits Deposit in schema version 2, but version 1 reads it only up to 1" in said
+    assert service.deposit(5) == 5
+
+
+def fail_at_13(service, word):
+    """Run a command whose switch takes effect later, at a balance of 13, and return its error."""
+
+    def look():
+        (status,) = service.dev.statuses().values()
+        return status.positions.commit, next(
+            one.newest_epoch for one in status.services if one.name == service.name
+        )
+
+    position, epoch = look()
+    with ThreadPoolExecutor(1) as pool:
+        done = pool.submit(service.refusal, "canary", word, f"--at={position + 80_000}")
+        wait_for(lambda: done.done() or look()[1] > epoch or None, "the switch in the log")
+        assert service.deposit(13) == 13
+        service.session.publish_many([service.types["Deposit"](0)] * 1500)
+        return done.result()
+
+
+def test_a_promotion_that_fails_prints_no_success_and_its_advice_works(service):
+    service.write(1)
+    service.write(
+        2, methods="@migrates(from_version=1)\n    def forward(self, before): assert before.cents != 13"
+    )
+    service.start(1)
+    service.start(2)
+    service.until_ready(2)
+    said = fail_at_13(service, "promote")
+    assert (
+        f"`sequencer service rollback {service.name} --wait 0`, and then `sequencer service take-over" in said
+    )
+    assert service.command("rollback", "--wait=0")[0] == service.command("take-over")[0] == ExitCode.OK
+    assert service.deposit(1) == 14
+
+
+def test_a_rollback_that_fails_prints_no_success_and_its_advice_works(service):
+    service.write(1)
+    service.write(2, methods="@migrates(to_version=1)\n    def back(self, before): assert self.cents != 13")
+    service.start(1)
+    two = service.start(2)
+    service.promote(2)
+    assert "restart the replicas of version 2" in fail_at_13(service, "rollback")
+    kill(two)
+    service.write(2)
+    service.start(2)
+    assert service.deposit(1) == 14
+
+
+def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a_canary(service):
+    service.write(1)
+    service.write(2, deposit="self.cents -= m.cents == 100")
+    service.start(1)
+    two = service.start(2)
+    service.until_ready(2)
+
+    def plan_and_cancel(word, epoch):
+        assert service.command("canary", word, f"--at={1 << 40}", "--wait=0")[0] == ExitCode.OK
+        assert service.command("cancel", f"--epoch={epoch}")[0] == ExitCode.OK
+
+    def connected():
+        (status,) = service.dev.statuses().values()
+        return next(len(one.connected) for one in status.services if one.name == service.name)
+
+    kill(two)
+    wait_for(lambda: connected() == 1 or None, "the leader without the canary")
+    assert "replica 2 is not connected" in service.refusal("canary", "promote")
+    service.start(2)
+    path = service.dev.directory / "services" / f"{service.name}-2-2" / REPORT
+    path.unlink()
+    service.until_ready(2)
+
+    plan_and_cancel("promote", 2)
+    position = service.dev.statuses().popitem()[1].positions.commit
+    wait_for(lambda: read_report(path).position >= position or None, "a report behind the cancellation")
+    service.promote(2)
+    assert service.deposit(100) == 99
+    assert "sequencer service canary rollback" in service.refusal("promote", "--version=1")
+    plan_and_cancel("rollback", 4)
+    service.rollback(1)
+    assert service.deposit(100) == 199
+    assert f"`sequencer service promote {service.name} --version 2`" in service.refusal("rollback")
+    assert service.deposit(100) == 299
+    assert service.command("promote", "--version=2")[0] == ExitCode.OK
+    assert service.deposit(100) == 398

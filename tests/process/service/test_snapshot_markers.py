@@ -1,0 +1,173 @@
+"""`sequencer service snapshot`: every replica stores a snapshot of the same position, and all of them are equal.
+
+Input: continuous messages with markers in between, and replicas that start late or from such a snapshot. Processes,
+loopback sockets and files are real. Every wait is for a condition, with a time limit.
+"""
+
+import contextlib
+import json
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+from sequencer.cli.exits import ExitCode
+from sequencer.client.blocking import Client
+from sequencer.hosting.snapshots import Snapshot, read_snapshot
+from sequencer.service.echo import ECHO_MESSAGE, EchoMessage
+from sequencer.types import FrameKind
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.services import Asker, ReplicaProcess, change_service, service_command
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    """Run three nodes."""
+    with Cluster(tmp_path) as cluster:
+        yield cluster
+
+
+def want(cluster: Cluster, asker: Asker, name: str) -> dict[str, Any]:
+    """Run the command while messages are published."""
+    command = service_command(cluster, "snapshot", name)
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as running:
+        while running.poll() is None:
+            asker.ask(100)
+            asker.turn()
+        printed, errors = running.communicate(timeout=WAIT_S)
+    assert running.returncode == ExitCode.OK, errors
+    return dict(json.loads(printed))
+
+
+def snapshot_of(replica: ReplicaProcess, position: int) -> Snapshot:
+    """Wait for the snapshot that a replica stores for a marker, and read it."""
+    path = replica.state / f"snapshot-{position:020d}-marker"
+    wait_for(lambda: path.exists() or None, str(path))
+    return read_snapshot(path)
+
+
+def test_all_replicas_keep_equal_snapshots_of_the_position_of_a_marker(cluster: Cluster) -> None:
+    asker = Asker(cluster, "marked")
+    with (
+        ReplicaProcess(cluster, "marked", 1, "--snapshot-mib", "0.05") as one,
+        ReplicaProcess(cluster, "marked", 2) as two,
+        contextlib.ExitStack() as stack,
+    ):
+        # The version that registers first is active.
+        asker.begin()
+        shadow = stack.enter_context(
+            ReplicaProcess(cluster, "marked", 3, "--version", "2", machine="Twofold")
+        )
+        shadow.wait_for_text("another version is active, this one sends no outputs")
+        asker.ask(1000)
+        first = want(cluster, asker, "marked")
+        second = want(cluster, asker, "marked")
+        assert first["snapshot"] < second["snapshot"]
+        asker.ask(2000)
+        asker.until_answered()
+        position = second["snapshot"]
+        kept = [snapshot_of(replica, position) for replica in (one, two)]
+        assert kept[0].kernel == kept[1].kernel
+        assert {f"{snapshot.head.digest:#018x}" for snapshot in kept} == {second["digest"]}
+        # It is kept in addition to the two newest snapshots, and replaces the one of the previous marker.
+        wait_for(lambda: len(list(one.state.glob("snapshot-*"))) == 3 or None, "two others")
+        wait_for(lambda: list(one.state.glob("*-marker")) == [kept[0].path] or None, "one of a marker")
+        # Another version that counts differently has another state at the same position.
+        assert snapshot_of(shadow, position).head.digest not in {None, kept[0].head.digest}
+        # A replica that starts without state reaches the marker later, and stores the same snapshot.
+        with ReplicaProcess(cluster, "marked", 4) as late:
+            assert snapshot_of(late, position).kernel == kept[0].kernel
+            assert (late.stop(), one.stop()) == (ExitCode.OK, ExitCode.OK)
+        # A replica that starts from another replica's snapshot computes the same outputs.
+        state = cluster.directory / "marked-5"
+        state.mkdir()
+        shutil.copy(kept[1].path, state)
+        assert two.stop() == ExitCode.OK
+        with ReplicaProcess(cluster, "marked", 5) as heir:
+            heir.wait_for_text(f'message="snapshot loaded" position={position}')
+            asker.ask(500)
+            asker.until_answered()
+            assert heir.stop() == ExitCode.OK
+    told = [frame for frame in asker.of(FrameKind.PROGRESS) if frame.cause == position]
+    assert [f"{int.from_bytes(frame.payload[:8], 'little'):#018x}" for frame in told] == [second["digest"]]
+    assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
+
+
+def test_a_replica_answers_while_its_state_is_saved(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    gate = tmp_path / "gate"
+    gate.touch()
+    monkeypatch.setenv("SAVE_WHEN", str(gate))
+    asker = Asker(cluster, "slow")
+    with ReplicaProcess(cluster, "slow", 1, "--progress-mib", "0.01", machine="Slow") as replica:
+        asker.begin()
+        gate.unlink()
+        marking = subprocess.Popen(
+            service_command(cluster, "snapshot", "slow"), stdout=subprocess.PIPE, text=True
+        )
+        with marking:
+            replica.wait_for_text("the log requests a snapshot")
+            asker.ask(2000)
+            asker.until_answered()
+            assert list(replica.state.glob("snapshot-*")) == []
+            gate.touch()
+            told = json.loads(marking.communicate(timeout=WAIT_S)[0])
+        found = snapshot_of(replica, told["snapshot"])
+        assert f"{found.head.digest:#018x}" == told["digest"]
+        replica.kill()
+        replica.again()
+        replica.wait_for_text(f'message="snapshot loaded" position={told["snapshot"]}')
+        asker.ask(100)
+        asker.until_answered()
+
+
+def test_a_marker_that_nobody_follows_is_told_of(cluster: Cluster) -> None:
+    asker = Asker(cluster, "gone")
+    unknown = change_service(cluster, "snapshot", "gone")
+    assert (unknown.returncode, "Service gone" in unknown.stderr) == (ExitCode.REFUSED, True)
+    with ReplicaProcess(cluster, "gone", 1) as replica:
+        asker.begin()
+        asker.until_answered()
+        replica.kill()
+        alone = change_service(cluster, "snapshot", "gone", "--wait", "1")
+        assert alone.returncode == ExitCode.UNAVAILABLE
+        assert "Check that replicas of the active version are running." in alone.stderr
+        told = json.loads(alone.stdout)
+        assert told["digest"] is None
+        # The marker is in the log, so it also applies to replicas that read it later.
+        replica.again()
+        assert snapshot_of(replica, told["snapshot"]).head.digest is not None
+
+
+def test_replicas_in_rust_do_the_same(cluster: Cluster) -> None:
+    schemas = [ECHO_MESSAGE]
+    with contextlib.ExitStack() as stack:
+        one, two = (
+            stack.enter_context(
+                ReplicaProcess(
+                    cluster, "rust", number, machine="sequencer.service.native:Echo", schemas=schemas
+                )
+            )
+            for number in (1, 2)
+        )
+        # The client's timeout is shorter than the start of nodes on a busy host.
+        one.wait_for_text("ready: this version is active")
+        client = stack.enter_context(Client(list(cluster.addresses.values()), cluster=cluster.name))
+        session = stack.enter_context(client.open_session("asker"))
+        command = service_command(cluster, "snapshot", "rust")
+        message = msgspec.msgpack.encode(EchoMessage(b"x" * 40))
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as running:
+            while running.poll() is None:
+                session.publish_many([message] * 200, schema_id=ECHO_MESSAGE, schema_version=1)
+            printed, _ = running.communicate(timeout=WAIT_S)
+        assert running.returncode == ExitCode.OK
+        told = json.loads(printed)
+        kept = [snapshot_of(replica, told["snapshot"]) for replica in (one, two)]
+        assert kept[0].kernel == kept[1].kernel
+        assert {f"{snapshot.head.digest:#018x}" for snapshot in kept} == {told["digest"]}
+        assert (one.stop(), two.stop()) == (ExitCode.OK, ExitCode.OK)

@@ -1,0 +1,67 @@
+"""Runs the host's Chromium with Playwright: one browser for all tests of a module, and a new page for each test."""
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator, Coroutine, Iterator
+from pathlib import Path
+from typing import Any
+
+from playwright.async_api import Browser, Page, async_playwright, expect
+from support.processes.needs import need
+
+WAIT_MS = 30_000
+expect.set_options(timeout=WAIT_MS)
+
+
+class Chromium:
+    """A running browser. Tests use it within its event loop."""
+
+    def __init__(self, runner: asyncio.Runner, browser: Browser) -> None:
+        self._runner = runner
+        self._browser = browser
+
+    def run(self, story: Coroutine[Any, Any, None]) -> None:
+        """Run a test in the browser's event loop."""
+        self._runner.run(story)
+
+    @contextlib.asynccontextmanager
+    async def page(self, port: int, width: int = 1200) -> AsyncIterator[Page]:
+        """Open the page that is served at a port, for the duration of the body. An error in the page fails the test."""
+        page = await self._browser.new_page(viewport={"width": width, "height": 800})
+        faults: list[str] = []
+        page.on("pageerror", lambda error: faults.append(str(error)))
+        page.set_default_timeout(WAIT_MS)
+        try:
+            await page.goto(f"http://127.0.0.1:{port}/")
+            yield page
+        finally:
+            await page.close()
+        assert not faults, faults
+
+
+@contextlib.contextmanager
+def chromium_running() -> Iterator[Chromium]:
+    """Run the browser; without Chromium, the test is skipped (see needs.py)."""
+    path = need("chromium", "chromium-browser", "google-chrome")
+    with asyncio.Runner() as runner:
+        playwright = runner.run(async_playwright().start())
+        try:
+            browser = runner.run(playwright.chromium.launch(executable_path=path, args=["--no-sandbox"]))
+            yield Chromium(runner, browser)
+            runner.run(browser.close())
+        finally:
+            runner.run(playwright.stop())
+
+
+async def log_in(page: Page, token: str) -> None:
+    """Log in at the exchange's page with the keyboard; the token field has the focus."""
+    await page.keyboard.type(token)
+    await page.keyboard.press("Enter")
+
+
+async def shot(page: Page, name: str) -> None:
+    """Save a screenshot in the directory PAGE_SCREENSHOTS, if it is set."""
+    directory = os.environ.get("PAGE_SCREENSHOTS")
+    if directory:
+        await page.screenshot(path=Path(directory) / f"{name}.png", full_page=True)

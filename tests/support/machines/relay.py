@@ -1,0 +1,80 @@
+"""A gateway with a TCP port: while active, it sends each client a line with its role epoch for each word in the log."""
+
+import asyncio
+import contextlib
+import os
+from typing import Any
+
+import msgspec
+from sequencer._tls import Tls
+from sequencer.errors import NotActiveError, RejectedError, RetryableError
+from sequencer.gateway import DemoteReason, Gateway, LogMessage
+from support.machines.gateways import Word
+
+
+class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Port for clients, and the directory with a certificate for it."""
+
+    port: int
+    tls: str = ""
+
+
+class Crier(Gateway):
+    """While active, publishes a word per tick, and sends each one that it reads back to all clients."""
+
+    messages = (Word,)
+    config_type = Config
+
+    def __init__(self, config: msgspec.Struct | None = None) -> None:
+        super().__init__(config)
+        assert isinstance(config, Config)
+        self._port = config.port
+        self._tls = Tls(config.tls, is_server=True).context if config.tls else None
+        self._number = 0
+        self._clients: set[asyncio.StreamWriter] = set()
+
+    async def on_start(self) -> None:
+        """Listen for clients."""
+        self._server = await asyncio.start_server(
+            self._serve, sock=self.link.listen("127.0.0.1", self._port), ssl=self._tls
+        )
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._clients.add(writer)
+        try:
+            while data := await reader.read(1 << 16):
+                # Answer what a client says, so that tests can send much in both directions.
+                writer.write(data)
+                await writer.drain()
+        except ConnectionError:
+            pass
+        finally:
+            self._clients.discard(writer)
+            writer.close()
+
+    def on_log_message(self, message: LogMessage) -> None:
+        """Send the role epoch to all clients."""
+        if self.link.may_speak:
+            for client in self._clients:
+                client.write(b"%d\n" % self.link.role_epoch)
+
+    def on_demote(self, reason: DemoteReason) -> None:
+        """Disconnect all clients."""
+        for client in self._clients:
+            client.close()
+
+    def on_tick(self) -> None:
+        """Publish a word while active."""
+        if self.link.may_speak:
+            self._number += 1
+            with contextlib.suppress(NotActiveError):
+                self.link.publish(Word(str(os.getpid()), self._number)).add_done_callback(_ignore)
+
+    async def on_stop(self) -> None:
+        """Close the port."""
+        self._server.close()
+
+
+def _ignore(future: "asyncio.Future[Any]") -> None:
+    if not future.cancelled() and isinstance(future.exception(), RejectedError | RetryableError):
+        return

@@ -1,0 +1,66 @@
+"""Runs `sequencer backup log` for a cluster."""
+
+import subprocess
+import sys
+
+from sequencer.backup import LogArchive
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.s3_server import S3Server
+
+
+class CopyProcess:
+    """A process that copies the log of a cluster to a store."""
+
+    def __init__(self, cluster: Cluster, s3: S3Server | None, *options: str, url: str = "") -> None:
+        command = [
+            sys.executable,
+            "-m",
+            "sequencer.cli",
+            "backup",
+            "log",
+            "--delay",
+            "0.1",
+            "--report-mib",
+            "0.05",
+            "--store",
+            url or (s3.url if s3 else ""),
+            *options,
+        ]
+        command += ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
+        command += ["--node", ",".join(config.admin for config in cluster.configs.values())]
+        self._log = (cluster.directory / "copy.log").open("a", encoding="utf-8")
+        self.process = subprocess.Popen(
+            [*command, "--stop-with-stdin"], stdin=subprocess.PIPE, stderr=self._log
+        )
+
+    def stop(self) -> int:
+        """Stop the process, and return its exit code."""
+        self.process.communicate(timeout=WAIT_S)
+        self._log.close()
+        return self.process.returncode
+
+    def kill(self) -> None:
+        """Kill the process."""
+        self.process.kill()
+        self.stop()
+
+
+def run_backup(cluster: Cluster, command: str, *options: str) -> subprocess.CompletedProcess[str]:
+    """Run `sequencer backup COMMAND` for a cluster, and wait until it exits."""
+    access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
+    return subprocess.run(
+        [sys.executable, "-m", "sequencer.cli", "backup", command, *access, *options],
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=WAIT_S,
+    )
+
+
+def wait_until_copied(cluster: Cluster, s3: S3Server, end: Position) -> None:
+    """Wait until the store has the log of a cluster up to a position."""
+    archive = LogArchive(ObjectStore(s3.url), cluster=cluster.name)
+    wait_for(lambda: any(part.end >= end for part in archive.parts()) or None, f"the log up to {end}")

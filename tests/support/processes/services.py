@@ -1,0 +1,265 @@
+"""Runs replicas of a service as real processes, with a client that checks their replies in the log."""
+
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Self
+
+import msgspec
+from sequencer import _native
+from sequencer.errors import WindowFullError
+from sequencer.service import service_id
+from sequencer.types import FrameKind, Position
+from support.machines.services import ANSWER, ASK, LATER, POISON, Answer
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
+
+TESTS = Path(__file__).parents[2]
+SCHEMAS = (ASK, LATER, POISON)
+UNDECODABLE = b"\xc1"
+"""Bytes that are never valid msgpack."""
+
+
+class ReplicaProcess:
+    """One replica process.
+
+    Args:
+        machine: A class in `service_machines`, or `module:Class`.
+        schemas: Schemas of the messages that clients send.
+        python: Interpreter of the environment in which the package is installed.
+        wrap: Command prefix of the process.
+
+    Attributes:
+        state: Directory of the replica's state.
+        process: The running process.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        name: str,
+        replica: int,
+        *options: str,
+        machine: str = "Echo",
+        schemas: Sequence[int] = SCHEMAS,
+        python: str | Path = sys.executable,
+        wrap: Sequence[str] = (),
+    ) -> None:
+        machine = machine if ":" in machine else f"support.machines.services:{machine}"
+        registered = [argument for schema in schemas for argument in ("--client-schema", str(schema))]
+        self.state = cluster.directory / f"{name}-{replica}"
+        self._log = cluster.directory / f"{name}-{replica}.log"
+        addresses = ",".join(cluster.addresses.values())
+        self._command = [
+            *wrap,
+            *(str(python), "-m", "sequencer.cli", "service", machine),
+            *("--connect", addresses, "--cluster", cluster.name, "--name", name),
+            *(
+                "--replica",
+                str(replica),
+                "--state",
+                str(self.state),
+                "--stop-with-stdin",
+                *registered,
+                *options,
+            ),
+        ]
+        self.process = self._start()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def again(self) -> None:
+        """Restart the replica after its process has exited."""
+        assert self.process.poll() is not None
+        self.process = self._start()
+
+    def kill(self) -> None:
+        """Kill the process."""
+        self.process.kill()
+        self.wait()
+
+    def pause(self) -> None:
+        """Stop the process with SIGSTOP, until `resume`."""
+        self.process.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Continue the process."""
+        self.process.send_signal(signal.SIGCONT)
+
+    def stop(self) -> int:
+        """Ask the replica to stop, and return its exit code."""
+        # A process that is still starting has no handler for the signal.
+        wait_for(
+            lambda: self.process.poll() is not None or "following the log" in self._text_of_run() or None,
+            f"a start in {self._log}",
+        )
+        self.process.terminate()
+        return self.wait()
+
+    def wait(self) -> int:
+        """Wait until the process exits, and return its exit code."""
+        code = self.process.wait(WAIT_S)
+        if self.process.stdin is not None:
+            self.process.stdin.close()
+        return code
+
+    def text(self) -> str:
+        """Return the log output of the process."""
+        return self._log.read_text(encoding="utf-8", errors="replace")
+
+    def wait_for_text(self, pattern: str) -> None:
+        """Wait until the log output matches a pattern."""
+        wait_for(lambda: re.search(pattern, self.text()), f"{pattern!r} in {self._log}")
+
+    def wait_until_ready(self) -> None:
+        """Wait until the running process has read the whole log. Replies may all come from another replica."""
+        wait_for(lambda: "ready: " in self._text_of_run() or None, f"readiness in {self._log}")
+
+    def _text_of_run(self) -> str:
+        """Return the log output since the last start."""
+        return self._log.read_bytes()[self._run_offset :].decode(errors="replace")
+
+    def _start(self) -> subprocess.Popen[bytes]:
+        with self._log.open("ab") as log:
+            self._run_offset = log.tell()
+            return subprocess.Popen(
+                self._command,
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                cwd=TESTS,
+            )
+
+
+class Asker:
+    """A client that sends requests, and reads all replies of one service from the log.
+
+    Args:
+        before: Client of the same service before its cluster was restored.
+
+    Attributes:
+        asked: Number of messages sent so far.
+        answers: The replies so far, each with its frame.
+        frames: Other frames of the service.
+        published: Number of requests that were read back from the log.
+        undecodable: Position of the message that cannot be decoded; None before it was read.
+    """
+
+    def __init__(self, cluster: Cluster, name: str, before: "Asker | None" = None) -> None:
+        self.service = service_id(name)
+        self._native = _native.Client(cluster.name, list(cluster.addresses.values()), role="operator")
+        self._native.open_session(f"asker-{name}", timeout_s=10, window_messages=2000, window_bytes=1 << 20)
+        status = None if before is None else cluster.status(cluster.leader())
+        self._native.subscribe(Position(0) if status is None else status.positions.start)
+        self.asked: int = 0 if before is None else before.asked
+        self.refused = 0
+        self.published = 0
+        self.answers: list[tuple[Answer, _native.Frame]] = [] if before is None else list(before.answers)
+        self.frames: list[_native.Frame] = []
+        self.positions: dict[int, int] = {}
+        self.undecodable: int | None = None
+
+    def turn(self) -> None:
+        """Process the events of the next 10 ms."""
+        for event in self._native.poll(0.01):
+            match event:
+                case ("frames", at, term, _, frames):
+                    for frame in _native.decode_frames(frames, at=at, previous_term=term):
+                        self._note(frame)
+                case ("refused", _, count, (kind, *_)):
+                    # The schema is being registered, and is accepted shortly after.
+                    assert kind == "unknown_schema"
+                    self.refused += count
+                case _:
+                    pass
+
+    def ask(self, count: int, schema: int = ASK, *rest: int) -> None:
+        """Publish `count` messages as fast as the window allows."""
+        last = self.asked + count
+        while self.asked < last:
+            payload = msgspec.msgpack.encode((self.asked + 1, *rest) if schema != POISON else ())
+            try:
+                self._native.publish(payload, schema_id=schema, schema_version=1)
+                self.asked += 1
+            except WindowFullError:
+                self.turn()
+
+    def ask_badly(self) -> None:
+        """Publish a message that cannot be decoded."""
+        self._native.publish(UNDECODABLE, schema_id=ASK, schema_version=1)
+
+    def begin(self) -> None:
+        """Wait for the service's registration, then publish a first message until its schema is registered."""
+        self.until(lambda: bool(self.of(FrameKind.SERVICE_REGISTRATION)), "a registration")
+        self.ask(1)
+
+        def look() -> bool | None:
+            self.turn()
+            if self.refused:
+                self.asked, self.refused = 0, 0
+                self.ask(1)
+            return True if self.answers else None
+
+        wait_for(look, "a first answer")
+
+    def until(self, condition: Callable[[], bool], what: str) -> None:
+        """Process events until a condition holds."""
+
+        def look() -> bool | None:
+            self.turn()
+            return True if condition() else None
+
+        wait_for(look, what)
+
+    def until_answered(self) -> None:
+        """Process events until every message has a reply, and check the replies."""
+        self.until(lambda: len(self.answers) >= self.asked, f"{self.asked} answers")
+        self.check()
+
+    def check(self) -> None:
+        """Check that each message has one reply, in order, and that the service never lost its count."""
+        assert [answer for answer, _ in self.answers] == [
+            Answer(number, number) for number in range(1, len(self.answers) + 1)
+        ]
+        assert [frame.source_sequence for _, frame in self.answers] == list(range(1, len(self.answers) + 1))
+
+    def of(self, kind: FrameKind) -> list[_native.Frame]:
+        """Return the other frames of one kind."""
+        return [frame for frame in self.frames if frame.kind == kind]
+
+    def _note(self, frame: _native.Frame) -> None:
+        if frame.kind == FrameKind.MESSAGE and frame.schema_id == POISON:
+            self.positions[POISON] = frame.at
+        self.published += frame.kind == FrameKind.MESSAGE and frame.schema_id == ASK
+        if frame.kind == FrameKind.MESSAGE and frame.payload == UNDECODABLE:
+            self.undecodable = frame.at
+        if frame.source_id != self.service or frame.kind == FrameKind.MESSAGE:
+            return
+        if frame.kind == FrameKind.OUTPUT:
+            assert frame.schema_id == ANSWER
+            self.answers.append((msgspec.msgpack.decode(frame.payload, type=Answer), frame))
+        else:
+            self.frames.append(frame)
+
+
+def service_command(cluster: Cluster, *arguments: str) -> list[str]:
+    """Return the command line `sequencer service ...` for a cluster."""
+    addresses = ",".join(cluster.addresses.values())
+    return [
+        *(sys.executable, "-m", "sequencer.cli", "service", *arguments),
+        *("--connect", addresses, "--cluster", cluster.name, "-o", "json"),
+    ]
+
+
+def change_service(cluster: Cluster, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run `sequencer service ...` on a cluster, and wait until it exits."""
+    return subprocess.run(
+        service_command(cluster, *arguments), capture_output=True, text=True, check=False, timeout=WAIT_S
+    )

@@ -1,0 +1,103 @@
+"""How the archiver continues a store that is not whole, and when it calls that store restorable.
+
+The store is a directory. The client is a script, so that frames can arrive without any pause.
+"""
+
+import time
+
+import pytest
+from sequencer._native import CoreState
+from sequencer.archiving import Archiver
+from sequencer.archiving._restore_check import RestoreCheck
+from sequencer.backup import LogPoint, StoredCluster
+from support.logs.stored import OLD, PARTS, StoredLog, damage
+from support.processes.dev_cluster import WAIT_S
+
+
+class BusyNodes:
+    """Client of nodes that append a message for each poll. A poll takes a second on the archiver's clock."""
+
+    def __init__(self, stored, start=0):
+        self.log, self.start, self.now_s = stored.log, start, 0.0
+
+    def subscribe(self, position):
+        self.position = position
+
+    def poll(self, _wait_s):
+        self.now_s += 1
+        if self.position < self.start:
+            return [("subscription_ended", "trimmed", self.start)]
+        if self.now_s > 1:
+            self.log.message()
+        at, self.position = self.position, self.log.end
+        return [("frames", at, 1, self.log.end, self.log.data[at:])]
+
+    def saved_state(self):
+        """Return the newest state, which is ahead of the stored log. There is none at first."""
+        if self.now_s < 5:
+            return None
+        state = CoreState()
+        state.follow(self.log.data)
+        return state.encode()
+
+
+def archive(stored, nodes, is_done):
+    archiver = Archiver(
+        nodes, [], stored.archive, delay_s=3, saved_state=nodes.saved_state, clock=lambda: nodes.now_s
+    )
+    until_s = time.monotonic() + WAIT_S
+    archiver.run(lambda: is_done(archiver) or time.monotonic() > until_s)
+    assert is_done(archiver)
+    assert archiver.position == stored.log.end
+
+
+@pytest.mark.parametrize("harm", ["trimmed", "damaged"])
+def test_a_store_becomes_restorable_although_the_archiver_is_never_idle(tmp_path, harm):
+    stored = StoredLog(tmp_path / "store", registered_in=None)
+    if harm == "damaged":
+        damage(stored.path(3))
+    for part in range(PARTS) if harm == "trimmed" else ():
+        stored.path(part).unlink()
+    archive(stored, BusyNodes(stored, start=stored.at[2]), lambda archiver: archiver.is_restorable)
+    assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
+
+
+@pytest.mark.parametrize("polls", [1, 5])
+def test_an_empty_last_part_is_stored_again(tmp_path, polls):
+    stored = StoredLog(tmp_path / "store")
+    stored.path(PARTS - 1).write_bytes(b"")
+    nodes = BusyNodes(stored)
+    archive(stored, nodes, lambda _: nodes.now_s >= polls)
+    assert stored.archive.empty_objects() == []
+    assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
+
+
+def test_a_damaged_object_is_not_taken_for_the_part_that_is_being_stored(tmp_path):
+    stored = StoredLog(tmp_path / "store")
+    frames = stored.path(2).read_bytes()
+    damage(stored.path(2))
+    assert stored.archive.fetch(stored.archive.save(frames, stored.at[2], 1)) == frames
+
+
+def test_the_status_follows_the_store(tmp_path):
+    stored = StoredLog(tmp_path / "store")
+    state = stored.state(PARTS)
+    check = RestoreCheck(stored.archive, lambda: state)
+
+    def obstacle():
+        check.check()
+        return check.obstacle
+
+    assert ("not been checked" in check.obstacle, check.checked_at) == (True, None)
+    assert obstacle() == ""
+    assert check.checked_at is not None
+    stored.path(2).unlink()
+    assert "No intact snapshot of service bank" in obstacle()
+    stored.save_snapshot(4)
+    assert obstacle() == ""
+    assert StoredCluster([stored.store], OLD).state_at(LogPoint()).position == stored.log.end
+    stored.path(PARTS - 1).unlink()
+    assert "gap" in obstacle()
+    (stored.directory / "clusters").rename(tmp_path / "away")
+    (stored.directory / "clusters").touch()
+    assert "cannot be listed" in obstacle()

@@ -1,0 +1,172 @@
+"""A replica that is a canary, across restarts and other versions' epochs, on a fake leader with an in-memory log.
+
+Input: wrong copies of the previous code, faulty versions, long histories and restarts. Checked: what the report says,
+and whether it allows a promotion.
+"""
+
+import contextlib
+import json
+
+import pytest
+from sequencer._bodies import progress_body, wanted_body
+from sequencer.canary import CanaryState, Gates, read_expectation, unmet
+from sequencer.service._canary import Canary
+from sequencer.service._canary_page import canary_page
+from sequencer.state_machine import Context, handles
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE, Bank, Deposit, FragileTill, Till, WrongTill
+
+
+class Rounding(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        super().deposit(Deposit(deposit.cents - (deposit.cents == 77)), ctx)
+
+
+class Miscounting(Till, name="Till"):
+    """Has the answers of `Till`, but another state."""
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        super().deposit(deposit, ctx)
+        self.seen = True
+
+
+class Stage(Bank):
+    """Runs one replica at a time, because the fake leader has one subscription."""
+
+    def __init__(self, directory):
+        super().__init__(directory)
+        self.leader.at_once = 3
+
+    @contextlib.contextmanager
+    def canary(self, machine, previous, *expected, version=2):
+        # The fake leader names its commit position only with frames.
+        self.log.message()
+        with self.replica(machine, 10 + version, version=version, previous=previous) as host:
+            host.canary = Canary(host, [machine], previous, [read_expectation(text) for text in expected])
+            with contextlib.closing(host.canary):
+                self.turn(host, 30)
+                yield host
+                host.save()
+
+    def answer(self, *deposits, beside=None, machine=Till, version=1, previous=None, has_marker=False):
+        """Have the active version answer deposits, and report its digest; then let a canary read that."""
+        for cents in deposits:
+            self.deposit(cents)
+        with self.replica(machine, version, version=version, previous=previous or {}) as active:
+            self.turn(active, 5)
+            if has_marker:
+                self.log.add(FrameKind.SNAPSHOT_MARKER, wanted_body(), source=SERVICE)
+                self.turn(active, 2)
+                active.keeper.finish()
+            epoch, applied, k, digest = active.kernel.measure()
+        body = progress_body(digest)
+        self.log.add(FrameKind.PROGRESS, body, source=SERVICE, epoch=epoch, sequence=k, cause=applied)
+        if beside is not None:
+            self.leader.leap(beside.kernel.position)
+            self.turn(beside, 100)
+            while has_marker and beside.keeper.marked is None:
+                beside.turn()
+            self.turn(beside, 100)
+
+
+@pytest.fixture
+def stage(tmp_path):
+    return Stage(tmp_path)
+
+
+def reasons(host):
+    return "; ".join(unmet(host.canary.report, Gates()))
+
+
+def test_a_copy_that_differs_from_the_log_saves_no_snapshot(stage):
+    stage.answer(500)
+    with stage.canary(Till, {1: [WrongTill]}) as host:
+        assert "the copy is wrong" in reasons(host)
+    with stage.canary(Till, {1: [Till]}) as host:
+        stage.answer(1, beside=host, has_marker=True)
+        assert (reasons(host), host.kernel.machine(Till).cents) == ("", 501)
+
+
+def test_only_an_equal_digest_since_the_start_allows_a_promotion(stage):
+    stage.answer(500)
+    with stage.canary(Till, {1: [Miscounting]}) as host:
+        assert (FrameKind.SNAPSHOT_MARKER, wanted_body()) in stage.leader.commands
+        stage.answer(1, beside=host)
+        assert "not compared with a digest" in reasons(host)
+    # No output shows the wrong state in its snapshot.
+    with stage.canary(Miscounting, {1: [Miscounting]}) as host:
+        stage.answer(1, beside=host, has_marker=True)
+        assert "differs from the log in the state" in reasons(host)
+
+
+def test_a_difference_outlives_restarts_until_it_is_declared_or_the_code_changes(stage):
+    previous = {1: [Till]}
+    for machine, expected in ((Rounding, ["Balance.cents=rounding"]), (Till, [])):
+        with stage.canary(Rounding, previous) as host:
+            stage.answer(77, beside=host)
+        for unrelated in ([], ["Receipt=new"]):
+            with stage.canary(Rounding, previous, *unrelated) as host:
+                assert "1 messages get other answers" in reasons(host)
+        with stage.canary(machine, previous, *expected) as host:
+            assert (host.canary.report.state, host.canary.report.differing) == (CanaryState.COMPARING, 0)
+
+
+def test_a_version_that_recomputes_counts_the_same_after_a_restart_and_a_skip(stage):
+    stage.answer(1, 77, 2, 3)
+    for _ in range(2):
+        with stage.canary(Rounding, {}) as host:
+            assert "3 messages get other answers" in reasons(host)
+    stage.log.add(FrameKind.SKIP, source=SERVICE, cause=stage.deposit(13))
+    stage.answer(4, machine=FragileTill)
+    with stage.canary(FragileTill, {}) as host:
+        stage.turn(host, 100)
+        assert (reasons(host), host.canary.report.compared >= 5) == ("", True)
+
+
+def test_only_the_active_epoch_is_compared(stage):
+    both = {1: [Till], 2: [WrongTill]}
+    with stage.canary(WrongTill, both, version=3) as early:
+        stage.answer(*range(1, 30), beside=early)
+        assert early.canary.report.differing
+        stage.promote(2, 2)
+        stage.answer()
+        stage.answer(5, beside=early, machine=WrongTill, version=2, previous={1: [Till]})
+        assert (early.canary.report.continues, early.canary.report.differing) == (2, 0)
+    with stage.canary(WrongTill, both, version=4) as late:
+        stage.turn(late, 100)
+        assert (late.canary.report.state, late.canary.report.differing) == (CanaryState.COMPARING, 0)
+
+
+@pytest.mark.parametrize(
+    ("switches", "target"), [((2, 3, 4), 3), ((2, LogVersion(1, 2).number, 4), 1), ((2, 4, 4), 2)]
+)
+def test_the_target_of_a_rollback_comes_from_the_log_also_after_a_start_from_a_snapshot(
+    stage, switches, target
+):
+    for epoch, number in enumerate(switches, 2):
+        stage.promote(number, epoch)
+        stage.log.message()
+    for _ in range(2):
+        with stage.canary(Till, {1: [Till], 2: [Till], 3: [Till]}, version=4) as host:
+            assert (host.canary.report.state, host.canary.report.continues) == (CanaryState.ACTIVE, target)
+
+
+def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
+    monkeypatch.setattr("sequencer.service._canary_page._WAIT_S_MAX", 0)
+    stage.promote(2, 2)
+    stage.answer()
+
+    def rollback():
+        return json.loads(canary_page(host.canary, "rollback=true"))["rollback"]
+
+    with stage.canary(Till, {1: [Till]}) as host:
+        assert "not tried" in rollback()["unmet"][0]
+        while host.canary.report.way_back is None:
+            host.turn()
+        assert rollback() == {"to": 1, "epoch": 2, "unmet": [], "lost": []}
+        host.canary.reported_at -= 60
+        assert rollback()["unmet"] == ["its report is more than 5 s old"]
+        assert "its report is more than 5 s old" in json.loads(canary_page(host.canary, ""))["unmet"]

@@ -1,0 +1,337 @@
+"""A trial of a new version on a log that the active one has answered.
+
+Input: deposits with the replies of the active version, and new versions with bugs, intended changes and faulty
+migrations. Checked: which inputs count as different, that a difference has no consequences for later inputs, and which
+conditions keep a version from its promotion.
+"""
+
+import cProfile
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+import pytest
+from sequencer.canary import (
+    CanaryReport,
+    CanaryState,
+    Expectation,
+    Gates,
+    MessageCount,
+    NewerSchema,
+    Rehearsal,
+    Trial,
+    read_expectation,
+    unmet,
+)
+from sequencer.canary.decoding import Decoding
+from sequencer.errors import ConfigError
+from sequencer.replay import What
+from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, migrates
+from sequencer.types import Position
+from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
+
+
+class Rounding(Till, name="Till"):
+    """Books one cent too little for one amount."""
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        """Book the deposit."""
+        super().deposit(Deposit(deposit.cents - (deposit.cents == 77)), ctx)
+
+
+class Crashing(Till, name="Till"):
+    """Fails at one amount."""
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        """Book the deposit."""
+        if deposit.cents == 77:
+            raise ZeroDivisionError
+        super().deposit(deposit, ctx)
+
+
+class Silent(Till, name="Till"):
+    """Does not reply to large deposits."""
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        """Book the deposit."""
+        self.cents += deposit.cents
+        if deposit.cents < 100:
+            ctx.emit(Balance(self.cents))
+
+
+@message(schema=402, version=2)
+class NewBalance(msgspec.Struct, frozen=True):
+    """Another form of the reply."""
+
+    cents: int
+    currency: str = "EUR"
+
+
+class Newer(Till, name="Till"):
+    """Replies in a schema version that readers may not know."""
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        """Book the deposit."""
+        self.cents += deposit.cents
+        ctx.emit(NewBalance(self.cents))
+
+
+class Forgetful(Till, name="Till"):
+    """Its way back loses the balance."""
+
+    @migrates(to_version=1)
+    def to_first(self, before: Till) -> None:
+        """Forget everything."""
+        before.cents = 0
+
+
+class Broken(Till, name="Till"):
+    """Cannot take over the state."""
+
+    @migrates(from_version=1)
+    def from_first(self, before: Till) -> None:
+        """Fail."""
+        raise KeyError("limits")
+
+
+CENTS = [1, 77, 5, 6, 77, 200, 8, 9]
+
+
+def answered(path: Path, machine: type[StateMachine] = Till) -> Bank:
+    """Return a log in which version 1 has replied to all deposits."""
+    bank = Bank(path)
+    with bank.replica(machine, 1, version=1) as host:
+        for cents in CENTS:
+            bank.deposit(cents)
+            bank.turn(host, 2)
+        bank.promote(1, 2)
+        bank.turn(host, 2)
+    return bank
+
+
+def run(
+    bank: Bank,
+    new: type[StateMachine],
+    *,
+    copy: type[StateMachine] = Till,
+    expectations: Sequence[Expectation] = (),
+    at_once: int = 1,
+) -> tuple[Trial, Kernel]:
+    """Feed the log to a trial, a few frames at a time."""
+    observer = Kernel([new], service=SERVICE, version=2, previous={1: [copy]})
+    now_s = 0.0
+    trial = Trial(SERVICE, [new, copy], expectations, clock=lambda: now_s)
+    frames = bank.log.frames()
+    for first in range(0, len(frames), at_once):
+        part = frames[first : first + at_once]
+        data = bank.log.data[part[0].at : part[-1].end]
+        observer.apply_frames(data, part[0].at)
+        trial.read(observer, data, part[0].at)
+        now_s += 1
+    return trial, observer
+
+
+def counts(trial: Trial) -> tuple[int, int, int]:
+    found = list(trial.messages.values())
+    return (
+        sum(one.compared for one in found),
+        sum(one.differing for one in found),
+        sum(one.expected for one in found),
+    )
+
+
+@pytest.mark.parametrize("at_once", [1, 2, 3, 5])
+def test_equal_code_has_no_differences(tmp_path: Path, at_once: int) -> None:
+    trial, observer = run(answered(tmp_path), Till, at_once=at_once)
+    assert counts(trial)[1:] == (0, 0)
+    assert counts(trial)[0] >= len(CENTS) - at_once
+    assert observer.observed_difference is None
+
+
+def test_each_wrong_reply_counts_once_and_not_its_consequences(tmp_path: Path) -> None:
+    bank = answered(tmp_path)
+    trial, _ = run(bank, Rounding)
+    assert counts(trial)[1] == 2
+    first, second = trial.differences
+    assert [one.input.fields for one in (first, second) if one.input] == [{"cents": "77"}] * 2
+    assert first.computed is not None
+    assert first.logged is not None
+    assert (first.computed.fields, first.logged.fields) == ({"cents": "77"}, {"cents": "78"})
+    frames = {frame.at: frame for frame in bank.log.frames()}
+    assert frames[Position(first.position)].cause == first.cause
+
+
+def test_code_that_fails_is_a_difference_and_the_trial_goes_on_behind_it(tmp_path: Path) -> None:
+    trial, _ = run(answered(tmp_path), Crashing)
+    assert [(one.what, one.detail) for one in trial.differences] == [(What.STOP, "ZeroDivisionError: ")] * 2
+    assert counts(trial)[0] > 4
+
+
+def test_declared_differences_are_counted_apart(tmp_path: Path) -> None:
+    bank = answered(tmp_path)
+    whole, field = (
+        read_expectation("Balance=no replies to large deposits"),
+        read_expectation("Balance.cents = rounding"),
+    )
+    assert counts(run(bank, Silent)[0])[1:] == (1, 0)
+    assert counts(run(bank, Silent, expectations=[whole])[0])[1:] == (0, 1)
+    assert counts(run(bank, Silent, expectations=[field])[0])[1:] == (1, 0), (
+        "a missing reply is more than a field"
+    )
+    trial, _ = run(bank, Rounding, expectations=[field])
+    assert counts(trial)[1] == 0
+    assert counts(trial)[2] >= 2, "and perhaps their consequences"
+    for wrong in ("Balance", "=why", "Balance= "):
+        with pytest.raises(ConfigError, match="not an expected difference"):
+            read_expectation(wrong)
+
+
+@message(schema=404)
+class Order(msgspec.Struct, frozen=True):
+    text: str
+    cents: int = 0
+
+
+@message(schema=404)
+class LongerOrder(msgspec.Struct, frozen=True):
+    __module__ = "service_bank"  # one module may have only one class for a schema
+    text: str
+    cents: int
+    currency: str
+
+
+@message(schema=405)
+class NamedOrder(msgspec.Struct, frozen=True):
+    text: str
+    cents: dict[str, int]
+
+
+def ordering(order: msgspec.Struct, fee: int = 0) -> type[StateMachine]:
+    class Ordering(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            ctx.emit(Balance(deposit.cents - fee))
+            ctx.emit(order)
+
+    return Ordering
+
+
+LONG = "x" * 300
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "declared", "is_expected"),
+    [
+        (Order(LONG + "1"), Order(LONG + "100"), "Balance.cents", False),
+        (Order(LONG + "1"), Order(LONG + "100"), "Order.cents", False),
+        (Order(LONG, 1), Order(LONG, 2), "Order.cents", True),
+        (Order(LONG, 1), Order(LONG, 2), "Order.cent", False),
+        (LongerOrder("", 1, "EUR"), Order("", 2), "Order.cents", False),
+        (NamedOrder("", {"a": 1, "b": 1}), NamedOrder("", {"a": 2, "b": 1}), "NamedOrder.cents.a", True),
+        (NamedOrder("", {"a": 1, "b": 1}), NamedOrder("", {"a": 2, "b": 2}), "NamedOrder.cents.a", False),
+    ],
+)
+def test_a_declaration_hides_only_the_values_that_it_names(
+    tmp_path: Path, old: msgspec.Struct, new: msgspec.Struct, declared: str, is_expected: bool
+) -> None:
+    bank = answered(tmp_path, ordering(old))
+    expectations = [read_expectation(f"{what}=intended") for what in ("Balance.cents", declared)]
+    trial, _ = run(bank, ordering(new, fee=1), copy=ordering(old), expectations=expectations)
+    assert counts(trial)[0] == counts(trial)[2 if is_expected else 1] > 0
+    for difference in trial.differences:
+        assert difference.computed is not None
+        assert (difference.computed.name, difference.ordinal) == (type(new).__name__, 1), (
+            "the one that is not declared"
+        )
+
+
+def test_a_payload_that_is_nested_too_deeply_has_no_fields() -> None:
+    decoding, payload = Decoding([Till], {}), b"\x91" * 5000 + b"\x01"
+    assert (decoding.read(7, 1, payload).fields, decoding.leaves(7, 1, payload)) == (None, None)
+
+
+def test_the_modules_of_all_versions_are_searched_once_and_not_for_each_message(tmp_path: Path) -> None:
+    bank = answered(tmp_path)
+    with cProfile.Profile() as profile:
+        trial, _ = run(bank, WrongTill, expectations=[read_expectation("Balance=all")])
+    calls = [one.callcount for one in profile.getstats() if getattr(one.code, "co_name", "") == "add_modules"]
+    assert (counts(trial)[2] > 1, calls) == (True, [1])
+
+
+def test_a_reply_in_a_newer_schema_version_is_reported_even_if_it_is_intended(tmp_path: Path) -> None:
+    intended = read_expectation("Balance=it has a currency")
+    trial, _ = run(
+        answered(tmp_path), Newer, expectations=[intended, read_expectation("NewBalance=likewise")]
+    )
+    assert trial.differences == []
+    newer = NewerSchema(schema_id=402, name="NewBalance", version=2)
+    assert list(trial.newer.values()) == [newer]
+
+
+def test_the_promotion_is_rehearsed_with_the_way_back(tmp_path: Path) -> None:
+    bank = answered(tmp_path)
+    for new, lost in ((Till, []), (Forgetful, ["Till.cents"])):
+        rehearsal = run(bank, new)[0].rehearsal
+        assert rehearsal is not None
+        assert (rehearsal.lost, rehearsal.problem, rehearsal.way_back) == (lost, "", "")
+    failed = run(bank, Broken)[0]
+    assert failed.rehearsal is not None
+    assert "KeyError: 'limits'" in failed.rehearsal.problem
+    assert counts(failed) == (0, 0, 0)
+
+
+def test_a_wrong_copy_of_the_active_version_is_not_blamed_on_the_new_one(tmp_path: Path) -> None:
+    _, observer = run(answered(tmp_path), Till, copy=WrongTill)
+    assert observer.observed_difference is not None
+    assert observer.divergence is None
+
+
+GOOD = CanaryReport(
+    service="till",
+    version=2,
+    replica=3,
+    state=CanaryState.COMPARING,
+    continues=1,
+    epoch=1,
+    position=4096,
+    lag_bytes=0,
+    since=64,
+    seconds=60.0,
+    starts=1,
+    messages={401: MessageCount(name="Deposit", compared=500)},
+    rehearsal=Rehearsal(seconds=0.001),
+    p99_us=(20.0, 15.0),
+)
+
+
+@pytest.mark.parametrize(
+    ("changed", "gates", "reason"),
+    [
+        ({"state": CanaryState.ACTIVE}, {}, "active already"),
+        ({"state": CanaryState.FAILED, "problem": "it cannot"}, {}, "it cannot"),
+        ({"control": "the copy differs"}, {}, "the copy differs"),
+        ({"awaits_digest": True}, {}, "not compared with a digest of version 1"),
+        ({"lag_bytes": 2 << 20}, {}, "lags 2097152 bytes"),
+        ({}, {"min_messages": 501}, "compared 500 of 501 messages$"),
+        ({}, {"min_per_type": 501}, "of type Deposit"),
+        ({}, {"min_seconds": 61.0}, "for 60 of 61 s"),
+        ({"newer": [NewerSchema(schema_id=1, name="A", version=2)]}, {}, "emits A in schema version 2"),
+        ({"outside": {"calendar": "not today"}}, {}, "calendar: not today"),
+        ({}, {"max_p99_ratio": 1.2}, "needs 20 µs"),
+        ({"starts": 4}, {"max_starts": 3}, "started 4 times"),
+        ({"rehearsal": None}, {}, "not rehearsed"),
+        ({"rehearsal": Rehearsal(seconds=0.0, lost=["Till.cents"])}, {}, r"would lose Till\.cents"),
+        ({"rehearsal": Rehearsal(seconds=0.0, way_back="no timer")}, {}, "no way back: no timer"),
+    ],
+)
+def test_each_condition_keeps_a_version_from_its_promotion(
+    changed: dict[str, object], gates: dict[str, int], reason: str
+) -> None:
+    assert list(unmet(GOOD, Gates())) == []
+    (found,) = unmet(msgspec.structs.replace(GOOD, **changed), msgspec.structs.replace(Gates(), **gates))
+    assert re.search(reason, found)

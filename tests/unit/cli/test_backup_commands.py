@@ -1,0 +1,231 @@
+"""`sequencer backup` on stores that are damaged, mistyped or read-only, and on directories with files of the user.
+
+The commands run in this process, except for founders. The stores are directories.
+"""
+
+import json
+import re
+import shutil
+from uuid import uuid4
+
+import pytest
+from sequencer.cli.app import run
+from sequencer.cli.backup import restore as backup_restore
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
+from sequencer.local import setup as local_setup
+from sequencer.local.setup import Wishes, free_ports, prepare
+from sequencer.object_store import ObjectStore, new_key
+from support.logs.stored import NEW, OLD, PARTS, StoredLog, damage
+from support.processes.dev_cluster import sequencer
+
+
+@pytest.fixture
+def stored(tmp_path):
+    return StoredLog(tmp_path / "store")
+
+
+@pytest.fixture
+def backup(tmp_path, capsys, monkeypatch):
+    """Return a function that runs a command, and returns its exit code and all that it printed."""
+    monkeypatch.chdir(tmp_path)
+    # It would redirect the logging of the whole test process.
+    monkeypatch.setattr(backup_restore, "start_logging", lambda *_, **__: None)
+
+    def call(*words, store="store"):
+        code = run(["backup", *map(str, words), "--store", str(tmp_path / store)])
+        return code, "".join(capsys.readouterr())
+
+    return call
+
+
+def restore(backup, into, *options):
+    return backup("restore", "--into", into, "--nodes", 1, *options)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [["verify"], ["show"], ["ranges", "--verify"], ["fetch", "--into", "x"], ["restore", "--into", "x"]],
+)
+def test_a_store_that_is_missing_or_empty_passes_no_check(backup, tmp_path, words):
+    assert backup(*words, store="stroe")[0] == ExitCode.CONFIGURATION
+    assert list(tmp_path.iterdir()) == []
+    (tmp_path / "empty").mkdir()
+    assert backup(*words, store="empty")[0] != ExitCode.OK
+
+
+@pytest.mark.parametrize(
+    "harm", [damage, lambda path: path.unlink(), lambda path: shutil.rmtree(path.parent)]
+)
+def test_all_checks_fail_if_the_log_cannot_be_restored(backup, stored, harm):
+    stored.save_snapshot(4)
+    stored.save_snapshot(5)
+    code, said = backup("verify")
+    assert (code, said.splitlines()[-1]) == (ExitCode.OK, "Intact snapshots: 2. Restorable logs: 1.")
+    harm(stored.path(0))
+    assert backup("verify")[0] == backup("ranges", "--verify")[0] == ExitCode.FAILED
+    code, said = backup("drill", "sequencer.service.echo:Echo", "--name", "bank")
+    assert code != ExitCode.OK
+    assert re.search("gap at 0|is damaged|no log", said)
+    assert "can be restored" not in backup("show")[1]
+    assert "The log was not checked" in backup("verify", "bank")[1]
+
+
+def test_verify_finds_a_damaged_part_that_no_restore_of_the_end_needs(backup, stored):
+    stored.save_state(4)
+    stored.save_snapshot(4)
+    damage(stored.path(2))
+    assert restore(backup, "new")[0] == ExitCode.OK
+    assert backup("verify", "--from", OLD)[0] == ExitCode.FAILED
+
+
+def test_a_cluster_is_named_by_a_uuid_in_any_spelling(backup, stored):
+    assert restore(backup, "new", "--from", "\x1b")[0] == ExitCode.USAGE
+    assert restore(backup, "new", "--from", OLD.upper())[0] == ExitCode.OK
+
+
+def test_verify_needs_the_key_of_old_log(backup, tmp_path, monkeypatch):
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    StoredLog(tmp_path / "store")
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    code, said = backup("verify")
+    assert code == ExitCode.FAILED
+    assert "is encrypted with the key" in said
+
+
+def test_a_snapshot_with_a_damaged_manifest_is_deleted_as_verify_advises(backup, stored):
+    for part in (3, 4):
+        damage(stored.save_snapshot(part))
+    code, said = backup("verify")
+    assert code == ExitCode.FAILED
+    position, service = re.search(r"snapshot at (\d+) of service (\d+)", said).groups()
+    assert backup("delete", service, position)[0] == backup("delete", "bank", stored.at[3])[0] == ExitCode.OK
+    assert backup("verify")[0] == ExitCode.OK
+    assert not list(stored.directory.rglob("*.data"))
+
+
+def test_the_points_that_show_and_a_refusal_print_are_restored_exactly(backup, stored):
+    damage(stored.path(4))
+    for number, said in enumerate((restore(backup, "no")[1], backup("show")[1])):
+        first, last, start, end = re.search(
+            r"from (\S+) to (\S+), or position from (\d+) to (\d+)", said
+        ).groups()
+        assert int(end) == stored.at[4 if number == 0 else -1]
+        for at, position in ((first, start), (last, end), (start, start), (end, end)):
+            code, done = restore(backup, f"{number}-{at}", "--at", at, "-o", "json")
+            assert code == ExitCode.OK, done
+            assert json.loads(done)["position"] == int(position)
+        if number == 0:
+            damage(stored.path(4))
+
+
+def test_a_replacement_that_failed_at_its_last_step_is_repeated(backup, stored, monkeypatch):
+    def fail(*_):
+        raise StorageError("the disk is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(local_setup, "write_cluster", fail)
+        assert restore(backup, "new", "--replace")[0] == ExitCode.FAILED
+    code, said = restore(backup, "other", "--replace")
+    assert (code, "restore a copy instead" in said) == (ExitCode.CONFIGURATION, True)
+    code, said = restore(backup, "new", "--replace", "-o", "json")
+    assert code == ExitCode.OK
+    assert json.loads(said)["cluster"] in next(stored.directory.rglob("replaced.json")).read_text()
+
+
+def test_a_restore_says_that_it_must_write_to_the_store(backup, stored, monkeypatch):
+    # Permissions do not bind the root user, and a read-only mount needs privileges.
+    def refuse(*_):
+        raise NotAuthorizedError("The store is read-only.")
+
+    monkeypatch.setattr(ObjectStore, "create", refuse)
+    code, said = restore(backup, "new")
+    assert (code, "A restore must write" in said) == (ExitCode.FAILED, True)
+
+
+@pytest.mark.parametrize("name", ["", "node-1.toml", "node-1.log", "node-1/notes"])
+def test_files_of_the_user_are_in_the_way_before_anything_is_changed(backup, stored, tmp_path, name):
+    mine = tmp_path / "project" / name
+    mine.parent.mkdir(parents=True, exist_ok=True)
+    mine.write_text("mine")
+    before = set(tmp_path.rglob("*"))
+    assert restore(backup, "project", "--replace")[0] == ExitCode.CONFIGURATION
+    with pytest.raises(ConfigError):
+        prepare(tmp_path / "project", Wishes(nodes=1))
+    assert (set(tmp_path.rglob("*")), mine.read_text()) == (before, "mine")
+
+
+def test_only_a_directory_without_files_of_the_user_is_hidden_from_git(backup, stored, tmp_path):
+    for name, file in (("restored", ".gitignore"), ("dev", "notes")):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / file).write_text("mine")
+    assert restore(backup, "restored")[0] == restore(backup, "new")[0] == ExitCode.OK
+    prepare(tmp_path / "dev", Wishes(nodes=1))
+    found = {path.parent.name: path.read_text() for path in tmp_path.glob("*/.gitignore")}
+    assert found == {"restored": "mine", "new": "*\n"}
+
+
+def test_fetch_overwrites_nothing_leaves_no_half_log_and_names_a_gap(backup, stored, tmp_path):
+    stored.save_snapshot(4)
+    (tmp_path / "file").touch()
+    (tmp_path / "used/services").mkdir(parents=True)
+    for into in ("file", "used"):
+        assert backup("fetch", "--into", into, "--snapshots")[0] != ExitCode.OK
+    damage(stored.path(2))
+    assert backup("fetch", "--into", "log")[0] == ExitCode.FAILED
+    stored.path(2).unlink()
+    code, said = backup("fetch", "--into", "log")
+    assert (code, "is left out" in said) == (ExitCode.OK, True)
+
+
+def test_deleting_a_damaged_snapshot_keeps_its_intact_copy(backup, stored, tmp_path):
+    manifest = stored.save_snapshot(4)
+    shutil.copytree(stored.directory, tmp_path / "second")
+    damage(next(manifest.with_suffix("").iterdir()))
+    both = ("--store", tmp_path / "second")
+    code, said = backup("delete", "bank", stored.at[4], *both)
+    assert (code, "repeat the command" in said) == (ExitCode.OK, True)
+    assert backup("verify", *both)[1].endswith("Intact snapshots: 1. Restorable logs: 2.\n")
+    assert backup("delete", "bank", stored.at[4], *both)[0] == ExitCode.OK
+    assert not list(tmp_path.rglob("*.data"))
+
+
+def test_a_snapshot_behind_the_stored_log_shows_that_its_end_is_missing(backup, stored, caplog):
+    stored.save_snapshot(PARTS)
+    assert "went on" not in backup("verify")[1]
+    stored.path(PARTS - 1).unlink()
+    warning = f"went on at least to {stored.log.end}"
+    assert warning in backup("verify")[1]
+    assert restore(backup, "new")[0] == ExitCode.OK
+    assert warning in caplog.records[-1].facts["why"]
+
+
+def test_a_restored_cluster_finds_its_store_from_any_directory(backup, stored, tmp_path, monkeypatch):
+    assert run(["backup", "restore", "--into", "new", "--nodes", "1", "--store", "store"]) == ExitCode.OK
+    monkeypatch.chdir(tmp_path / "new")
+    assert run(["backup", "verify", "--dir", "."]) == ExitCode.OK
+
+
+def found(tmp_path, directory, *options):
+    """Run a founder that must end before it serves, and return the finished process."""
+    (listen, admin), data = free_ports(2), uuid4()
+    config = tmp_path / "node.toml"
+    config.write_text(
+        f'cluster="{NEW}"\nnode=1\ndata="{data}"\ndirectory="{directory}"\ninsecure=true\n'
+        f'listen="127.0.0.1:{listen}"\nadmin="127.0.0.1:{admin}"\nfounders=[{{id=1,data="{data}"}}]\n'
+    )
+    return sequencer("node", "--config", str(config), "--init", "--stop-with-stdin", *options)
+
+
+def test_a_founder_that_lacks_the_point_to_restore_does_not_begin_empty(stored, tmp_path):
+    done = found(tmp_path, "data", "--restore-from", OLD, "--store", stored.url)
+    assert (done.returncode, "--restore latest" in done.stderr) == (ExitCode.CONFIGURATION, True)
+    assert not (tmp_path / "data").exists()
+
+
+def test_a_founder_without_a_usable_directory_closes_nothing(stored, tmp_path):
+    (tmp_path / "file").touch()
+    before = stored.files()
+    done = found(tmp_path, "file/data", "--restore", "latest", "--replace", "--store", stored.url)
+    assert done.returncode != ExitCode.OK
+    assert stored.files() == before

@@ -1,0 +1,120 @@
+"""A recorded log as Arrow and Parquet: column types, several classes, old versions and undecodable messages."""
+
+import enum
+from datetime import UTC, datetime
+from decimal import Decimal
+from pathlib import Path
+from uuid import uuid4
+
+import msgspec
+import pyarrow.parquet as pq
+import pytest
+from sequencer._native import LogWriter
+from sequencer.cli.app import run
+from sequencer.replay import RecordedLog
+from sequencer.state_machine import message, upcast
+from sequencer.types import FrameKind, Position, Term
+from support.logs.builder import LogBuilder
+
+NOON = datetime(2026, 1, 2, 12, tzinfo=UTC)
+
+
+class Side(enum.IntEnum):
+    BUY = 1
+
+
+class Fill(msgspec.Struct, frozen=True):
+    price: Decimal
+
+
+@message(schema=1, version=2)
+class Order(msgspec.Struct, frozen=True, array_like=True):
+    fills: tuple[Fill, ...]
+    side: Side | None = None
+    time: datetime = NOON
+    tags: dict[str, int] | None = None
+
+
+@upcast(Order, from_version=1)
+def from_fill(old: Fill) -> Order:
+    return Order((old,))
+
+
+@message(schema=2)
+class Close(msgspec.Struct, frozen=True):
+    pass
+
+
+@pytest.fixture
+def log(tmp_path: Path) -> RecordedLog:
+    built, encode = LogBuilder(), msgspec.msgpack.encode
+    built.add(FrameKind.MESSAGE, encode(Close()), schema=(2, 1))
+    built.add(FrameKind.MESSAGE, encode(Fill(Decimal("0.10"))), schema=(1, 1))
+    built.message()
+    built.add(FrameKind.OUTPUT, encode(Order((), Side.BUY, tags={"ü": 1})), schema=(1, 2), source=7, cause=72)
+    built.add(FrameKind.MESSAGE, b"\xc1", schema=(1, 2))
+    writer = LogWriter(tmp_path / "log", str(uuid4()), Position(0), Term(0))
+    writer.append(built.data)
+    writer.finish()
+    return RecordedLog(tmp_path)
+
+
+def test_one_class_has_a_column_for_each_field(log: RecordedLog) -> None:
+    assert log.to_arrow(Order).drop_columns(["position", "time"]).to_pydict() == {
+        "cause": [0, 72, 0],
+        "source_id": [0, 7, 0],
+        "fills": [[{"price": "0.10"}], [], None],
+        "side": [None, "BUY", None],
+        "message.time": [NOON, NOON, None],
+        "tags": [None, '{"ü":1}', None],
+    }
+
+
+def test_uncommitted_messages_are_left_out(log: RecordedLog) -> None:
+    log.committed = Position(72)
+    assert log.to_parquet(log.path / "empty.parquet", Order, Close) == 0
+
+
+def test_a_module_is_exported_in_the_order_of_the_log(log: RecordedLog, tmp_path: Path) -> None:
+    words = ["log", "export", "--types", __name__, "--log", str(tmp_path)]
+    assert run([*words, str(tmp_path / "all.parquet")]) == 0
+    table = pq.read_table(tmp_path / "all.parquet")
+    assert table["type"].to_pylist() == ["Close", "Order", "Order", "Order"]
+    assert table.flatten()["Order.side"].to_pylist() == [None, None, "BUY", None]
+    assert run([*words, str(tmp_path / "missing" / "all.parquet")]) == 1
+
+
+def test_messages_without_a_row_or_without_fields_are_reported(log, caplog):
+    log.committed = log.to_arrow(Order)["position"][-1].as_py()
+    assert "The fields of 1 messages are null, because Order cannot decode" in caplog.text
+    assert "left out" not in caplog.text
+    assert len(log.to_arrow(Order)) == 2
+    assert "The newest 1 of these messages are left out" in caplog.text
+
+
+def test_the_type_names_the_column_also_if_classes_share_a_name(log):
+    table = log.to_arrow(message(schema=2)(msgspec.defstruct("Order", [], frozen=True, module="json")), Order)
+    assert table["type"].to_pylist() == ["Order", "Order_1", "Order_1", "Order_1"]
+    assert "Order_1" in table.column_names
+
+
+@pytest.mark.parametrize("name", ["day-18:30.parquet", "file:day", "C# 100%?.parquet", "x" * 255])
+def test_an_export_has_any_name_and_replaces_an_earlier_one(log, tmp_path, monkeypatch, name):
+    monkeypatch.chdir(tmp_path)
+    assert [log.to_parquet(name, one) for one in (Order, Close)] == [3, 1]
+    with Path(name).open("rb") as file:
+        assert len(pq.read_table(file)) == 1
+
+
+def test_an_export_destroys_no_other_file(log, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("ledger.py").write_text("my code")
+    Path("out.parquet.incomplete").write_text("my notes")
+    pq.write_table(log.to_arrow(Order).select(["side"]), "report.parquet")
+    before = {one: one.read_bytes() for one in Path().iterdir() if one.is_file()}
+    words = ["log", "export", "--types", __name__, "--log", "."]
+    for name in ("ledger.py", "report.parquet", "log", "."):
+        assert run([*words, name]) == 1
+        assert "is not an export" in capsys.readouterr().err
+    assert run([*words, "out.parquet"]) == 0
+    assert {one: one.read_bytes() for one in before} == before

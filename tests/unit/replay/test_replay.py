@@ -1,0 +1,566 @@
+"""Replays of recorded logs: the same code gives the same replies, and each type of difference is reported as such.
+
+Input: in-memory logs, written to disk like a node's log. Files, the native reader and the kernel are real; no node
+runs. tests/process/cli/test_replay_command.py compares the digests of real progress frames.
+"""
+
+import json
+import struct
+from pathlib import Path
+from uuid import UUID
+
+import msgspec
+import pytest
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.hosting.snapshots import SnapshotHead, Snapshots
+from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_snapshot
+from sequencer.service import load_python_machines
+from sequencer.state_machine import Context, Kernel, PoisonError, StateMachine, handles, message, on_timer
+from sequencer.testing import Incident, MemoryLog
+from sequencer.testing._frames import LoggedFrame
+from sequencer.types import FrameKind, Position, service_id
+from support.logs.files import CLUSTER, LogWriter
+
+SERVICE = service_id("shop")
+COUNT = 200
+
+
+@message(schema=180)
+class Order(msgspec.Struct, frozen=True):
+    item: str
+    count: int
+
+
+@message(schema=181)
+class Total(msgspec.Struct, frozen=True):
+    item: str
+    count: int
+    chance: int
+
+
+class Shop(StateMachine):
+    totals: dict[str, int]
+
+    def __init__(self) -> None:
+        self.totals = {}
+
+    @handles(Order)
+    def order(self, order: Order, ctx: Context) -> None:
+        if order.count == 0:
+            raise RuntimeError("nothing was ordered")
+        self.totals[order.item] = self.totals.get(order.item, 0) + order.count
+        self.answer(order, ctx)
+        if order.count % 10 == 0:
+            ctx.schedule("late", at=ctx.time_ns + 1_000_000_000, payload=order.item)
+
+    @on_timer("late")
+    def late(self, item: str, ctx: Context) -> None:
+        ctx.emit(Total(item, -1, 0))
+
+    def answer(self, order: Order, ctx: Context) -> None:
+        ctx.emit(Total(order.item, self.totals[order.item], ctx.random.below(1000)))
+
+
+class Wrong(Shop, name="Shop"):
+    """Faulty version: one count is too high."""
+
+    def answer(self, order: Order, ctx: Context) -> None:
+        count = self.totals[order.item] + (order.count == 77)
+        ctx.emit(Total(order.item, count, ctx.random.below(1000)))
+
+
+class Silent(Shop, name="Shop"):
+    """Faulty version: one reply is missing."""
+
+    def answer(self, order: Order, ctx: Context) -> None:
+        chance = ctx.random.below(1000)
+        if order.count != 77:
+            ctx.emit(Total(order.item, self.totals[order.item], chance))
+
+
+class Chatty(Shop, name="Shop"):
+    """Faulty version: emits one additional reply."""
+
+    def answer(self, order: Order, ctx: Context) -> None:
+        super().answer(order, ctx)
+        if order.count == 77:
+            ctx.emit(Total("more", 0, 0))
+
+
+class Touchy(Shop, name="Shop"):
+    """Faulty version: fails at one message."""
+
+    def answer(self, order: Order, ctx: Context) -> None:
+        if order.count == 77:
+            raise ValueError("77 is too much")
+        super().answer(order, ctx)
+
+
+def fill(log: MemoryLog, first: int = 1, count: int = COUNT) -> None:
+    for number in range(first, first + count):
+        log.publish(Order(f"item {number % 7}", number))
+        if number % 20 == 0:
+            log.advance(0.3)
+
+
+def record(frames: list[LoggedFrame], directory: Path) -> LogWriter:
+    """Write a log to disk."""
+    writer = LogWriter(directory / "log")
+    for frame in frames:
+        writer.frame(frame)
+    writer.write()
+    return writer
+
+
+def replay(
+    machine: type[StateMachine], directory: Path, *, version: int = 1, shadow: bool = False
+) -> ReplayReport:
+    return Replayer([machine], service=SERVICE, version=version, shadow=shadow).run(RecordedLog(directory))
+
+
+@pytest.fixture
+def recorded(tmp_path: Path) -> LogWriter:
+    """Write a log with requests to a shop and its replies, over several segments and with some timers."""
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log)
+    writer = record(log.frames, tmp_path)
+    assert len(writer.segments) > 2
+    return writer
+
+
+def test_the_same_code_gives_the_same_answers(recorded: LogWriter) -> None:
+    found = replay(Shop, recorded.directory)
+    assert found.is_equal
+    assert (found.begin, found.end, found.snapshot, found.waiting) == (0, recorded.end, None, 0)
+    assert found.messages == COUNT
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log)
+    assert found.outputs == sum(frame.kind is FrameKind.OUTPUT for frame in log.frames)
+    assert [(share.epoch, share.is_own) for share in found.epochs] == [(1, True)]
+
+
+def test_the_machines_at_the_end_can_be_looked_at(recorded: LogWriter) -> None:
+    kernels: list[Kernel] = []
+    Replayer([Shop], service=SERVICE).run(RecordedLog(recorded.directory), on_end=kernels.append)
+    log = MemoryLog()
+    started = log.start(Shop)
+    fill(log)
+    (kernel,) = kernels
+    assert kernel.position == recorded.end
+    assert kernel.machine(Shop).totals == started.machine(Shop).totals
+
+
+def test_another_answer_is_shown_field_by_field(recorded: LogWriter) -> None:
+    found = replay(Wrong, recorded.directory)
+    difference = found.difference
+    assert difference is not None
+    assert (difference.what, difference.epoch) == (What.OUTPUT, 1)
+    assert difference.input is not None
+    assert difference.input.fields == {"item": "'item 0'", "count": "77"}
+    assert difference.computed is not None
+    assert difference.logged is not None
+    own, other = difference.computed.fields, difference.logged.fields
+    assert own is not None
+    assert other is not None
+    assert {path for path in own if own[path] != other[path]} == {"count"}
+    assert int(own["count"]) == int(other["count"]) + 1
+    assert found.following == 0
+
+
+@pytest.mark.parametrize("machine", [Silent, Chatty])
+def test_an_answer_more_or_less_is_found_where_it_is(
+    recorded: LogWriter, machine: type[StateMachine]
+) -> None:
+    found = replay(machine, recorded.directory)
+    difference = found.difference
+    assert difference is not None
+    assert difference.what is What.OUTPUT
+    # All later output sequences are shifted; these count as consequences, not as new differences.
+    assert found.following > 100
+    if machine is Silent:
+        assert difference.computed is None
+        assert "not emitted output" in difference.detail
+        assert difference.input is not None
+        assert difference.input.fields is not None
+        assert difference.input.fields["count"] == "77"
+    else:
+        assert difference.computed is not None
+        assert difference.computed.fields is not None
+        assert difference.computed.fields["item"] == "'more'"
+
+
+def test_an_output_that_the_log_passes_over_is_a_difference(tmp_path: Path) -> None:
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log)
+    frames = [
+        frame._replace(sequence=frame.sequence + (frame.sequence > 50))
+        if frame.kind is FrameKind.OUTPUT
+        else frame
+        for frame in log.frames
+    ]
+    difference = replay(Shop, record(frames, tmp_path).directory).difference
+    assert difference is not None
+    assert difference.k == 52
+    assert difference.detail == "In the log, output 52 follows output 50; this code emits output 51 there."
+
+
+def test_code_that_fails_where_the_service_went_on_differs(recorded: LogWriter) -> None:
+    found = replay(Touchy, recorded.directory)
+    assert found.difference is not None
+    assert found.difference.what is What.STOP
+    assert "77 is too much" in found.difference.detail
+    assert found.end == found.difference.position
+
+
+def test_a_stop_of_the_service_itself_is_no_difference_and_a_skip_is_followed(tmp_path: Path) -> None:
+    log = MemoryLog()
+    service = log.start(Shop)
+    fill(log)
+    with pytest.raises(PoisonError) as stopped:
+        log.publish(Order("none", 0))
+    record(log.frames, tmp_path / "stopped")
+    found = replay(Shop, tmp_path / "stopped")
+    assert found.is_equal
+    assert found.stopped_at == stopped.value.position
+    log.skip(service, stopped.value.position)
+    fill(log)
+    record(log.frames, tmp_path / "skipped")
+    found = replay(Shop, tmp_path / "skipped")
+    assert found.is_equal
+    assert found.stopped_at is None
+    assert found.messages == 2 * COUNT + 1
+
+
+def two_versions() -> MemoryLog:
+    log = MemoryLog()
+    log.start(Shop, version=1)
+    fill(log, 1)
+    second = log.start(Wrong, version=2)
+    log.promote(second)
+    fill(log, 1)
+    return log
+
+
+def test_each_version_answers_for_its_own_epochs(tmp_path: Path) -> None:
+    record(two_versions().frames, tmp_path)
+    one, two = replay(Shop, tmp_path), replay(Wrong, tmp_path, version=2)
+    for found, own in ((one, 1), (two, 2)):
+        assert found.is_equal
+        assert [share.epoch for share in found.epochs if share.is_own] == [own]
+        assert found.outputs > COUNT
+    assert [share.outputs for share in one.epochs] == [share.outputs for share in two.epochs]
+    # The code of the other version gives a difference, because the outputs are compared.
+    assert not replay(Wrong, tmp_path, version=1).is_equal
+    assert not replay(Shop, tmp_path, version=2).is_equal
+
+
+@pytest.mark.parametrize(("machine", "differing"), [(Wrong, 1), (Silent, 1), (Chatty, 1), (Shop, 0)])
+def test_a_shadow_is_judged_by_cause_so_that_one_answer_counts_once(
+    recorded: LogWriter, machine: type[StateMachine], differing: int
+) -> None:
+    found = replay(machine, recorded.directory, version=2, shadow=True)
+    assert found.is_equal
+    assert found.shadow is not None
+    assert found.shadow.differing == differing
+    assert found.shadow.causes > COUNT * 0.9
+    if differing:
+        (difference,) = found.shadow.differences
+        assert difference.input is not None
+        assert difference.input.fields is not None
+        assert difference.input.fields["count"] == "77"
+        assert (difference.computed is None, difference.logged is None) == (
+            machine is Silent,
+            machine is Chatty,
+        )
+
+
+def test_silence_of_the_version_in_charge_proves_nothing(tmp_path: Path) -> None:
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log)
+    frames = log.frames
+    # Remove the last replies from the log.
+    while frames[-1].kind is not FrameKind.MESSAGE:
+        frames.pop()
+    record(frames, tmp_path)
+    found = replay(Shop, tmp_path, version=2, shadow=True)
+    assert found.shadow is not None
+    assert found.shadow.differing == 0
+    assert replay(Shop, tmp_path).waiting >= 1
+
+
+def test_a_log_that_was_trimmed_is_replayed_from_a_snapshot(tmp_path: Path) -> None:
+    log = MemoryLog()
+    service = log.start(Shop)
+    fill(log)
+    position, kernel = log.end, service.snapshot()
+    fill(log)
+    whole = record(log.frames, tmp_path / "whole")
+    head = SnapshotHead(
+        cluster="00010203-0405-0607-0809-0a0b0c0d0e0f",
+        service=SERVICE,
+        name="shop",
+        version=1,
+        position=position,
+    )
+    state = tmp_path / "state"
+    with Snapshots(state) as snapshots:
+        snapshots.save(head, kernel)
+    recorded = RecordedLog(whole.directory)
+    assert recorded.cluster == head.cluster
+    assert bytes.fromhex(head.cluster.replace("-", "")) == CLUSTER
+    assert choose_snapshot(state, recorded, service=SERVICE) is None
+    assert choose_snapshot(state, recorded, service=SERVICE, at_most=Position(position - 8)) is None
+    chosen = choose_snapshot(state, recorded, service=SERVICE, at_most=Position(position))
+    assert chosen is not None
+    found = Replayer([Shop], service=SERVICE).run(recorded, snapshot=chosen.kernel)
+    assert found.is_equal
+    assert (found.begin, found.snapshot, found.messages) == (position, position, COUNT)
+    # The segments before the one with the snapshot position are missing.
+    base = max(base for base in whole.segments if base <= position)
+    trimmed = LogWriter(tmp_path / "trimmed" / "log", start=base, start_term=1)
+    for frame in log.frames:
+        if frame.position >= base:
+            trimmed.frame(frame)
+    trimmed.write()
+    recorded = RecordedLog(trimmed.directory)
+    with pytest.raises(ConfigError, match="state directory of a replica"):
+        Replayer([Shop], service=SERVICE).run(recorded)
+    with pytest.raises(ConfigError, match="a snapshot at or after that"):
+        choose_snapshot(tmp_path / "nothing", recorded, service=SERVICE)
+    chosen = choose_snapshot(state, recorded, service=SERVICE)
+    assert chosen is not None
+    assert Replayer([Shop], service=SERVICE).run(recorded, snapshot=chosen.kernel).messages == COUNT
+    with pytest.raises(ConfigError, match="not to service 9"):
+        choose_snapshot(state, recorded, service=9)
+
+
+def test_what_cannot_be_replayed_is_refused(recorded: LogWriter, tmp_path: Path) -> None:
+    log = RecordedLog(recorded.directory)
+    replayer = Replayer([Shop], service=SERVICE)
+    with pytest.raises(ConfigError, match=r"Service 9 is not registered .* services: shop \(\d+\)"):
+        Replayer([Shop], service=9).run(log)
+    with pytest.raises(ConfigError, match="No frame ends at 1001"):
+        replayer.run(log, until=Position(1001))
+    with pytest.raises(ConfigError, match="ends at"):
+        replayer.run(log, until=Position(recorded.end + 8))
+    with pytest.raises(StorageError, match="no log"):
+        RecordedLog(tmp_path / "nowhere")
+    second = sorted(recorded.segments)[1]
+    recorded.flip(second + 100)
+    with pytest.raises(CorruptionError, match="another node"):
+        replayer.run(RecordedLog(recorded.directory))
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_segment_that_its_node_takes_away_meanwhile_is_noticed(
+    recorded: LogWriter, monkeypatch: pytest.MonkeyPatch, is_replaced: bool
+) -> None:
+    monkeypatch.setattr("sequencer.replay._recorded_log.PART_BYTES", 4096)
+    log = RecordedLog(recorded.directory)
+    parts = log.parts(log.survey(SERVICE, begin=log.start))
+    assert next(parts).frames
+    # The replay has opened the file; the node renames a file before it reuses it.
+    first = recorded.path(0)
+    first.rename(first.with_name("spare-1"))
+    if is_replaced:
+        first.write_bytes(first.with_name("spare-1").read_bytes())
+    with pytest.raises(StorageError, match="changed at"):
+        next(parts)
+
+
+def test_what_may_still_be_replaced_is_verified_again(recorded: LogWriter) -> None:
+    *_, before_last, last = sorted(recorded.segments)
+    recorded.write(synced=before_last)
+    log = RecordedLog(recorded.directory)
+    parts = log.parts(log.survey(SERVICE, begin=log.start))
+    recorded.flip(last + 100)
+    with pytest.raises(StorageError, match=f"changed at {last} "):
+        list(parts)
+
+
+def test_the_end_may_be_chosen(recorded: LogWriter) -> None:
+    middle = sorted(recorded.segments)[1]
+    found = Replayer([Shop], service=SERVICE).run(RecordedLog(recorded.directory), until=Position(middle))
+    assert found.is_equal
+    assert found.end == middle
+
+
+def test_what_stands_before_the_place_asked_for_is_not_compared(recorded: LogWriter) -> None:
+    log = RecordedLog(recorded.directory)
+    whole = Replayer([Wrong], service=SERVICE).run(log)
+    difference = whole.difference
+    assert difference is not None
+    at = Position(difference.position)
+
+    def compare_from(machine: type[StateMachine], position: int) -> ReplayReport:
+        return Replayer([machine], service=SERVICE).run(log, compare_from=Position(position))
+
+    here, behind = compare_from(Wrong, at), compare_from(Wrong, at + 8)
+    assert here.difference == difference
+    assert behind.is_equal
+    assert (here.begin, here.messages) == (behind.begin, behind.messages) == (0, COUNT)
+    assert here.compared_from == at
+    assert here.outputs == behind.outputs + 1 == whole.outputs - difference.k + 1
+    # One missing reply shifts the sequences of all later ones, and the report still shows the logged output there.
+    moved = compare_from(Silent, at + 8).difference
+    assert moved is not None
+    assert (moved.position > at, moved.k) == (True, difference.k + 1)
+    assert moved.logged is not None
+    assert moved.computed is not None
+    # Code that stops earlier never reaches the comparison.
+    stopped = compare_from(Touchy, at + 8).difference
+    assert stopped is not None
+    assert stopped.what is What.STOP
+    with pytest.raises(ConfigError, match="nothing can be compared from"):
+        compare_from(Shop, recorded.end)
+
+
+def test_a_shadow_is_judged_from_the_place_asked_for(recorded: LogWriter) -> None:
+    log = RecordedLog(recorded.directory)
+    replayer = Replayer([Wrong], service=SERVICE, version=2, shadow=True)
+    whole = replayer.run(log).shadow
+    assert whole is not None
+    (difference,) = whole.differences
+    assert difference.cause is not None
+    here = replayer.run(log, compare_from=Position(difference.cause)).shadow
+    behind = replayer.run(log, compare_from=Position(difference.cause + 8)).shadow
+    assert here is not None
+    assert behind is not None
+    assert (here.differing, behind.differing) == (1, 0)
+    assert whole.causes > here.causes == behind.causes + 1
+
+
+def test_a_progress_frame_with_another_digest_is_a_difference_of_its_own(tmp_path: Path) -> None:
+    log = MemoryLog()
+    log.start(Shop)
+    fill(log)
+    frames = log.frames
+    applied = frames[-1].position
+    last = next(frame for frame in reversed(frames) if frame.kind is FrameKind.OUTPUT)
+    end = log.end
+    progress = frames[-1]._replace(
+        position=end,
+        kind=FrameKind.PROGRESS,
+        source=SERVICE,
+        epoch=1,
+        sequence=last.sequence,
+        cause=applied,
+        payload=struct.pack("<Q", 1),
+        schema_id=0,
+        schema_version=0,
+    )
+    record([*frames, progress], tmp_path)
+    found = replay(Shop, tmp_path)
+    assert found.difference is not None
+    assert (found.difference.what, found.difference.cause) == (What.DIGEST, applied)
+    assert found.difference.logged_digest == 1
+    assert found.outputs > COUNT
+    assert Replayer([Shop], service=SERVICE, digests=False).run(RecordedLog(tmp_path)).is_equal
+
+
+def test_the_command_says_whether_it_differs_by_its_exit_code(
+    recorded: LogWriter, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def command(machine: str, *options: str) -> int:
+        arguments = [f"{__name__}:{machine}", "--log", str(recorded.directory.parent)]
+        return run(["replay", *arguments, "--service", str(SERVICE), *options])
+
+    assert command("Shop") == ExitCode.OK
+    assert "All equal." in capsys.readouterr().out
+    assert command("Wrong") == ExitCode.DIFFERENT
+    out = capsys.readouterr().out
+    assert "first difference: output at position" in out
+    assert "input: Order(item='item 0', count=77)" in out
+    assert any(line.split()[:2] == ["*", "count"] for line in out.splitlines())
+    assert command("Wrong", "-o", "json") == ExitCode.DIFFERENT
+    facts = json.loads(capsys.readouterr().out)
+    assert facts["difference"]["computed"]["name"] == "Total"
+    assert command("Shop", "--version", "2") == ExitCode.FAILED
+    assert "Nothing was compared" in capsys.readouterr().err
+    assert command("Wrong", "--version", "2", "--shadow") == ExitCode.OK
+    assert "1 of" in capsys.readouterr().out
+    assert command("Shop", "--from", "8") == ExitCode.OK
+    assert "digests of the state, from 8 on." in capsys.readouterr().out
+    assert run(["replay", "x:Y", "--log", "/nowhere", "--service", "1"]) == ExitCode.FAILED
+    assert "/nowhere contains no log" in capsys.readouterr().err
+
+
+class Other(Shop):
+    """The same code as another service."""
+
+
+class Third(Shop):
+    """A service that no log contains."""
+
+
+def test_the_command_finds_the_service_by_itself(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    log = MemoryLog()
+    log.start(Other)
+    fill(log)
+    record(log.frames, tmp_path / "one")
+    log.start(Shop)
+    fill(log)
+    record(log.frames, tmp_path / "several")
+
+    def command(machine: str, directory: str) -> int:
+        return run(["replay", f"{__name__}:{machine}", "--log", str(tmp_path / directory)])
+
+    # The name of a state machine seeds its random numbers.
+    assert command("Shop", "one") == ExitCode.DIFFERENT
+    assert f"Replayed {COUNT} messages of service other," in capsys.readouterr().out
+    assert command("Shop", "several") == ExitCode.OK
+    assert "messages of service shop," in capsys.readouterr().out
+    assert command("Third", "several") == ExitCode.CONFIGURATION
+    assert "several services" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("has_from", [False, True])
+def test_a_test_is_written_from_the_snapshot_before_its_input(tmp_path, monkeypatch, has_from):
+    log = MemoryLog()
+    service = log.start(Shop)
+    log.publish(Order("would stop the new code", 77))
+    head = SnapshotHead(
+        cluster=str(UUID(bytes=CLUSTER)), service=service.id, name="shop", version=1, position=log.end
+    )
+    with Snapshots(tmp_path / "state") as snapshots:
+        snapshots.save(head, service.snapshot())
+        at = log.publish(Order("the incident", 77))
+        snapshots.save(msgspec.structs.replace(head, position=log.end), service.snapshot())
+    record(log.frames, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    words = ["replay", f"{__name__}:Touchy", "--log=.", "--state=state", f"--test-at={at}"]
+    assert run(words + [f"--from={at}"] * has_from) == ExitCode.OK
+    assert Incident.load(f"test_input_{at}.incident").run(Shop) == service.outputs[-1:]
+
+
+@pytest.mark.parametrize("suffix", ["py", "incident"])
+def test_a_written_test_replaces_no_file(tmp_path, monkeypatch, capsys, suffix):
+    log = MemoryLog()
+    log.start(Shop)
+    at = log.publish(Order("tea", 1))
+    record(log.frames, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    (own := Path(f"test_input_{at}.{suffix}")).write_text("mine")
+    words = ["replay", f"{__name__}:Shop", "--log=.", f"--test-at={at}"]
+    assert run(words) == ExitCode.FAILED
+    assert f"{own} exists" in capsys.readouterr().err
+    assert {one: one.read_text() for one in Path().glob("test_*")} == {own: "mine"}
+    own.unlink()
+    assert run(words) == ExitCode.OK
+
+
+def test_a_replay_does_not_end_quietly_at_a_missing_segment(recorded):
+    recorded.path(sorted(recorded.segments)[1]).unlink()
+    with pytest.raises(CorruptionError):
+        replay(Shop, recorded.directory)
+
+
+def test_a_machine_in_rust_is_not_replayed() -> None:
+    with pytest.raises(ConfigError, match=r"sequencer.service.native:Echo is in Rust"):
+        load_python_machines(["sequencer.service.native:Echo"])

@@ -1,0 +1,170 @@
+"""Stops of a replica, and the frames that end them: skips, take-overs and returns, in combination and repeated.
+
+Input: deposits at which some versions fail, and an operator's commands, on a fake leader with an in-memory log.
+Checked: the balances that are answered, that replicas which start later compute the same, and the advice of a replica
+that stays stopped. Kernels, snapshots and files are real.
+"""
+
+import tempfile
+from pathlib import Path
+
+import msgspec
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+from sequencer.service import native
+from sequencer.state_machine import HandoverError, answers, handles, message
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
+
+RETURN_TO_1 = LogVersion(1, 2).number
+
+
+def failing_at(*bad):
+    class Failing(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit, ctx):
+            assert deposit.cents not in bad
+            super().deposit(deposit, ctx)
+
+    return Failing
+
+
+CODE = {1: failing_at(13, 17, 19), 2: failing_at(17, 19), 3: failing_at(19), 4: Till}
+
+
+def start(bank, version, number=None):
+    previous = {older: [CODE[older]] for older in range(1, version)}
+    return bank.replica(CODE[version], number or version, version=version, previous=previous)
+
+
+@pytest.mark.parametrize("at_once", [1, 100])
+def test_one_take_over_follows_another(tmp_path, at_once):
+    bank = Bank(tmp_path)
+    bank.leader.at_once = at_once
+    for version, cents in ((2, 13), (3, 17), (4, 19)):
+        poison = bank.deposit(cents)
+        with start(bank, version) as host:
+            bank.turn(host, 20)
+            assert bank.leader.halt[0] == poison
+            bank.promote(version, epoch=version)
+            bank.take_over(epoch=version - 1)
+            bank.turn(host, 20)
+            assert bank.leader.halt[0] == 0
+    assert bank.balances() == [13, 30, 49]
+
+
+def test_a_canary_passes_an_earlier_take_over_without_advice_and_takes_snapshots(tmp_path, caplog):
+    bank = Bank(tmp_path)
+    bank.deposit(13)
+    bank.promote(2, epoch=2)
+    bank.take_over(epoch=1)
+    with start(bank, 2) as host:
+        bank.turn(host, 20)
+    with start(bank, 3) as host:
+        bank.turn(host, 20)
+        host.save()
+        assert host.keeper.position == bank.log.end
+    assert "service skip" not in caplog.text
+
+
+def test_a_take_over_follows_a_cancelled_promotion_and_one_that_was_planned_before_the_stop(tmp_path):
+    bank = Bank(tmp_path)
+    with start(bank, 2) as host:
+        bank.promote(2, epoch=2, at=1 << 40)
+        bank.log.add(FrameKind.CANCEL, source=SERVICE, epoch=2)
+        switch = bank.log.end + 400
+        bank.promote(2, epoch=3, at=switch)
+        bank.turn(host, 5)
+        bank.deposit(13)
+        while bank.log.end <= switch:
+            bank.log.add(FrameKind.TICK)
+        bank.take_over(epoch=1)
+        bank.deposit(1)
+        bank.turn(host, 20)
+    assert bank.balances() == [13, 14]
+
+
+@settings(max_examples=15)
+@given(order=st.permutations([0, 1, 2, "take-over"]), at_once=st.integers(2, 12))
+@example(order=["take-over", 0, 1, 2], at_once=100)
+@example(order=[0, "take-over", 1, 2], at_once=100)
+def test_the_earlier_of_skip_and_take_over_wins_in_parts_of_any_size(order, at_once):
+    with tempfile.TemporaryDirectory() as directory:
+        bank = Bank(Path(directory))
+        poisons = [bank.deposit(13) for _ in range(3)]
+        bank.promote(2, epoch=2)
+        with start(bank, 2) as live:
+            for step in order:
+                bank.take_over(epoch=1) if step == "take-over" else bank.skip(poisons[step])
+                bank.turn(live, 12)
+            # Version 2 continues in front of the first message that was not skipped in time, and handles all others.
+            skipped = order[: order.index("take-over")]
+            booked = 13 * (3 - min({0, 1, 2, 3} - set(skipped)))
+            assert live.kernel.machines[0].cents == booked
+        bank.leader.at_once = at_once
+        with start(bank, 2, number=5) as late:
+            bank.turn(late, 20)
+            assert late.kernel.measure() == live.kernel.measure()
+
+
+@pytest.mark.parametrize("previous", [{}, {2: [Till]}])
+def test_a_replica_stops_at_a_return_to_code_that_it_lacks_until_it_gets_that_code(tmp_path, previous):
+    bank = Bank(tmp_path)
+    bank.promote(3, epoch=2)
+    bank.take_over(epoch=1)
+    with bank.replica(WrongTill, 3, version=3, previous={1: [Till]}) as host:
+        bank.deposit(10)
+        bank.turn(host, 20)
+        host.save()
+    switch = bank.promote(LogVersion(1, 3).number, epoch=3)
+    bank.deposit(10)
+    with bank.replica(WrongTill, 3, version=3, previous=previous) as host:
+        bank.turn(host, 5)
+        bank.skip(switch)
+        bank.turn(host, 5)
+        host.save()
+    assert bank.balances() == [11]
+    position, reason = bank.leader.halt
+    assert position == switch
+    assert reason.startswith("a skip does not help")
+    assert "lacks the code of version 1: restart it with `--previous 1=DIRECTORY`" in reason
+    with bank.replica(WrongTill, 3, version=3, previous={1: [Till]}) as host:
+        bank.turn(host, 10)
+    assert bank.balances() == [11, 21]
+    assert bank.leader.offered == LogVersion(1, 3).number
+
+
+def test_a_machine_in_rust_stops_at_a_return_as_well(tmp_path):
+    bank = Bank(tmp_path)
+    switch = bank.promote(RETURN_TO_1, epoch=2)
+    with bank.replica(native.Echo, 2, version=2) as host:
+        bank.turn(host, 5)
+        assert isinstance(host.kernel.stopped, HandoverError)
+    assert bank.leader.halt[0] == switch
+    assert bank.leader.halt[1].endswith("version 1, which a state machine in Rust cannot run")
+
+
+@message(schema=403)
+class GetBalance(msgspec.Struct, frozen=True):
+    pass
+
+
+class Asked(Till, name="Till"):
+    @answers(GetBalance)
+    def get(self, query, moment):
+        return Balance(self.cents)
+
+
+@pytest.mark.parametrize(("version", "expected"), [(1, [True, False]), (2, [False, True])])
+def test_a_version_answers_queries_only_in_its_own_epoch(tmp_path, version, expected):
+    bank = Bank(tmp_path)
+    with bank.replica(Asked, version, version=version) as host:
+        for query in (0, 1):
+            at = bank.deposit(10)
+            bank.leader.queries = [(query, at, 10_000, 403, 1, msgspec.msgpack.encode(GetBalance()))]
+            bank.turn(host, 2)
+            if query == 0:
+                bank.promote(2, epoch=2)
+    assert [bank.leader.answers[query] != (0, "replica_busy") for query in (0, 1)] == expected

@@ -1,0 +1,66 @@
+"""If a program is missing, the test that needs it is skipped with a reason, or the program is installed in CI.
+
+Input: a search path that belongs to the test, with a fake `apt-get` that records its arguments.
+"""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from support.processes.needs import need
+
+from e2e.cluster import ClusterError, requirements
+
+PROGRAM = "sequencer-no-such-program"
+
+
+@pytest.fixture
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the directory of the search path; it has links to the tools of the shell."""
+    for tool in ("chmod", "touch"):
+        (tmp_path / tool).symlink_to(str(shutil.which(tool)))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("CI", raising=False)
+    return tmp_path
+
+
+def write_apt(folder: Path, last: str) -> None:
+    """Write an `apt-get` that records its arguments, and runs a command on `install`."""
+    apt = folder / "apt-get"
+    apt.write_text(
+        f'#!/bin/sh\necho "$@" >> {folder}/said\nif [ "$1" = install ]; then {last}; fi\n', encoding="utf-8"
+    )
+    apt.chmod(0o755)
+
+
+def test_one_that_is_missing_skips_the_test_and_says_what_to_install(folder: Path) -> None:
+    write_apt(folder, "true")
+    with pytest.raises(pytest.skip.Exception, match=f"{PROGRAM} is missing: `apt-get install its-package`"):
+        need(PROGRAM, package="its-package")
+    assert not (folder / "said").exists()
+
+
+def test_any_of_its_names_will_do(folder: Path) -> None:
+    assert need(PROGRAM, "touch", package="its-package") == str(folder / "touch")
+
+
+def test_in_continuous_integration_it_is_installed(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CI", "true")
+    write_apt(folder, f"touch {folder}/{PROGRAM}; chmod +x {folder}/{PROGRAM}")
+    if not requirements.is_root():
+        with pytest.raises(ClusterError, match="its-package"):
+            need(PROGRAM, package="its-package")
+        return
+    assert need(PROGRAM, package="its-package") == str(folder / PROGRAM)
+    said = (folder / "said").read_text(encoding="utf-8").splitlines()
+    assert said[0].startswith("update")
+    assert said[1].endswith("its-package")
+
+
+def test_one_that_cannot_be_installed_there_fails_the_test(
+    folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CI", "true")
+    write_apt(folder, "exit 100")
+    with pytest.raises(ClusterError, match="its-package"):
+        need(PROGRAM, package="its-package")
