@@ -8,7 +8,7 @@ from e2e.cluster.cache import REPOSITORY, cache_root, key_of, locked, mark_used
 from e2e.cluster.errors import ClusterError
 from e2e.cluster.programs import go_build, go_environment
 
-SOURCE = REPOSITORY / "tests" / "process" / "s3server"
+SOURCE = REPOSITORY / "tests/support/processes/s3server"
 
 
 def build_s3_program() -> Path:

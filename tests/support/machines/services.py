@@ -1,4 +1,4 @@
-"""State machines for real service processes in tests. The command line names one as `support.machines.services:Echo`."""
+"""State machines for real service processes. The command line names one as `support.machines.services:Echo`."""
 
 import os
 import time

@@ -1,6 +1,6 @@
 """Test environment for `kubectl sequencer`: the real plugin process, a small `kubectl`, and an API server in memory.
 
-See `fake_kubectl` and `fake_kubernetes`. The resources are those of the namespace `trading`.
+See `support.fakes.kubectl` and `support.fakes.kubernetes_api`. The resources are those of the namespace `trading`.
 """
 
 import asyncio
