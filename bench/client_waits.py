@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from bench.compare.host_profile import Span, cpu_profile, host_pauses, without
+from bench.host_profile import Span, cpu_profile, host_pauses, without
 from e2e.bring_up import bring_up
 from e2e.cluster import choose_provider, programs, until
 from e2e.exchange import GATEWAY, NAMESPACE, READY_S, Exchange, Trading

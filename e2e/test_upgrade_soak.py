@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
-from bench.compare.client_waits import Events
+from bench.client_waits import Events
 from sequencer.errors import FailedError, RefusedError
 from support.processes.cluster import show
 from support.processes.load import Load

@@ -199,7 +199,7 @@ class Order(msgspec.Struct, frozen=True):
 
 @message(schema=404)
 class LongerOrder(msgspec.Struct, frozen=True):
-    __module__ = "service_bank"  # one module may have only one class for a schema
+    __module__ = "support.machines.bank"  # one module may have only one class for a schema
     text: str
     cents: int
     currency: str

@@ -1,7 +1,7 @@
 """Subtracting the pauses of a host from a wait."""
 
 import pytest
-from bench.compare.host_profile import Span, without
+from bench.host_profile import Span, without
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from sequencer.cli.output import print_text
 from sequencer.errors import FailedError
 
 EXAMPLE = "ledger"
-_TEMPLATE = Path(__file__).with_name("template")
+_TEMPLATE = Path(__file__).parents[1] / "local/template"
 _TAKEN = {*sys.stdlib_module_names, *keyword.kwlist, "sequencer", "msgspec", "pytest", "conftest", "pay"}
 
 
