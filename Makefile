@@ -55,6 +55,9 @@ QUICK_PROCESS_TESTS := $(addprefix tests/process/,node/test_durability.py servic
 # Options of the chaos suite, such as CHAOS='--seed 7'.
 CHAOS ?=
 
+# Name and options of a benchmark, such as BENCH='compare --quick'.
+BENCH ?= compare
+
 # Word in the names of the end-to-end tests to run; all tests by default.
 K ?=
 
@@ -146,9 +149,9 @@ sim-teeth: sim-mutations  ## Old name of sim-mutations.
 bench-core: setup  ## Measure appends by core and storage in one thread, and the recovery scan.
 	$(CARGO) bench --locked -p sequencer-runtime --bench core
 
-bench: setup  ## Run the benchmarks of this project, and of other systems if they are available; writes docs/reference/benchmarks.md.
+bench: setup  ## Measure this project beside others, and write docs/reference/benchmarks.md. BENCH=answers repeats the table of the README; BENCH=--help lists all.
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
-	$(BIN)/python bench/compare.py $(BENCH)
+	$(BIN)/python -m bench $(BENCH)
 
 soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes.
 	$(CARGO) run $(SIMULATOR) -- run --seeds $(SOAK_SEEDS)
@@ -161,7 +164,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	for seed in $(SOAK_EXCHANGES); do \
 		PYTHONPATH=examples/exchange $(BIN)/python -m exchange.run --orders 200000 --rate 4000 --kills 8 --seed "$$seed" || exit 1; done
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/exchange/test_gateway.py
-	PYTHONPATH=.:tests $(BIN)/python bench/backup.py transfer --mib 2048
+	$(BIN)/python -m bench backup transfer --mib 2048
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
 	"$(MAKE)" released-builds
 	$(BIN)/pytest -n 2 --dist loadfile -m soak tests/released

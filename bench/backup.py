@@ -7,7 +7,7 @@ The store is an S3 server on this machine. Each measurement prints one line of J
   whole cluster is restored.
 - `replica`: a replica without state starts behind a long log, from the newest stored snapshot.
 
-Usage: PYTHONPATH=.:tests bench_backup.py [transfer] [copy] [replica] [--mib N] [--rate MB/s]
+Usage: python -m bench backup [transfer] [copy] [replica] [--mib N] [--rate MB/s]
 """
 
 import argparse

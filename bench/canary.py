@@ -4,7 +4,7 @@ A cluster, two replicas of a service, two of its next version and a client run o
 requests at a fixed rate. Windows without and with the canaries alternate. A gap is the longest time without an answer;
 that of the promotion is compared with windows of the same length. The output is one line of JSON.
 
-Usage: bench_canary.py [--mib N] [--rate N] [--seconds N] [--turns N]
+Usage: python -m bench canary [--mib N] [--rate N] [--seconds N] [--turns N]
 """
 
 import argparse
@@ -25,7 +25,7 @@ CANARIES = (3, 4)
 
 def start_canaries(dev: Dev) -> "list[subprocess.Popen[str]]":
     """Start the replicas of the next version, and wait until they compare."""
-    options = ("--version", "2", "--previous", "1=bench_large_state:Large")
+    options = ("--version", "2", "--previous", "1=bench.large_state:Large")
     started = [start_replica(dev, number, *options) for number in CANARIES]
     for number in CANARIES:
         path = dev.directory / "services" / f"{NAME}-2-{number}" / REPORT

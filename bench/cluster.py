@@ -3,7 +3,7 @@
 Each measurement runs `sequencer dev`, with `sequencer bench` as its load. A gap is the longest time without a returned
 message. The output is one line of JSON per measurement.
 
-Usage: bench_cluster.py [gaps] [readers] [memory] [--seconds N] [--rounds N]
+Usage: python -m bench cluster [gaps] [readers] [memory] [--seconds N] [--rounds N]
 """
 
 import argparse

@@ -3,7 +3,7 @@
 The systems take turns in each round of a load, so that all see the host in the same state. Only ratios within one run
 are meaningful.
 
-Usage: bench.py [--quick] [--idle yield|wait] [--also PEER]... [--peers DIRECTORY] [--out DIRECTORY]
+Usage: python -m bench compare [--quick] [--idle yield|wait] [--also PEER]... [--out DIRECTORY]
 """
 
 import argparse
@@ -22,7 +22,7 @@ from sequencer.cli.bench import cpu_s
 from bench.cluster import children
 from bench.page import ROOT, SIZE, Figures, Runs, plot, render
 
-PEERS = ROOT.parent / "shared" / "peers"
+PEERS = [sys.executable, "-m", "bench.peers"]
 SEQUENCER = ROOT / ".venv" / "bin" / "sequencer"
 RUN_TIMEOUT_S = 180
 SAMPLE_EVERY_S = 0.1
@@ -44,6 +44,10 @@ class Load:
     others: tuple[str, ...] = ()
     is_synced: bool = False
 
+    def options(self, size: int, seconds: float) -> list[str]:
+        """Return the options for this load, which all systems share."""
+        return [f"--size={size}", f"--rate={self.rate}", f"--window={self.window}", f"--seconds={seconds}"]
+
 
 LOADS = (
     Load("window 1000", 0, 1000, (FRAMED, "aeron", TCP, *SERVICES)),
@@ -61,28 +65,22 @@ def main() -> int:
     parser.add_argument(
         "--also", action="append", default=[], metavar="PEER", help="another peer, such as nats"
     )
-    parser.add_argument("--peers", type=Path, default=PEERS, help="directory with the harness of the peers")
     parser.add_argument(
         "--out", type=Path, default=ROOT / "docs" / "reference", help="directory for page and plot"
     )
     arguments = parser.parse_args()
     seconds, rounds = (1.0, 1) if arguments.quick else (3.0, 5)
-    peers = prepared(arguments.peers, ["limit", "aeron", *arguments.also])
+    peers = [peer for peer in ("limit", "aeron", *arguments.also) if prepare(peer)]
     runs: Runs = {}
     for load in LOADS:
         for system in rounds * list(dict.fromkeys(["sequencer", "limit", *load.others, *arguments.also])):
             if (peer := system.partition(",")[0]) in peers:
-                command = theirs(arguments.peers, peer, load, arguments.idle)
+                command = theirs(peer, load, arguments.idle)
             elif system in ("sequencer", TCP, *SERVICES):
                 command = ours(system, load, arguments.idle)
             else:
                 continue
-            command += [
-                f"--size={SIZE + FRAME_HEADER_BYTES * (system == FRAMED)}",
-                f"--rate={load.rate}",
-                f"--window={load.window}",
-                f"--seconds={seconds}",
-            ]
+            command += load.options(SIZE + FRAME_HEADER_BYTES * (system == FRAMED), seconds)
             figures = run(command, tcp_only=system == TCP)
             runs.setdefault(load.name, {}).setdefault(system, []).append(figures)
             print(json.dumps(figures | {"peer": system, "load": load.name}), flush=True)
@@ -96,43 +94,36 @@ def main() -> int:
     return 1 if failed else 0
 
 
-def prepared(harness: Path, wanted: list[str]) -> tuple[str, ...]:
-    """Build the peers that can be built here, and return their names."""
-    if not (harness / "peers").exists():
-        print(f"No peers in {harness}: measuring only this project.", flush=True)
-        return ()
-    built = []
-    for peer in wanted:
-        outcome = subprocess.run(
-            [harness / "peers", "prepare", peer], capture_output=True, text=True, check=False
+def prepare(peer: str) -> bool:
+    """Build a peer, and return whether that has worked; if not, print the reason."""
+    outcome = subprocess.run([*PEERS, "prepare", peer], capture_output=True, text=True, check=False)
+    if outcome.returncode:
+        reason = outcome.stderr.strip()[-300:]
+        print(
+            f"{peer} cannot be built here (see bench/peers/README.md): {reason}", file=sys.stderr, flush=True
         )
-        if outcome.returncode == 0:
-            built.append(peer)
-        else:
-            print(f"skipping {peer}, which cannot be built here: {outcome.stderr.strip()[-300:]}", flush=True)
-    return tuple(built)
+    return outcome.returncode == 0
 
 
 def others(*, quick: bool) -> Iterator[Figures]:
     """Yield measurements of this project alone: gaps, readers, recovery, and the Python client."""
-    scripts = Path(__file__).parent
     rounds, messages = ("1", "200000") if quick else ("5", "2000000")
     for name, *options in (
-        ("bench_cluster.py", "gaps", "--rounds", rounds),
-        ("bench_cluster.py", "readers", "--rounds", rounds),
-        ("bench_recovery.py", "--rounds", rounds),
-        ("bench_python_client.py", "--messages", messages),
-        ("bench_python_client.py", "--messages", messages, "--blocking"),
+        ("cluster", "gaps", "--rounds", rounds),
+        ("cluster", "readers", "--rounds", rounds),
+        ("recovery", "--rounds", rounds),
+        ("python_client", "--messages", messages),
+        ("python_client", "--messages", messages, "--blocking"),
     ):
-        command = [sys.executable, str(scripts / name), *options]
+        command = [sys.executable, "-m", f"bench.{name}", *options]
         outcome = subprocess.run(command, capture_output=True, text=True, timeout=RUN_TIMEOUT_S, check=False)
         if outcome.returncode:
             raise SystemExit(f"{name} failed:\n{outcome.stderr[-2000:]}")
         for line in outcome.stdout.splitlines():
             figures: Figures = json.loads(line)
             if "what" not in figures:
-                twin = "blocking" if "--blocking" in options else "asyncio"
-                figures["what"] = f"Python client ({twin}), publish_many, window 8192, acknowledged messages"
+                api = "blocking" if "--blocking" in options else "asyncio"
+                figures["what"] = f"Python client ({api}), publish_many, window 8192, acknowledged messages"
             print(line, flush=True)
             yield figures
 
@@ -144,10 +135,10 @@ def ours(system: str, load: Load, idle: str) -> list[str]:
     return [str(SEQUENCER), "bench", *flags, "--warmup=0.5", "--output=json"]
 
 
-def theirs(harness: Path, peer: str, load: Load, idle: str) -> list[str]:
+def theirs(peer: str, load: Load, idle: str) -> list[str]:
     """Return the command that measures a peer."""
     flags = [f"--idle={IDLES[idle][peer]}"] if peer in IDLES[idle] else []
-    return [str(harness / "peers"), "run", peer, *flags, *(["--sync"] if load.is_synced else [])]
+    return [*PEERS, "run", peer, *flags, *(["--sync"] if load.is_synced else [])]
 
 
 def run(command: list[str], *, tcp_only: bool) -> Figures:

@@ -5,7 +5,7 @@ kernel applies a batch of inputs, returns their outputs, and reads these outputs
 message stands for two frames. `apply_per_s` measures only the first step. Results from different hosts, or from the
 same host at different times, are not comparable.
 
-Usage: bench_kernel.py [--messages N] [--size BYTES] [--batch N] [--rounds N] [--profile]
+Usage: python -m bench kernel [--messages N] [--size BYTES] [--batch N] [--rounds N] [--profile]
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Measures the overhead of Kubernetes and the operator, for docs/internals/performance.md: `python -m bench.kubernetes_overhead`.
+"""Measures the overhead of Kubernetes and the operator.
 
 The output is one line of JSON per measurement. The cluster is created like that of the tests, and removed afterwards
 unless it was already running. The measurements are:

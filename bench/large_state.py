@@ -4,7 +4,7 @@ A cluster, its replicas and a client run on this machine. The client sends reque
 while, and then until every replica has written the snapshot of a marker. A gap is the longest time without an answer.
 The output is one line of JSON.
 
-Usage: bench_large_state.py [--mib N] [--replicas N] [--rate N] [--seconds N]
+Usage: python -m bench large_state [--mib N] [--replicas N] [--rate N] [--seconds N]
 """
 
 import argparse
@@ -144,9 +144,9 @@ class Asker:
 
 def start_replica(dev: Dev, number: int, *options: str) -> "subprocess.Popen[str]":
     """Start a replica. It stops when its standard input is closed."""
-    command = [*CLI, "service", "bench_large_state:Large", "--dir", str(dev.directory), "--name", NAME]
+    command = [*CLI, "service", "bench.large_state:Large", "--dir", str(dev.directory), "--name", NAME]
     command += ["--replica", str(number), "--client-schema", "3001", "--client-schema", "3002"]
-    environment = os.environ | {"PYTHONPATH": str(Path(__file__).parent)}
+    environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[1])}
     with (dev.directory / f"{NAME}-{number}.log").open("a", encoding="utf-8") as log:
         return subprocess.Popen(
             [*command, "--stop-with-stdin", *options],

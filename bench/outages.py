@@ -1,6 +1,6 @@
 """Measures how fast a cluster elects a leader after a network outage.
 
-    python -m bench.outages [--seconds 10 30 60] [--times 20] [--clusters 4]
+Usage: python -m bench outages [--seconds 10 30 60] [--times 20] [--clusters 4]
 
 All members are disconnected, without any notification, and reconnected after some seconds. The measured time ends when
 a member leads and has committed a new frame. It is read from the members' counter files, which costs them no CPU time.

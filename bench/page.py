@@ -1,4 +1,4 @@
-"""Renders the results of bench.py as a page and a plot."""
+"""Renders the results of `bench.compare` as a page and a plot."""
 
 import json
 import subprocess
@@ -22,20 +22,14 @@ COLUMNS = {
     "p999": "p99.9 us",
     CPU: "leader's CPU ns/message",
 }
-HEADLINES: tuple[tuple[str, str, str, dict[str, float]], ...] = (
-    ("window 1000", "sequencer", RATE, {"limit": 0.8}),
-    ("window 1000, synced", "sequencer", RATE, {"limit": 1.2}),
-    ("window 1000", "echo-python", RATE, {"aeron": 2}),
-    ("window 1000", "echo-native", RATE, {"aeron": 4}),
-    ("window 1000", "sequencer", CPU, {"limit": 1.25}),
-    ("window 1000", "sequencer", "p99", {"limit": 1.3}),
-    *(
-        (load, "sequencer", mark, {"limit": 1.3})
-        for load in ("20,000/s", "window 1")
-        for mark in ("p50", "p99")
-    ),
+HEADLINES = (
+    ("window 1000", RATE),
+    ("window 1000, synced", RATE),
+    ("window 1000", CPU),
+    ("window 1000", "p99"),
+    *((load, mark) for load in ("20,000/s", "window 1") for mark in ("p50", "p99")),
 )
-"""Load, system, figure, and its target as a ratio to the comparable peer: at least for rates, at most for times."""
+"""Loads and figures for which the page compares the log alone with `limit`."""
 COLORS = {"sequencer": "#1f6feb", "limit": "#57606a", "limit, whole frames": "#afb8c1", "aeron": "#bc4c00"}
 INTRODUCTION = """\
 # Benchmarks
@@ -55,7 +49,8 @@ and `--idle {idle}`. Figures are medians of {rounds} interleaved runs of {second
 - `sequencer` is the log alone, without a service, so it compares with `limit`. `echo-python` and `echo-native` answer
   each message with a second frame in the log, so they compare with `aeron`, whose figures include its service.
 
-{host}. [performance.md](../internals/performance.md) explains the gaps. Ratios in **bold** miss their target.
+{host}. [performance.md](../internals/performance.md) explains the gaps.
+Its comparison with Aeron, which the README repeats, uses our default `--idle wait`, and so has other figures.
 """
 
 
@@ -63,7 +58,7 @@ def render(runs: Runs, events: list[Figures]) -> str:
     """Render the page."""
     first = runs["window 1000"]["sequencer"]
     lines = [INTRODUCTION.format_map(first[0] | {"rounds": len(first), "host": _host()})]
-    lines += _table(["measure", "result", "ratio to `limit`", "ratio to `aeron`"], _headlines(runs))
+    lines += table(["measure", "`sequencer` relative to `limit`"], _headlines(runs))
     lines += ["![Throughput and round trips](benchmarks.png)", ""]
     for load, systems in runs.items():
         rows = [
@@ -73,9 +68,9 @@ def render(runs: Runs, events: list[Figures]) -> str:
             ]
             for system, found in systems.items()
         ]
-        lines += [f"## {load}", "", *_table(["", *COLUMNS.values()], rows)]
+        lines += [f"## {load}", "", *table(["", *COLUMNS.values()], rows)]
     lines += ["## This project only", ""]
-    return "\n".join(lines + _table(["measurement", "result"], ([one["what"], _said(one)] for one in events)))
+    return "\n".join(lines + table(["measurement", "result"], ([one["what"], _said(one)] for one in events)))
 
 
 def plot(runs: Runs, path: Path) -> None:
@@ -87,13 +82,13 @@ def plot(runs: Runs, path: Path) -> None:
 
     figure, (rates, trips) = pyplot.subplots(1, 2, figsize=(11, 3.8), constrained_layout=True)
     for system, found in reversed(runs["window 1000"].items()):
-        millions = [value / 1e6 for value in _values(found, RATE)]
+        millions = [value / 1e6 for value in values(found, RATE)]
         rates.barh(system, median(millions), color=COLORS.get(system, "#8cb4f5"))
         rates.plot(millions, [system] * len(millions), "k.")
     rates.set(title="window 1000: median and single runs", xlabel="million messages per second")
     marks = {"p50": "p50", "p90": "p90", "p99": "p99", "p99.9": "p999"}
     for system, found in runs["20,000/s"].items():
-        times = [median(_values(found, key)) for key in marks.values()]
+        times = [median(values(found, key)) for key in marks.values()]
         trips.plot(list(marks), times, marker="o", label=system, color=COLORS.get(system, "#8cb4f5"))
     trips.set(title="20,000/s", ylabel="round trip, microseconds", yscale="log")
     trips.legend()
@@ -102,30 +97,26 @@ def plot(runs: Runs, path: Path) -> None:
 
 
 def _headlines(runs: Runs) -> Iterator[list[str]]:
-    for load, system, key, targets in HEADLINES:
-        own = median(_values(runs[load][system], key))
-        row = [f"{load}{'' if system == 'sequencer' else f', {system}'}: {COLUMNS[key]}", f"{own:,.0f}"]
-        for peer in ("limit", "aeron"):
-            theirs = _values(runs[load].get(peer, []), key) if peer in targets else []
-            row.append(_ratio(own / median(theirs), targets[peer], is_minimum=key == RATE) if theirs else "")
-        yield row
+    for load, key in HEADLINES:
+        if limit := values(runs[load].get("limit", []), key):
+            yield [
+                f"{load}: {COLUMNS[key]}",
+                f"{median(values(runs[load]['sequencer'], key)) / median(limit):.2f}",
+            ]
 
 
-def _ratio(ratio: float, target: float, *, is_minimum: bool) -> str:
-    mark = "" if (ratio >= target if is_minimum else ratio <= target) else "**"
-    return f"{mark}{ratio:.2f}{mark} (target {target:g})"
-
-
-def _values(found: list[Figures], key: str) -> list[float]:
+def values(found: list[Figures], key: str) -> list[float]:
+    """Return one figure of all runs that have it."""
     return [value for one in found if (value := (one | one["rtt_us"]).get(key)) is not None]
 
 
 def _range(found: list[Figures], key: str) -> str:
-    values = _values(found, key)
-    return f"{median(values):,.0f} ({min(values):,.0f} to {max(values):,.0f})" if values else ""
+    seen = values(found, key)
+    return f"{median(seen):,.0f} ({min(seen):,.0f} to {max(seen):,.0f})" if seen else ""
 
 
-def _table(head: list[str], rows: Iterable[list[str]]) -> list[str]:
+def table(head: list[str], rows: Iterable[list[str]]) -> list[str]:
+    """Return the lines of a table in Markdown."""
     rule = ["---", *["---:"] * (len(head) - 1)]
     return [*(f"| {' | '.join(row)} |" for row in (head, rule, *rows)), ""]
 

@@ -3,7 +3,7 @@
 A message counts when it is acknowledged. Results from different hosts, or from the same host at different times, are
 not comparable.
 
-Usage: bench_python_client.py [--messages N] [--size BYTES] [--window N] [--blocking] [--profile]
+Usage: python -m bench python_client [--messages N] [--size BYTES] [--window N] [--blocking] [--profile]
 """
 
 import argparse

@@ -2,7 +2,7 @@
 
 The output is one line of JSON per measurement. Each message has an answer, so it is two frames of the log.
 
-Usage: bench_recovery.py [--rounds N]
+Usage: python -m bench recovery [--rounds N]
 """
 
 import argparse

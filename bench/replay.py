@@ -4,7 +4,8 @@ The log must come from a node that has run a service, for example from `sequence
 `.sequencer/node-1`. The verification of the log (the survey) is measured separately: it is native code, and reads every
 byte. Results from different hosts, or from the same host at different times, are not comparable.
 
-Usage: bench_replay.py MODULE:CLASS... --log DIR --service NAME [--version N] [--rounds N] [--digests] [--profile]
+Usage: python -m bench replay MODULE:CLASS... --log DIR --service NAME [--version N] [--rounds N] [--digests]
+    [--profile]
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """Measures the start time of a node with a short and with a long log.
 
-    PYTHONPATH=.:tests python -m bench.start_times [--segments 20 2000] [--rounds 4]
+Usage: python -m bench start_times [--segments 20 2000] [--rounds 4]
 
 A node of a running cluster is stopped, or killed in every other round, and its files are removed from the page cache.
 The measured time ends when `/readyz` reports that the node has caught up; most of it is the start of the Python

@@ -1,6 +1,6 @@
 """Measures the cost of TLS in interleaved runs of `sequencer bench`, and prints a table. All connections use TCP.
 
-Usage: bench_tls.py [ROUNDS]
+Usage: python -m bench tls [ROUNDS]
 """
 
 import json
