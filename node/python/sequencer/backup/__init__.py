@@ -1,7 +1,7 @@
 """Backups in object stores: names and formats of what is stored, and the rules for writing and reading it.
 
-`sequencer.service` stores snapshots here and starts replicas from them. `sequencer.archiving` stores the log.
-`sequencer.object_store` does the transfers.
+Administrators use `BackupStores`. `sequencer.service` stores snapshots here and starts replicas from them,
+`sequencer.archiving` stores the log, and `sequencer.object_store` does the transfers.
 """
 
 from sequencer.backup._archived_log import ArchivedLog
@@ -28,24 +28,33 @@ from sequencer.backup._replacement import forget_replacement, replacement_of
 from sequencer.backup._restorable import RestorableRange, StoredCluster
 from sequencer.backup._restoring import Restored, only_cluster, restore_cluster
 from sequencer.backup._snapshots import SnapshotFacts, SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.backup._stores import BackupStores, DeletedSnapshot, FetchedBackup, StoredRange
 from sequencer.backup._summary import Summary, summarize
+from sequencer.backup._verification import LogCheck, SnapshotCopy, Verification
 
 __all__ = [
     "ArchivedLog",
+    "BackupStores",
     "CoreStates",
+    "DeletedSnapshot",
+    "FetchedBackup",
     "FetchedLog",
     "LogArchive",
+    "LogCheck",
     "LogPart",
     "LogPiece",
     "LogPoint",
     "Origin",
     "RestorableRange",
     "Restored",
+    "SnapshotCopy",
     "SnapshotFacts",
     "SnapshotStore",
     "StoredCluster",
+    "StoredRange",
     "StoredSnapshot",
     "Summary",
+    "Verification",
     "chain_from",
     "core_state_at",
     "fetch_log",

@@ -1,0 +1,201 @@
+"""What an administrator does with the stores of a backup. None of it needs a running cluster."""
+
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+import msgspec
+
+from sequencer.backup._core_log import OnProgress, no_progress
+from sequencer.backup._fetching import fetch_log, fetch_snapshots
+from sequencer.backup._log_archive import LogArchive, log_archives, unbroken_runs
+from sequencer.backup._restoring import only_cluster
+from sequencer.backup._snapshots import SnapshotStore, snapshot_stores
+from sequencer.backup._summary import Summary, summarize
+from sequencer.backup._verification import (
+    LogCheck,
+    SnapshotCopy,
+    Verification,
+    snapshot_copy,
+    verify_log,
+    verify_logs,
+    verify_snapshots,
+)
+from sequencer.errors import ConfigError, FailedError
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position, service_id
+
+
+class StoredRange(msgspec.Struct, frozen=True, kw_only=True):
+    """Log without a gap that one store has of one cluster, from `start` up to `end`."""
+
+    cluster: str
+    start: int = msgspec.field(name="from")
+    end: int = msgspec.field(name="to")
+    store: str
+
+
+class DeletedSnapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """Result of `BackupStores.delete_snapshot`.
+
+    Attributes:
+        stores: URLs of the stores from which it was deleted.
+        kept: URLs of the stores whose copy is intact, and stays.
+    """
+
+    name: str
+    position: int
+    stores: tuple[str, ...]
+    kept: tuple[str, ...]
+
+
+class FetchedBackup(msgspec.Struct, frozen=True, kw_only=True):
+    """Result of `BackupStores.fetch`.
+
+    Attributes:
+        start: First position in the directory.
+        end: End of the log in the directory.
+        snapshots: Position of the fetched snapshot, by the name of its service.
+        oldest: First position in the stores. If it is below `start`, a gap lies between them.
+    """
+
+    cluster: str
+    start: int
+    end: int
+    snapshots: dict[str, Position]
+    oldest: int
+
+
+class BackupStores:
+    """The object stores of a backup.
+
+    A `cluster` argument is a UUID, and a `service` is the name or id of a service or gateway group. All methods raise
+    `UnavailableError` or `NotAuthorizedError` if a store does not answer.
+
+    Args:
+        urls: URLs of the stores.
+
+    Attributes:
+        stores: The opened stores, in the order of `urls`.
+
+    Raises:
+        ConfigError: There is no URL, or one is invalid, or names a directory that does not exist.
+    """
+
+    def __init__(self, urls: Sequence[str]) -> None:
+        if not urls:
+            raise ConfigError("No object store is given: use --store.", path="store")
+        self.urls = tuple(urls)
+        self.stores = [ObjectStore(url, must_exist=True) for url in urls]
+
+    def __str__(self) -> str:
+        return ", ".join(str(store.location) for store in self.stores)
+
+    def status(self, cluster: str | None = None) -> list[Summary]:
+        """Return the points that can be restored, for each store and cluster, as far as the listings show it."""
+        return [summarize(archive) for archive in self._archives(cluster)]
+
+    def ranges(self, cluster: str | None = None) -> list[StoredRange]:
+        """Return the stored ranges of the log, whether they can be restored or not."""
+        return [
+            StoredRange(
+                cluster=one.cluster, start=run[0].first, end=run[-1].end, store=str(one.store.location)
+            )
+            for one in self._archives(cluster)
+            for run in unbroken_runs(one.parts())
+        ]
+
+    def snapshots(self, service: str | None = None, *, cluster: str | None = None) -> list[SnapshotCopy]:
+        """Return the stored snapshots, newest first for each service. Only their manifests are read."""
+        return [
+            snapshot_copy(one, found) for one in self._folders(service, cluster) for found in one.newest()
+        ]
+
+    def verify(
+        self,
+        service: str | None = None,
+        *,
+        cluster: str | None = None,
+        ignored: Collection[str] = (),
+        on_snapshots: OnProgress = no_progress,
+        on_log: OnProgress = no_progress,
+    ) -> Verification:
+        """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
+
+        Args:
+            service: Read only the snapshots of this service, and no log.
+            ignored: Services and gateway groups that need not be restorable.
+            on_snapshots: Called with the bytes of snapshots that were read, and with all their bytes.
+            on_log: The same for each log.
+        """
+        snapshots = verify_snapshots(self._folders(service, cluster), on_snapshots)
+        logs = [
+            check
+            for store in (self.stores if service is None else ())
+            for check in verify_logs(store, cluster, ignored, on_log)
+        ]
+        used = {one.store for one in snapshots} | {one.store for one in logs}
+        empty = [url for store in self.stores if (url := str(store.location)) not in used]
+        return Verification(snapshots=tuple(snapshots), logs=tuple(logs), empty_stores=tuple(empty))
+
+    def verify_logs(self, cluster: str | None = None) -> list[LogCheck]:
+        """Check each stored log like `verify`, but read only those snapshots that a restore needs."""
+        return [verify_log(archive, (), no_progress) for archive in self._archives(cluster)]
+
+    def delete_snapshot(self, service: str, position: int, *, cluster: str | None = None) -> DeletedSnapshot:
+        """Delete one snapshot from all stores. If some of its copies are damaged, delete only those.
+
+        Raises:
+            FailedError: No store has this snapshot.
+        """
+        at = Position(position)
+        copies = [one for one in self._folders(service, cluster) if one.is_stored_at(at)]
+        # The intact copy may be the only state of the service behind a gap in the log.
+        doomed = [one for one in copies if len(copies) > 1 and one.is_damaged_at(at)] or copies
+        deleted = tuple(str(one.store.location) for one in doomed if one.delete_at(at))
+        if not deleted:
+            raise FailedError(
+                f"No store has a snapshot of {service} at {position}. See `sequencer backup list {service}`."
+            )
+        kept = tuple(str(one.store.location) for one in copies if one not in doomed)
+        return DeletedSnapshot(name=service, position=position, stores=deleted, kept=kept)
+
+    def fetch(
+        self,
+        into: Path,
+        *,
+        cluster: str | None = None,
+        with_snapshots: bool = False,
+        on_progress: OnProgress = no_progress,
+    ) -> FetchedBackup:
+        """Write the newest log without a gap to a directory, in the format of a node's data.
+
+        Args:
+            cluster: May be None if the stores contain only one.
+            with_snapshots: Also write the newest snapshot of each service, to `services/NAME` in the directory.
+            on_progress: Called with the bytes of log that were written, and with all bytes.
+
+        Raises:
+            ConfigError: The stores have no log of this cluster, or the directory contains snapshots already.
+            StorageError: The directory contains a log already, or cannot be written.
+            CorruptionError: No store has an intact copy of a part.
+        """
+        if with_snapshots and (into / "services").exists():
+            raise ConfigError(f"{into / 'services'} exists already. Choose another directory.", path="--into")
+        cluster = cluster or only_cluster(self.stores)
+        start, end = fetch_log(self.stores, cluster, into, on_progress)
+        snapshots = fetch_snapshots(self.stores, cluster, into / "services") if with_snapshots else {}
+        archives = (LogArchive(store, cluster=cluster) for store in self.stores)
+        oldest = min(part.first for archive in archives for part in archive.own_parts()[:1])
+        return FetchedBackup(cluster=cluster, start=start, end=end, snapshots=snapshots, oldest=oldest)
+
+    def _archives(self, cluster: str | None) -> list[LogArchive]:
+        return [one for store in self.stores for one in log_archives(store) if cluster in {None, one.cluster}]
+
+    def _folders(self, service: str | None, cluster: str | None) -> list[SnapshotStore]:
+        """Select by id, because a damaged manifest has no name."""
+        return [
+            one
+            for store in self.stores
+            for one in snapshot_stores(store, cluster=cluster)
+            if service is None or one.service == service_id(service) or str(one.service) == service
+        ]

@@ -1,0 +1,139 @@
+"""Reads everything that a store has, and reports what is damaged or cannot be restored."""
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+import msgspec
+
+from sequencer.backup._core_log import OnProgress
+from sequencer.backup._core_states import CoreStates
+from sequencer.backup._log_archive import LogArchive, log_archives
+from sequencer.backup._points import LogPoint
+from sequencer.backup._restorable import StoredCluster
+from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError, UnsupportedError
+from sequencer.object_store import ObjectStore
+
+_SHOWN_MAX: Final = 10
+"""Errors that are reported for one log. A missing key makes every part fail."""
+
+
+class SnapshotCopy(msgspec.Struct, frozen=True, kw_only=True):
+    """One snapshot of a service or gateway group in one store.
+
+    Attributes:
+        store: URL of the store.
+        snapshot: What its manifest says; None if the manifest cannot be read.
+        error: Why it cannot be used; None if no fault was found.
+    """
+
+    store: str
+    snapshot: StoredSnapshot | None
+    error: str | None = None
+
+
+class LogCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """Result of reading the log of one cluster in one store.
+
+    Attributes:
+        error: Why it is damaged, or cannot be restored to its end; None if it can.
+        warning: Evidence that the cluster had more log than the store has.
+    """
+
+    cluster: str
+    store: str
+    error: str | None
+    warning: str | None
+
+
+class Verification(msgspec.Struct, frozen=True, kw_only=True):
+    """Result of `BackupStores.verify`.
+
+    Attributes:
+        empty_stores: URLs of the stores in which there was nothing to check.
+    """
+
+    snapshots: tuple[SnapshotCopy, ...]
+    logs: tuple[LogCheck, ...]
+    empty_stores: tuple[str, ...]
+
+    @property
+    def is_intact(self) -> bool:
+        """Whether each store has a backup, and all checks have passed."""
+        errors = [one.error for one in self.snapshots] + [one.error for one in self.logs]
+        return not self.empty_stores and not any(errors)
+
+
+def snapshot_copy(folder: SnapshotStore, found: StoredSnapshot | SequencerError) -> SnapshotCopy:
+    """Describe an entry of a folder's listing."""
+    store = str(folder.store.location)
+    if isinstance(found, SequencerError):
+        return SnapshotCopy(store=store, snapshot=None, error=str(found))
+    return SnapshotCopy(store=store, snapshot=found)
+
+
+def verify_snapshots(folders: Sequence[SnapshotStore], on_progress: OnProgress) -> list[SnapshotCopy]:
+    """Read all snapshots in these folders, and compare them with their hashes."""
+    listed = [(folder, found) for folder in folders for found in folder.newest()]
+    whole = sum(found.bytes for _, found in listed if isinstance(found, StoredSnapshot))
+    copies, done = [], 0
+    for folder, found in listed:
+        copy = snapshot_copy(folder, found)
+        if isinstance(found, StoredSnapshot):
+            errors: list[str] = []
+            with _noting(errors):
+                folder.verify(found)
+            copy = msgspec.structs.replace(copy, error=_joined(errors))
+            done += found.bytes
+            on_progress(done, whole)
+        copies.append(copy)
+    return copies
+
+
+def verify_logs(
+    store: ObjectStore, cluster: str | None, ignored: Collection[str], on_progress: OnProgress
+) -> list[LogCheck]:
+    """Check the log of one cluster or of all, also of those that have nothing but snapshots in the store."""
+    clusters = {one.cluster for one in log_archives(store)} | {one.cluster for one in snapshot_stores(store)}
+    return [
+        verify_log(LogArchive(store, cluster=one), ignored, on_progress)
+        for one in sorted(clusters)
+        if cluster in {None, one}
+    ]
+
+
+def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnProgress) -> LogCheck:
+    """Make the checks of a restore of `latest`, and read all other parts and states of the core."""
+    errors: list[str] = []
+    warning = None
+    with _noting(errors):
+        stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
+        stored.state_at(LogPoint(), on_progress)
+        warning = stored.missing_end() or None
+    states, parts = CoreStates(archive.store, cluster=archive.cluster), archive.own_parts()
+    for state in states.all():
+        with _noting(errors):
+            states.load(state)
+    for part in parts:
+        with _noting(errors):
+            archive.fetch(part)
+        on_progress(part.end - parts[0].first, parts[-1].end - parts[0].first)
+    store = str(archive.store.location)
+    if errors:
+        errors[0] = f"The log of {archive.cluster} in {store}: {errors[0]}"
+    return LogCheck(cluster=archive.cluster, store=store, error=_joined(errors), warning=warning)
+
+
+@contextmanager
+def _noting(errors: list[str]) -> Iterator[None]:
+    """Note why something that is stored cannot be used. A store that does not answer ends the verification."""
+    try:
+        yield
+    except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
+        errors.append(str(error))
+
+
+def _joined(errors: list[str]) -> str | None:
+    more = [f"{len(errors) - _SHOWN_MAX} more errors follow."] if len(errors) > _SHOWN_MAX else []
+    return " ".join([*errors[:_SHOWN_MAX], *more]) or None
