@@ -1,0 +1,27 @@
+//! Tests of the core through its public interface. They form one program, because each program takes seconds to build and to link.
+//! Tests that change the whole process, such as its allocator, have programs of their own.
+
+#[path = "../kit/mod.rs"]
+mod kit;
+
+mod abandonment;
+mod admission;
+mod archived_state;
+mod claims;
+mod commit;
+mod config;
+mod elections;
+mod full_disk;
+mod ledger;
+mod log_repair;
+mod membership;
+mod outputs;
+mod random_network;
+mod reads;
+mod regressions;
+mod replication;
+mod retention;
+mod sessions;
+mod storage_failure;
+mod transfer;
+mod versions;

@@ -1,0 +1,89 @@
+//! Finalization of an upgrade, and checkpoints.
+//!
+//! In: clusters on a network that the test controls. Checked: refusals with their values, what outdated members receive, and the version of snapshots.
+
+use crate::kit::Cluster;
+use sequencer_core::{Outcome, Refusal, Request, Snapshot};
+use sequencer_wire::{ClusterVersion, NodeId};
+
+const OLD: ClusterVersion = ClusterVersion::FIRST;
+const NEW: ClusterVersion = ClusterVersion::NEWEST;
+
+/// Three voters of the new release, led by 1.
+fn upgraded() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    (1..=3).for_each(|id| announce(&mut cluster, id, NEW));
+    cluster.elect(1);
+    cluster.heartbeat(1);
+    cluster.settle();
+    cluster
+}
+
+fn announce(cluster: &mut Cluster, id: u32, version: ClusterVersion) {
+    cluster.nodes.iter_mut().for_each(|node| node.core.note_version(NodeId(id), version));
+}
+
+fn ask(cluster: &mut Cluster, request: Request<'_>) -> Result<Outcome, Refusal> {
+    let now = cluster.now;
+    cluster.node(1).core.request(&request, now).result
+}
+
+fn versions(cluster: &Cluster) -> Vec<ClusterVersion> {
+    cluster.nodes.iter().map(|node| node.core.ledger().version()).collect()
+}
+
+#[test]
+fn an_outdated_or_silent_member_prevents_the_finalization() {
+    let mut cluster = upgraded();
+    announce(&mut cluster, 3, OLD);
+    let outdated = Refusal::MemberOutdated { id: NodeId(3), supported: OLD, version: NEW };
+    assert_eq!(ask(&mut cluster, Request::Finalize(NEW)), Err(outdated));
+    announce(&mut cluster, 3, NEW);
+    cluster.crash(3);
+    for _ in 0..20 {
+        cluster.heartbeat(1);
+        cluster.settle();
+    }
+    assert_eq!(ask(&mut cluster, Request::Finalize(NEW)), Err(Refusal::MemberSilent { id: NodeId(3) }));
+    assert_eq!(versions(&cluster), [OLD; 3]);
+}
+
+#[test]
+fn a_member_that_is_downgraded_just_then_gets_no_log_until_it_is_upgraded() {
+    let mut cluster = upgraded();
+    ask(&mut cluster, Request::Finalize(NEW)).expect("all support it");
+    announce(&mut cluster, 3, OLD);
+    cluster.settle();
+    assert_eq!(versions(&cluster), [NEW, NEW, OLD]);
+    announce(&mut cluster, 3, NEW);
+    cluster.heartbeat(1);
+    cluster.settle();
+    assert_eq!(versions(&cluster), [NEW; 3]);
+    assert_eq!(ask(&mut cluster, Request::Finalize(NEW)), Ok(Outcome::AlreadyAdmitted { last: 2 }));
+}
+
+#[test]
+fn snapshots_keep_the_first_format_until_the_finalization() {
+    let mut cluster = upgraded();
+    for (request, version) in [(Request::Checkpoint, OLD), (Request::Finalize(NEW), NEW)] {
+        ask(&mut cluster, request).expect("it is admitted");
+        let (_, bytes) = cluster.node(1).core.encode_snapshot();
+        assert_eq!(bytes[8..10], [version.0, 0]);
+        assert_eq!(Snapshot::decode(&bytes).expect("it is intact").ledger.version(), version);
+    }
+}
+
+#[test]
+fn all_members_have_the_same_checkpoint_until_they_restart() {
+    let mut cluster = upgraded();
+    ask(&mut cluster, Request::Checkpoint).expect("it is admitted");
+    let end = cluster.status(1).end;
+    cluster.propose(1, 100);
+    cluster.settle();
+    let first = cluster.node(1).core.checkpoint().expect("the leader has it");
+    assert_eq!(first.end, end);
+    assert!(cluster.nodes.iter().all(|node| node.core.checkpoint() == Some(first)));
+    cluster.crash(2);
+    cluster.restart(2);
+    assert_eq!(cluster.node(2).core.checkpoint(), None);
+}

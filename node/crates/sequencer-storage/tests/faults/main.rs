@@ -1,9 +1,0 @@
-//! Faults that only the simulated disk can produce: full disks, failing operations, lost files, damaged records, and frames of newer versions.
-
-#[path = "../common/mod.rs"]
-mod common;
-mod disk_errors;
-mod kit;
-mod records;
-mod segments;
-mod snapshots;
