@@ -3,46 +3,16 @@
 //! Setup: a client with a session and a subscription over loopback, and a real node on threads of its own. Counted: allocations of the client's thread over
 //! many turns, which publish records, receive acknowledgements and read frames.
 
+#[path = "../../../testing/counting_allocator.rs"]
+mod counting_allocator;
 mod kit;
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::time::Duration;
 
+use counting_allocator::allocated;
 use kit::Cluster;
 use sequencer_client::{Client, Event, Record, SessionSettings, SubscribeAt};
 use sequencer_wire::Position;
-
-thread_local! {
-    // One counter for each thread, because the node allocates in others.
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-// SAFETY: every call goes to the system's allocator unchanged; the counter is a plain cell without a destructor, so
-// reaching it allocates nothing.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller keeps the contract of `alloc`.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller keeps the contract of `realloc`.
-        unsafe { System.realloc(pointer, layout, bytes) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller keeps the contract of `dealloc`.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static COUNTING: Counting = Counting;
 
 /// Publishes in bursts until this many more records are acknowledged; returns the size of the frames read, in bytes.
 fn run(client: &mut Client, records: u64) -> u64 {
@@ -65,13 +35,6 @@ fn run(client: &mut Client, records: u64) -> u64 {
 }
 
 #[test]
-fn the_counter_counts() {
-    let before = ALLOCATIONS.get();
-    drop(std::hint::black_box(Box::new(1)));
-    assert_eq!(ALLOCATIONS.get() - before, 1);
-}
-
-#[test]
 fn publishing_and_reading_allocate_nothing() {
     check(true);
     check(false);
@@ -90,9 +53,9 @@ fn check(tcp_only: bool) {
         tcp_only || kit::counter(&counters, "subscribers_local") == 1
     });
     run(&mut client, 5_000);
-    let before = ALLOCATIONS.get();
+    let before = allocated();
     let read = run(&mut client, 50_000);
-    let count = ALLOCATIONS.get() - before;
+    let count = allocated() - before;
     assert!(read > 1_000_000, "frames were read: {read} bytes");
     assert_eq!(count, 0);
 }

@@ -3,50 +3,20 @@
 //! In: a leader and two followers as bare cores, in the steady state. Checked: allocations of one round of propose, flush, append, sync and acknowledgement
 //! on both sides. The test carries out effects itself, because the kit allocates.
 
+#[path = "../../../testing/counting_allocator.rs"]
+mod counting_allocator;
 mod kit;
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
-
+use counting_allocator::allocated;
 use kit::desk::{open, output};
 use kit::{CLUSTER, Image, Node, at, at_ns, config, message};
 use sequencer_core::{Config, Core, Effect, Effects, Event, Now, Outcome, Outgoing, Request, Restored};
 use sequencer_wire::{Envelope, NodeId, PeerMessage, Position, Service, Term};
 
-thread_local! {
-    // Counted per thread, because the test harness allocates in other threads.
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-// SAFETY: every call is forwarded to the system's allocator unchanged; the counter is a plain cell without a destructor, so access to it does not allocate.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller keeps the contract of `alloc`.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller keeps the contract of `realloc`.
-        unsafe { System.realloc(pointer, layout, bytes) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller keeps the contract of `dealloc`.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static COUNTING: Counting = Counting;
-
 fn allocations(run: impl FnOnce()) -> u64 {
-    let before = ALLOCATIONS.get();
+    let before = allocated();
     run();
-    ALLOCATIONS.get() - before
+    allocated() - before
 }
 
 fn settings(id: u32) -> Config {
@@ -151,11 +121,6 @@ impl Trio {
             leader.step(Event::Durable { position }, now, effects);
         }
     }
-}
-
-#[test]
-fn the_counter_counts() {
-    assert_eq!(allocations(|| drop(std::hint::black_box(Box::new(1)))), 1);
 }
 
 #[test]

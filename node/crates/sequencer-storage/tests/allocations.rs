@@ -2,36 +2,13 @@
 //! It counts only its own thread; the sync thread belongs to the disk.
 
 mod common;
-
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
+#[path = "../../../testing/counting_allocator.rs"]
+mod counting_allocator;
 
 use common::*;
+use counting_allocator::allocated;
 use sequencer_storage::{Durability, FileDisk, Log, Options};
 use sequencer_wire::{Position, Term};
-
-thread_local! {
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-// SAFETY: every call is forwarded to the system's allocator unchanged; the counter is a plain cell of this thread.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let _counted = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
-        // SAFETY: the caller keeps the contract of `GlobalAlloc`, which is also the contract of the system's allocator.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as above; the pointer came from the system's allocator.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 #[test]
 fn appends_and_syncs_in_the_steady_state_allocate_nothing() {
@@ -52,7 +29,7 @@ fn appends_and_syncs_in_the_steady_state_allocate_nothing() {
             .collect();
         let mut counted = 0;
         for (number, (first, second)) in batches.iter().enumerate() {
-            let before = ALLOCATIONS.get();
+            let before = allocated();
             log.append(&[first, second]).unwrap();
             log.start_sync().unwrap();
             log.poll_sync().unwrap();
@@ -61,7 +38,7 @@ fn appends_and_syncs_in_the_steady_state_allocate_nothing() {
             }
             // The first rounds allocate the memory that the log reuses.
             if number >= 20 {
-                counted += ALLOCATIONS.get() - before;
+                counted += allocated() - before;
             }
         }
         assert_eq!(counted, 0, "{durability:?}");
