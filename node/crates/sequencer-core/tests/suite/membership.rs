@@ -128,7 +128,7 @@ fn a_deposed_leader_listens_to_the_member_it_wanted_to_remove() {
     assert_eq!(voters(&cluster, 1), [1, 2, 3], "the removal was cut");
 }
 
-/// Reason for counting commits with the list that is durable on the leader: see "Why 5 and 6" in `docs/internals/exactly-once.md`.
+/// Reason for counting commits with the list that is durable on the leader: see "Why 5 and 6" in `docs/internals/membership.md`.
 #[test]
 fn a_new_list_counts_only_once_it_is_durable_on_the_leader() {
     let mut node = Node::leader(config(1, 3), &crate::kit::Image::default(), at(0));
