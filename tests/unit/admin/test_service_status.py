@@ -4,8 +4,8 @@ import msgspec
 import pytest
 from sequencer._bodies import NOBODY, divergence_body, promote_body, rollback_body
 from sequencer.admin._rollback_check import find_promotion_harm, find_rollback_harm
+from sequencer.admin._service_health import judge_service
 from sequencer.canary import CanaryReport, CanaryState
-from sequencer.cli.service.status import judge
 from sequencer.errors import SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.service.canary_report import REPORT
@@ -44,7 +44,7 @@ RUN = "run MODULE:CLASS --name till --version"
 )
 def test_the_status_advises_only_commands_that_help(facts, state, commands):
     service = ServiceStatus(id=9, name="till", epoch=2, version=2, k=5, connected=())
-    health = judge(msgspec.structs.replace(service, **facts), "")
+    health = judge_service(msgspec.structs.replace(service, **facts), "")
     assert health.state == state
     assert [one.removeprefix("sequencer service ") for one in health.remedies.values()] == commands
 
