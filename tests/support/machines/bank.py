@@ -10,11 +10,11 @@ from typing import Any, cast
 import msgspec
 from sequencer._bodies import ABANDON, divergence_body, promote_body
 from sequencer.backup import ArchivedLog
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
 from sequencer.service._native_kernel import NativeMachine
-from sequencer.service._snapshot_schedule import Keeper
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
 from sequencer.service.machine_loader import Previous
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.types import FrameKind
@@ -116,8 +116,8 @@ class Bank:
             snapshot_bytes=4096 if checks_code else 1 << 26,
         )
         with (
-            Snapshots(settings.state) as snapshots,
-            contextlib.closing(Keeper(settings, [machine], snapshots, previous=previous)) as keeper,
+            SnapshotDirectory(settings.state) as snapshots,
+            contextlib.closing(ReplicaSnapshots(settings, [machine], snapshots, previous=previous)) as keeper,
         ):
             host = Host(
                 settings,

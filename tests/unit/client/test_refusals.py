@@ -7,7 +7,7 @@ import json
 import logging
 
 import pytest
-from sequencer.client.refusals import Troubles, refusal_error
+from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import (
     BackpressureError,
     LogFullError,
@@ -57,7 +57,7 @@ def test_facts_become_attributes() -> None:
 
 
 def test_a_refusal_lasts_only_if_every_node_agrees() -> None:
-    troubles = Troubles(["a:1", "b:1"])
+    troubles = ConnectionErrors(["a:1", "b:1"])
     troubles.note("a:1", "not_authorized", "it does not know us")
     assert troubles.lasting() is None, "the other may answer yet"
     troubles.note("b:1", "not_reached", "it cannot be reached")
@@ -70,7 +70,7 @@ def test_a_refusal_lasts_only_if_every_node_agrees() -> None:
 
 
 def test_what_belongs_to_a_change_of_leader_is_no_trouble() -> None:
-    troubles = Troubles(["a:1"])
+    troubles = ConnectionErrors(["a:1"])
     troubles.note("a:1", "redirected", "another node leads")
     assert "no response" in troubles.describe()
     troubles.note("a:1", "wrong_cluster", "it belongs to another cluster")
@@ -79,7 +79,7 @@ def test_what_belongs_to_a_change_of_leader_is_no_trouble() -> None:
 
 
 def test_what_is_tried_again_is_told_once(caplog: pytest.LogCaptureFixture) -> None:
-    troubles = Troubles(["a:1"])
+    troubles = ConnectionErrors(["a:1"])
     with caplog.at_level(logging.INFO, logger="sequencer.client"):
         for _ in range(3):
             troubles.note("a:1", "not_reached", "it cannot be reached")

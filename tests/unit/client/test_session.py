@@ -13,7 +13,7 @@ from typing import Any, cast
 import pytest
 from sequencer import _native
 from sequencer.client import Positions, Session
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import (
     FencedError,
     LogFullError,
@@ -114,7 +114,7 @@ def with_session(body: Callable[[Session, FakeNative], Awaitable[None]], *, wind
         session = Session(
             cast(_native.Client, native),
             "orders",
-            Troubles(["a:1"]),
+            ConnectionErrors(["a:1"]),
             on_end=lambda session: ended.append(session),
         )
         native.tell("opened", 7, 2, 40, True)
@@ -264,7 +264,9 @@ def test_whoever_came_first_publishes_first() -> None:
 def test_a_session_that_is_refused_at_its_opening() -> None:
     async def run() -> None:
         native = FakeNative(4)
-        session = Session(cast(_native.Client, native), "orders", Troubles(["a:1"]), on_end=lambda _: None)
+        session = Session(
+            cast(_native.Client, native), "orders", ConnectionErrors(["a:1"]), on_end=lambda _: None
+        )
         with pytest.raises(SessionClosedError, match="not open yet"):
             assert session.id
         native.tell("open_refused", 1, 0, ("name_taken", "Another class owns it.", False, b"{}"))

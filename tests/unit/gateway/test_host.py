@@ -17,9 +17,9 @@ from sequencer.errors import StartError
 from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, LogMessage
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import group_id
-from sequencer.gateway._snapshots import Keeper
+from sequencer.gateway._snapshots import GatewaySnapshots
 from sequencer.gateway.metrics import serve_metrics
-from sequencer.hosting.snapshots import SnapshotHead, Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.types import FrameKind, Position, Term
 from support.logs.builder import LogBuilder
 from support.machines.gateways import WORD, Word
@@ -91,7 +91,7 @@ def test_a_part_of_the_log_is_read_again_up_to_where_it_was_read() -> None:
     async def story() -> None:
         log, gateway = words(10), Counter()
         client = LogClient(log)
-        host = GatewayHost(SETTINGS, gateway, Keeper(SETTINGS, gateway, None), cast(Client, client))
+        host = GatewayHost(SETTINGS, gateway, GatewaySnapshots(SETTINGS, gateway, None), cast(Client, client))
         host._on_batch(Batch(Position(0), Term(0), log.end, log.data))
         known = gateway.read
 
@@ -112,16 +112,16 @@ def test_a_snapshot_says_who_held_the_role_so_that_a_warm_one_knows_where_to_sen
     tmp_path: Path,
 ) -> None:
     async def story() -> None:
-        with Snapshots(tmp_path) as snapshots:
+        with SnapshotDirectory(tmp_path) as snapshots:
             first = Counter()
             first.count = 5
             role = RoleView(group_id("doors"))
             role.grant, role.address = Grant(3, 7, 2), "ws://west"
-            await Keeper(SETTINGS, first, snapshots).save(Position(4096), role)
+            await GatewaySnapshots(SETTINGS, first, snapshots).save(Position(4096), role)
             second, found = Counter(), RoleView(group_id("doors"))
             # Any gateway of the group may use the snapshot.
             other = msgspec.structs.replace(SETTINGS, name="west")
-            assert Keeper(other, second, snapshots).begin(found) == 4096
+            assert GatewaySnapshots(other, second, snapshots).begin(found) == 4096
             assert (second.count, found.grant, found.address) == (5, role.grant, "ws://west")
 
     asyncio.run(story())
@@ -130,13 +130,13 @@ def test_a_snapshot_says_who_held_the_role_so_that_a_warm_one_knows_where_to_sen
 def test_snapshots_are_kept_as_the_log_goes_on(tmp_path: Path) -> None:
     async def story() -> None:
         log, gateway = words(100), Counter()
-        with Snapshots(tmp_path) as snapshots:
+        with SnapshotDirectory(tmp_path) as snapshots:
             client = cast(Client, LogClient(log))
-            host = GatewayHost(SETTINGS, gateway, Keeper(SETTINGS, gateway, snapshots), client)
+            host = GatewayHost(SETTINGS, gateway, GatewaySnapshots(SETTINGS, gateway, snapshots), client)
             host._on_batch(Batch(Position(0), Term(0), log.end, log.data))
             await asyncio.gather(*host._tasks)
             again = Counter()
-            assert Keeper(SETTINGS, again, snapshots).begin(RoleView(group_id("doors"))) == log.end
+            assert GatewaySnapshots(SETTINGS, again, snapshots).begin(RoleView(group_id("doors"))) == log.end
             assert again.count == 100
 
     asyncio.run(story())
@@ -147,7 +147,7 @@ def test_the_loop_goes_round_while_a_snapshot_is_written_and_the_state_is_that_o
 ) -> None:
     has_turned = Event()
 
-    class SlowDisk(Snapshots):
+    class SlowDisk(SnapshotDirectory):
         def save(self, head: SnapshotHead, kernel: bytes) -> int:
             assert has_turned.wait(WAIT_S), "the loop stands still while this is written"
             return super().save(head, kernel)
@@ -155,7 +155,7 @@ def test_the_loop_goes_round_while_a_snapshot_is_written_and_the_state_is_that_o
     async def story() -> None:
         with SlowDisk(tmp_path) as snapshots:
             gateway, role = Counter(), RoleView(group_id("doors"))
-            keeper = Keeper(SETTINGS, gateway, snapshots)
+            keeper = GatewaySnapshots(SETTINGS, gateway, snapshots)
             assert keeper.is_due(Position(4096), is_busy=False)
             gateway.count = 1
             saving = asyncio.create_task(keeper.save(Position(4096), role))
@@ -166,7 +166,7 @@ def test_the_loop_goes_round_while_a_snapshot_is_written_and_the_state_is_that_o
             await saving
             assert keeper.is_due(Position(1 << 30), is_busy=False)
             again = Counter()
-            Keeper(SETTINGS, again, snapshots).begin(role)
+            GatewaySnapshots(SETTINGS, again, snapshots).begin(role)
             assert again.count == 1
 
     asyncio.run(story())
@@ -174,10 +174,10 @@ def test_the_loop_goes_round_while_a_snapshot_is_written_and_the_state_is_that_o
 
 def test_a_snapshot_of_another_form_is_passed_over(tmp_path: Path) -> None:
     async def story() -> None:
-        with Snapshots(tmp_path) as snapshots:
+        with SnapshotDirectory(tmp_path) as snapshots:
             head = SnapshotHead(cluster="c", service=group_id("doors"), name="doors", version=1, position=8)
             snapshots.save(head, msgspec.msgpack.encode(5))
-            assert Keeper(SETTINGS, Counter(), snapshots).begin(RoleView(group_id("doors"))) == 0
+            assert GatewaySnapshots(SETTINGS, Counter(), snapshots).begin(RoleView(group_id("doors"))) == 0
 
     asyncio.run(story())
 
@@ -190,7 +190,7 @@ def test_a_start_that_the_machine_refuses_is_said_in_a_sentence() -> None:
     async def story() -> None:
         gateway = Busy()
         client = cast(Client, LogClient(words(0)))
-        host = GatewayHost(SETTINGS, gateway, Keeper(SETTINGS, gateway, None), client)
+        host = GatewayHost(SETTINGS, gateway, GatewaySnapshots(SETTINGS, gateway, None), client)
         with pytest.raises(StartError, match="Gateway doors/east cannot start: address already in use"):
             await host.run(asyncio.Event())
         assert not gateway.is_stopped
@@ -203,7 +203,7 @@ def test_probes_are_answered_by_the_protocol_that_the_address_names(listen: str)
     async def story() -> None:
         gateway = Counter()
         client = cast(Client, LogClient(words(0)))
-        host = GatewayHost(SETTINGS, gateway, Keeper(SETTINGS, gateway, None), client)
+        host = GatewayHost(SETTINGS, gateway, GatewaySnapshots(SETTINGS, gateway, None), client)
         server = serve_metrics(host, f"{listen}:0")
         try:
             # A server on all IPv6 addresses accepts IPv4 connections as well.

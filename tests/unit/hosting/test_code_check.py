@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from sequencer._bodies import progress_body, wanted_body
 from sequencer.hosting.code_check import CodeCheck
-from sequencer.hosting.snapshots import SnapshotHead, Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Bank, FragileTill, Till, WrongTill
@@ -103,7 +103,7 @@ def test_if_the_log_no_longer_reaches_back_the_newest_snapshot_is_used(tmp_path:
 
 
 def test_a_snapshot_far_enough_before_the_last_one_is_retained(tmp_path: Path) -> None:
-    with Snapshots(tmp_path) as snapshots:
+    with SnapshotDirectory(tmp_path) as snapshots:
         snapshots.distance = 1000
         for position in (1000, 2000, 3000, 3500, 3600, 3700, 3800):
             head = SnapshotHead(cluster="c", service=9, name="echo", version=1, position=position, schemas={})

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.hosting.snapshots import (
+    SnapshotDirectory,
     SnapshotHead,
-    Snapshots,
     check_belongs,
     list_snapshots,
     position_of,
@@ -23,12 +23,12 @@ def head(position: int) -> SnapshotHead:
     )
 
 
-def positions(snapshots: Snapshots) -> list[int]:
+def positions(snapshots: SnapshotDirectory) -> list[int]:
     return [snapshot.head.position for snapshot in snapshots.whole()]
 
 
 def test_the_two_newest_are_kept_and_come_newest_first(tmp_path: Path) -> None:
-    with Snapshots(tmp_path / "state" / "echo") as snapshots:
+    with SnapshotDirectory(tmp_path / "state" / "echo") as snapshots:
         assert positions(snapshots) == []
         for position in (8, 1000, 64):
             snapshots.save(head(position), b"kernel %d" % position)
@@ -39,7 +39,7 @@ def test_the_two_newest_are_kept_and_come_newest_first(tmp_path: Path) -> None:
 
 
 def test_the_newest_at_a_marker_is_kept_as_well(tmp_path: Path) -> None:
-    with Snapshots(tmp_path) as snapshots:
+    with SnapshotDirectory(tmp_path) as snapshots:
         for position, digest in ((8, 1), (16, 2), (24, None), (1000, None), (2000, None)):
             snapshots.save(msgspec.structs.replace(head(position), digest=digest), b"kernel")
         assert positions(snapshots) == [2000, 1000, 16]
@@ -52,7 +52,7 @@ def test_the_newest_at_a_marker_is_kept_as_well(tmp_path: Path) -> None:
 
 
 def test_one_that_is_damaged_is_passed_over(tmp_path: Path) -> None:
-    with Snapshots(tmp_path) as snapshots:
+    with SnapshotDirectory(tmp_path) as snapshots:
         snapshots.save(head(8), b"good")
         snapshots.save(head(16), b"damaged")
         (path,) = tmp_path.glob("snapshot-*16")
@@ -71,24 +71,28 @@ def test_one_that_is_damaged_is_passed_over(tmp_path: Path) -> None:
 
 def test_what_a_crash_left_half_written_counts_for_nothing(tmp_path: Path) -> None:
     (tmp_path / "new-snapshot").write_bytes(b"SEQSNAP1 half")
-    with Snapshots(tmp_path) as snapshots:
+    with SnapshotDirectory(tmp_path) as snapshots:
         assert positions(snapshots) == []
         snapshots.save(head(8), b"good")
         assert positions(snapshots) == [8]
 
 
 def test_a_directory_has_one_process(tmp_path: Path) -> None:
-    with Snapshots(tmp_path), pytest.raises(StorageError, match="Another process"), Snapshots(tmp_path):
+    with (
+        SnapshotDirectory(tmp_path),
+        pytest.raises(StorageError, match="Another process"),
+        SnapshotDirectory(tmp_path),
+    ):
         pass
-    with Snapshots(tmp_path):
+    with SnapshotDirectory(tmp_path):
         pass
     (tmp_path / "file").write_bytes(b"")
-    with pytest.raises(StorageError, match="cannot be used"), Snapshots(tmp_path / "file"):
+    with pytest.raises(StorageError, match="cannot be used"), SnapshotDirectory(tmp_path / "file"):
         pass
 
 
 def test_a_snapshot_of_another_service_or_cluster_is_refused(tmp_path: Path) -> None:
-    with Snapshots(tmp_path) as snapshots:
+    with SnapshotDirectory(tmp_path) as snapshots:
         snapshots.save(head(8), b"good")
         (snapshot,) = snapshots.whole()
     check_belongs(snapshot, cluster=CLUSTER, service=9)

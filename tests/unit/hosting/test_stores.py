@@ -8,7 +8,7 @@ from pathlib import Path
 from sequencer._bodies import progress_body
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.hosting.downloads import Downloads
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import PATIENCE_S, Uploads
 from sequencer.object_store import ObjectStore
 from sequencer.service._marker_schedule import MarkerSchedule
@@ -132,7 +132,7 @@ def test_a_replica_fetches_the_newest_snapshot_of_its_version(tmp_path: Path) ->
         path.write_bytes(b"state at %d" % position)
         store.save(path, SnapshotFacts("books", version, Position(position), 9, replica=1))
     next(iter((tmp_path / "one").rglob("*400-v1/*.data"))).write_bytes(b"state at 4OO")
-    with Snapshots(tmp_path / "state") as snapshots:
+    with SnapshotDirectory(tmp_path / "state") as snapshots:
         downloads = Downloads(snapshots, [one, two], cluster="c", versions={1})
         assert list(downloads.fetch()) == [200, 100]
         assert snapshots.marked_path(Position(200)).read_bytes() == b"state at 200"

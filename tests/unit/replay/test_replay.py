@@ -14,7 +14,7 @@ import pytest
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, CorruptionError, StorageError
-from sequencer.hosting.snapshots import SnapshotHead, Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_snapshot
 from sequencer.service import load_python_machines
 from sequencer.state_machine import Context, Kernel, PoisonError, StateMachine, handles, message, on_timer
@@ -309,7 +309,7 @@ def test_a_log_that_was_trimmed_is_replayed_from_a_snapshot(tmp_path: Path) -> N
         position=position,
     )
     state = tmp_path / "state"
-    with Snapshots(state) as snapshots:
+    with SnapshotDirectory(state) as snapshots:
         snapshots.save(head, kernel)
     recorded = RecordedLog(whole.directory)
     assert recorded.cluster == head.cluster
@@ -528,7 +528,7 @@ def test_a_test_is_written_from_the_snapshot_before_its_input(tmp_path, monkeypa
     head = SnapshotHead(
         cluster=str(UUID(bytes=CLUSTER)), service=service.id, name="shop", version=1, position=log.end
     )
-    with Snapshots(tmp_path / "state") as snapshots:
+    with SnapshotDirectory(tmp_path / "state") as snapshots:
         snapshots.save(head, service.snapshot())
         at = log.publish(Order("the incident", 77))
         snapshots.save(msgspec.structs.replace(head, position=log.end), service.snapshot())

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from sequencer.errors import StorageError
-from sequencer.service._process_copies import Copies, Outcome
+from sequencer.service._process_copies import CopyOutcome, ProcessCopies
 from sequencer.state_machine import MisuseError, Progress
 from sequencer.state_machine.inputs import Diverged
 from sequencer.types import FrameKind, Position
@@ -114,7 +114,7 @@ def test_a_digest_that_is_omitted_does_not_replace_that_of_a_marker_at_the_same_
 
 def test_a_copy_computes_the_digest_of_the_moment_it_was_made() -> None:
     log, kernel, other = Log(), make(progress_bytes=200), make(progress_bytes=200)
-    copies = Copies()
+    copies = ProcessCopies()
     kernel.copy_with(copies)
     for number in range(8):
         log.put(number, "x" * 20)
@@ -135,18 +135,18 @@ def test_a_copy_computes_the_digest_of_the_moment_it_was_made() -> None:
 
 
 @pytest.fixture
-def copies() -> Iterator[Copies]:
+def copies() -> Iterator[ProcessCopies]:
     """Return copies that are ended with the test."""
-    copies = Copies()
+    copies = ProcessCopies()
     yield copies
     copies.wait()
 
 
-def test_a_copy_holds_no_descriptor_of_the_replica(copies: Copies, tmp_path: Path) -> None:
+def test_a_copy_holds_no_descriptor_of_the_replica(copies: ProcessCopies, tmp_path: Path) -> None:
     gate = tmp_path / "gate"
     os.mkfifo(gate)
 
-    def wait(_: Outcome) -> None:
+    def wait(_: CopyOutcome) -> None:
         gate.read_bytes()
 
     one, other = socket.socketpair()
@@ -161,7 +161,7 @@ def test_a_copy_holds_no_descriptor_of_the_replica(copies: Copies, tmp_path: Pat
 
 
 def test_digests_of_regular_progress_are_omitted_while_there_is_a_copy(
-    copies: Copies, tmp_path: Path
+    copies: ProcessCopies, tmp_path: Path
 ) -> None:
     gate = tmp_path / "gate"
     os.mkfifo(gate)
@@ -190,7 +190,9 @@ def fill() -> None:
         (lambda: os._exit(3), "error", "ended early: exit code 3"),
     ],
 )
-def test_a_copy_that_fails_says_why(copies: Copies, work: Callable[[], object], field: str, why: str) -> None:
+def test_a_copy_that_fails_says_why(
+    copies: ProcessCopies, work: Callable[[], object], field: str, why: str
+) -> None:
     copies.run(5, lambda _: work())
     (outcome,) = copies.wait()
     assert outcome.position == 5 and outcome.is_final

@@ -17,12 +17,12 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 from sequencer._bodies import divergence_body, promote_body
 from sequencer.errors import CorruptionError, SubscriptionEndedError
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.monitoring.node_status import read_hosts
 from sequencer.service import ServiceSettings, echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
-from sequencer.service._snapshot_schedule import Keeper
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoCount, EchoCounted
 from sequencer.service.machine_loader import Machines
 from sequencer.service.metrics import ServiceCollector
@@ -73,8 +73,8 @@ class World:
             bad_input=bad_input,
         )
         with (
-            Snapshots(settings.state) as snapshots,
-            contextlib.closing(Keeper(settings, self._machines, snapshots)) as keeper,
+            SnapshotDirectory(settings.state) as snapshots,
+            contextlib.closing(ReplicaSnapshots(settings, self._machines, snapshots)) as keeper,
         ):
             host = Host(
                 settings,

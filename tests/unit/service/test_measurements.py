@@ -5,7 +5,7 @@ import pytest
 from sequencer._bodies import service_body
 from sequencer._native import encode_frame
 from sequencer.service._divergence import halt_error, own_error
-from sequencer.service._processing_times import BUCKETS_S, SAMPLE_EVERY_S, Histogram, Timing
+from sequencer.service._processing_times import BUCKETS_S, SAMPLE_EVERY_S, Histogram, ProcessingTimes
 from sequencer.state_machine import Context, Diverged, Divergence, Kernel, StateMachine, handles, message
 from sequencer.types import FrameKind, Position, Term
 
@@ -54,7 +54,7 @@ def make_log(messages: int) -> bytes:
 
 def test_one_message_is_timed_now_and_then_and_each_is_handled_once() -> None:
     now_s = 0.0
-    timing = Timing(lambda: now_s)
+    timing = ProcessingTimes(lambda: now_s)
     frames = make_log(50)
     for _ in range(20):
         kernel = Kernel([Counter], service=SERVICE, version=1)
@@ -73,7 +73,7 @@ def test_one_message_is_timed_now_and_then_and_each_is_handled_once() -> None:
 
 def test_a_sample_without_a_message_is_repeated_with_the_next_frames() -> None:
     for _ in range(20):
-        timing = Timing(lambda: 0.0)
+        timing = ProcessingTimes(lambda: 0.0)
         for _ in range(2):
             timing.apply_frames(Kernel([Counter], service=SERVICE, version=1), make_log(1), Position(0))
         assert sum(timing.by_schema[17].counts) >= 1

@@ -7,7 +7,7 @@ test sets the time.
 from typing import Any, cast
 
 from sequencer.errors import RejectedError
-from sequencer.service._queries import ANSWER_BYTES_MAX, TURN_S, WAITING_MAX, Queries
+from sequencer.service._queries import ANSWER_BYTES_MAX, TURN_S, WAITING_MAX, QueryQueue
 from sequencer.types import Position
 
 QUERY = (7, 1, b"question")
@@ -77,12 +77,12 @@ class Clock:
         return self.now_s
 
 
-def make(position: int, *, step_s: float = 0.0) -> tuple[Queries, FakeKernel, FakeNative]:
+def make(position: int, *, step_s: float = 0.0) -> tuple[QueryQueue, FakeKernel, FakeNative]:
     kernel, native = FakeKernel(position), FakeNative()
-    return Queries(cast(Any, native), cast(Any, kernel), clock=Clock(step_s)), kernel, native
+    return QueryQueue(cast(Any, native), cast(Any, kernel), clock=Clock(step_s)), kernel, native
 
 
-def ask(queries: Queries, query_id: int, at_least: int, *, now_s: float = 0.0) -> None:
+def ask(queries: QueryQueue, query_id: int, at_least: int, *, now_s: float = 0.0) -> None:
     queries.on_wanted(query_id, at_least, 1000, QUERY, now_s)
 
 

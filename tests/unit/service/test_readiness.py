@@ -16,19 +16,19 @@ import pytest
 from prometheus_client import CollectorRegistry
 from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.errors import StartError
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.local.setup import free_ports
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
-from sequencer.service._readiness import Look, Readiness, ReadyState
-from sequencer.service._snapshot_schedule import Keeper
+from sequencer.service._readiness import Observation, Readiness, ReadyState
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
 from sequencer.state_machine import BadInputPolicy
 from sequencer.types import FrameKind
 from support.fakes.leader import FakeLeader
 from support.logs.builder import LogBuilder
 from support.machines.services import ASK, POISON, Echo
 
-GOOD = Look(has_begun=True, lag_bytes=0, is_stopped=False, differs=False, is_connected=True)
+GOOD = Observation(has_begun=True, lag_bytes=0, is_stopped=False, differs=False, is_connected=True)
 FAR = GOOD._replace(lag_bytes=5 << 20)
 
 
@@ -54,7 +54,7 @@ FAR = GOOD._replace(lag_bytes=5 << 20)
     ],
 )
 def test_a_replica_is_ready_while_it_has_caught_up_and_could_answer(
-    looks: list[tuple[int, Look]], expected: ReadyState
+    looks: list[tuple[int, Observation]], expected: ReadyState
 ) -> None:
     readiness = Readiness(0.0)
     for now_s, look in looks:
@@ -76,7 +76,10 @@ def test_a_replica_is_not_ready_before_it_has_read_the_log_nor_when_it_has_stopp
         state=tmp_path,
         bad_input=BadInputPolicy.STOP,
     )
-    with Snapshots(tmp_path) as snapshots, closing(Keeper(settings, [Echo], snapshots)) as keeper:
+    with (
+        SnapshotDirectory(tmp_path) as snapshots,
+        closing(ReplicaSnapshots(settings, [Echo], snapshots)) as keeper,
+    ):
         host = Host(
             settings, [Echo], keeper, clock=lambda: next(clock) / 1000, connect=lambda _: cast(Any, leader)
         )

@@ -4,18 +4,18 @@ from typing import Any, cast
 
 import pytest
 from sequencer.errors import RejectedError
-from sequencer.service._output_sender import RETRY_S_MAX, RETRY_S_MIN, Sending
+from sequencer.service._output_sender import RETRY_S_MAX, RETRY_S_MIN, OutputSender
 from support.fakes.replica_parts import FakeKernel, FakeNative
 
 RESEND_S = 1.0
 
 
-def make() -> tuple[Sending, FakeKernel, FakeNative]:
+def make() -> tuple[OutputSender, FakeKernel, FakeNative]:
     kernel, native = FakeKernel(), FakeNative()
-    return Sending(cast(Any, native), cast(Any, kernel), resend_s=RESEND_S), kernel, native
+    return OutputSender(cast(Any, native), cast(Any, kernel), resend_s=RESEND_S), kernel, native
 
 
-def refuse(sending: Sending, kind: str, now_s: float, *, is_retryable: bool = False) -> Exception | None:
+def refuse(sending: OutputSender, kind: str, now_s: float, *, is_retryable: bool = False) -> Exception | None:
     return sending.on_refused((kind, "a sentence", is_retryable, b"{}"), now_s)
 
 

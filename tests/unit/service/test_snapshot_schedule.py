@@ -10,9 +10,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service import ServiceSettings
-from sequencer.service._snapshot_schedule import Keeper
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
 from sequencer.state_machine import Context, Input, Kernel, StateMachine, handles, message
 from sequencer.testing import MemoryLog
 from sequencer.types import Position
@@ -45,8 +45,8 @@ def test_a_replica_goes_on_without_a_snapshot_that_is_refused_and_says_why(
     settings = ServiceSettings(cluster="c", addresses=(), name="s", service=1, version=1, state=tmp_path)
     with (
         caplog.at_level(logging.ERROR),
-        Snapshots(tmp_path) as snapshots,
-        contextlib.closing(Keeper(settings, [Shares], snapshots)) as keeper,
+        SnapshotDirectory(tmp_path) as snapshots,
+        contextlib.closing(ReplicaSnapshots(settings, [Shares], snapshots)) as keeper,
     ):
         kernel = keeper.begin({}, frozenset())
         assert isinstance(kernel, Kernel)

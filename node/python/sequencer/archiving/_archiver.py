@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from sequencer import _native
 from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.backup import CoreStates, LogArchive, LogPoint, core_state_at
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import CorruptionError, RetryableError, StorageError, SubscriptionEndedError
 from sequencer.types import Position, Term
 
@@ -74,7 +74,7 @@ class Archiver:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._client = client
-        self._troubles = Troubles(addresses)
+        self._troubles = ConnectionErrors(addresses)
         self._archive = archive
         self._part_bytes = part_bytes
         self._delay_s = delay_s

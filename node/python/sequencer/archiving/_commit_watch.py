@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from sequencer import _native
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.types import Position
 
 _WAIT_S: Final = 2.0
@@ -38,7 +38,7 @@ class CommitWatch:
     ) -> None:
         self.clock = clock
         self._client = client
-        self._troubles = Troubles(addresses)
+        self._troubles = ConnectionErrors(addresses)
         self._began_s = clock()
         self.newest: Commit | None = None
         self.why_silent = self._troubles.describe()

@@ -18,7 +18,7 @@ from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed
 from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position, QueryAnswer
 
@@ -107,7 +107,7 @@ class Client:
             NotAuthorizedError: The nodes refuse the credentials.
             RejectedError: The nodes belong to another cluster, or use another protocol version.
         """
-        troubles = Troubles(self._addresses)
+        troubles = ConnectionErrors(self._addresses)
         found: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
         def on_event(event: "NativeEvent") -> None:
@@ -179,7 +179,7 @@ class Client:
         session = Session(
             native,
             name,
-            Troubles(self._addresses),
+            ConnectionErrors(self._addresses),
             on_end=self._open.discard,
             read=self.subscribe_batches,
             check_service=lambda service: self._queries().check_registered(service),
@@ -252,7 +252,9 @@ class Client:
 
     def _queries(self) -> Querying:
         if self._querying is None:
-            self._querying = Querying(self._native(), Troubles(self._addresses), on_end=self._forget_querying)
+            self._querying = Querying(
+                self._native(), ConnectionErrors(self._addresses), on_end=self._forget_querying
+            )
         return self._querying
 
     def _forget_querying(self) -> None:
@@ -332,7 +334,7 @@ class Client:
         """Read the log from the nodes."""
         feed = Feed(
             self._native(),
-            Troubles(self._addresses),
+            ConnectionErrors(self._addresses),
             from_position=begin,
             live=live,
             at=at or ("any" if live else "leader"),

@@ -12,7 +12,7 @@ import msgspec
 from sequencer._native import Client as NativeClient
 from sequencer._tls import FILES
 from sequencer.client._session import Session
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import FencedError, UnavailableError
 
 END_TIMEOUT_S: Final = 30.0
@@ -69,7 +69,7 @@ async def _close(ended: EndedSession, tls: str) -> bool:
         ended.cluster, list(ended.addresses), identity=ended.identity, secret=ended.secret, tls=tls
     )
     native.end_session(ended.name, ended.id, ended.epoch)
-    troubles = Troubles(ended.addresses)
+    troubles = ConnectionErrors(ended.addresses)
     session = Session(native, ended.name, troubles, on_end=lambda _: None)
     try:
         async with asyncio.timeout(END_TIMEOUT_S):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from sequencer._native import Client as NativeClient
 from sequencer.client._driver import Driver
-from sequencer.client.refusals import Troubles, refusal_error
+from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import RejectedError, SequencerError, SessionClosedError, TimedOutError
 from sequencer.types import Position
 
@@ -47,7 +47,9 @@ class Querying:
         on_end: Called once, after a permanent failure or after `close`.
     """
 
-    def __init__(self, native: NativeClient, troubles: Troubles, *, on_end: Callable[[], None]) -> None:
+    def __init__(
+        self, native: NativeClient, troubles: ConnectionErrors, *, on_end: Callable[[], None]
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         self._native: NativeClient | None = native
         self._troubles = troubles

@@ -24,7 +24,7 @@ from sequencer.client.messages import (
     encode_runs,
     version_of,
 )
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import (
     NoAnswerError,
     RejectedError,
@@ -65,7 +65,7 @@ class Session:
         self,
         native: NativeClient,
         name: str,
-        troubles: Troubles,
+        troubles: ConnectionErrors,
         *,
         on_end: "Callable[[Session], None]",
         read: Callable[[Position], AsyncGenerator[Batch, None]] | None = None,

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, TypeVar
 from sequencer._native import Client as NativeClient
 from sequencer.client._driver import Driver
 from sequencer.client._pending_acks import Flow, Pending
-from sequencer.client._window_queue import Room
-from sequencer.client.refusals import Troubles, refusal_error
+from sequencer.client._window_queue import WindowQueue
+from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import (
     FencedError,
     NotActiveError,
@@ -45,11 +45,11 @@ class SessionState:
     """
 
     def __init__(
-        self, native: NativeClient, name: str, troubles: Troubles, *, on_end: Callable[[], None]
+        self, native: NativeClient, name: str, troubles: ConnectionErrors, *, on_end: Callable[[], None]
     ) -> None:
         self.name = name
         self.pending = Pending()
-        self.room = Room()
+        self.room = WindowQueue()
         self._native: NativeClient | None = native
         self._troubles = troubles
         self._on_end = on_end

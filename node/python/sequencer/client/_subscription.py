@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from sequencer._native import Client as NativeClient
 from sequencer.client._batch import Batch
 from sequencer.client._driver import Driver
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import NotAuthorizedError, SequencerError, SubscriptionEndedError
 from sequencer.types import Position
 
@@ -34,7 +34,7 @@ class Feed:
     def __init__(
         self,
         native: NativeClient,
-        troubles: Troubles,
+        troubles: ConnectionErrors,
         *,
         from_position: Position | None,
         live: bool,

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import AsyncIterator
 
 
-class Room:
+class WindowQueue:
     """Queue of waiting callers.
 
     Attributes:

@@ -65,7 +65,7 @@ def refusal_error(why: "Why") -> SequencerError:
             return RejectedError(text, kind=kind, facts=facts)
 
 
-class Troubles:
+class ConnectionErrors:
     """Last connection error of each address."""
 
     def __init__(self, addresses: Iterable[str]) -> None:
@@ -104,3 +104,7 @@ class Troubles:
         if not self._last:
             return f"{', '.join(self._addresses)}: no response, or no leader that accepts messages"
         return "; ".join(f"{address}: {message}" for address, (_, message) in self._last.items())
+
+
+Troubles = ConnectionErrors
+"""Former name, which `sequencer.admin` still uses."""

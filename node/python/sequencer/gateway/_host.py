@@ -26,7 +26,7 @@ from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
 from sequencer.gateway._relay import Relay
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
-from sequencer.gateway._snapshots import Keeper, open_snapshots
+from sequencer.gateway._snapshots import GatewaySnapshots, open_snapshots
 from sequencer.gateway._states import GatewayState
 from sequencer.gateway._stored_state import StoredState
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID
@@ -61,7 +61,11 @@ class GatewayHost:
     """
 
     def __init__(
-        self, settings: GatewaySettings, gateway: Gateway, keeper: Keeper, client: Client | None = None
+        self,
+        settings: GatewaySettings,
+        gateway: Gateway,
+        keeper: GatewaySnapshots,
+        client: Client | None = None,
     ) -> None:
         self.settings = settings
         self.gateway = gateway
@@ -327,6 +331,8 @@ async def run_gateway(
         snapshots = open_snapshots(settings.state)
         if snapshots is not None:
             stack.enter_context(snapshots)
-        host = GatewayHost(settings, gateway, Keeper(settings, gateway, snapshots, StoredState(settings)))
+        host = GatewayHost(
+            settings, gateway, GatewaySnapshots(settings, gateway, snapshots, StoredState(settings))
+        )
         on_start(host)
         await host.run(stopping)

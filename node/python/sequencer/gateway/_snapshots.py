@@ -18,7 +18,7 @@ from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._stored_state import StoredState
 from sequencer.hosting.code_check import CodeCheck, code_identity
-from sequencer.hosting.snapshots import SnapshotHead, Snapshots, check_belongs
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, check_belongs
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -36,7 +36,7 @@ class _Kept(msgspec.Struct, frozen=True, array_like=True):
 _decode = msgspec.msgpack.Decoder(_Kept).decode
 
 
-class Keeper:
+class GatewaySnapshots:
     """Saves and restores the snapshots of one gateway. Does nothing without a directory.
 
     Args:
@@ -52,7 +52,7 @@ class Keeper:
         self,
         settings: GatewaySettings,
         gateway: Gateway,
-        snapshots: Snapshots | None,
+        snapshots: SnapshotDirectory | None,
         stored: StoredState | None = None,
     ) -> None:
         self._settings = settings
@@ -99,7 +99,7 @@ class Keeper:
         self.check.accept()
         return self.begin(role)
 
-    def _begin_earlier(self, snapshots: Snapshots, role: RoleView) -> Position | None:
+    def _begin_earlier(self, snapshots: SnapshotDirectory, role: RoleView) -> Position | None:
         """Restore the oldest snapshot of this version, and expect the state of the newest; None with fewer than two."""
         found = [one for one in snapshots.whole() if one.head.version == self._gateway.state_version]
         if len(found) < 2:
@@ -121,7 +121,7 @@ class Keeper:
         )
         return older
 
-    def _restore(self, snapshots: Snapshots, role: RoleView) -> bool:
+    def _restore(self, snapshots: SnapshotDirectory, role: RoleView) -> bool:
         """Restore the newest usable snapshot in the directory; return False if there is none."""
         group = group_id(self._settings.group)
         for found in snapshots.whole():
@@ -185,13 +185,13 @@ class Keeper:
                 await writing
                 raise
 
-    def _save(self, snapshots: Snapshots, head: SnapshotHead, data: bytes) -> None:
+    def _save(self, snapshots: SnapshotDirectory, head: SnapshotHead, data: bytes) -> None:
         snapshots.save(head, data)
         if self._stored is not None:
             position = Position(head.position)
             self._stored.save(snapshots.path_of(position), position, head.version)
 
 
-def open_snapshots(directory: Path | None) -> Snapshots | None:
+def open_snapshots(directory: Path | None) -> SnapshotDirectory | None:
     """Return the snapshot directory as a context manager; None without a directory."""
-    return None if directory is None else Snapshots(directory)
+    return None if directory is None else SnapshotDirectory(directory)

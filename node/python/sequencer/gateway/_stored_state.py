@@ -8,7 +8,7 @@ from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.errors import SequencerError
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.hosting.downloads import Downloads
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -31,7 +31,7 @@ class StoredState:
             for url in settings.stores
         ]
 
-    def fetch(self, into: Snapshots, version: int) -> Iterator[Position]:
+    def fetch(self, into: SnapshotDirectory, version: int) -> Iterator[Position]:
         """Download snapshots of the group into a directory, newest first. Yield the position of each.
 
         Raises:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
-from sequencer.hosting.snapshots import Snapshots, change_cluster
+from sequencer.hosting.snapshots import SnapshotDirectory, change_cluster
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -37,7 +37,7 @@ class Downloads:
 
     def __init__(
         self,
-        snapshots: Snapshots,
+        snapshots: SnapshotDirectory,
         stores: Sequence[SnapshotStore],
         *,
         cluster: str,

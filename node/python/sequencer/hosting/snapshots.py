@@ -63,7 +63,7 @@ class Snapshot(NamedTuple):
     kernel: bytes
 
 
-class Snapshots:
+class SnapshotDirectory:
     """Snapshot directory of one replica, locked while this context is entered.
 
     Raises:

@@ -12,11 +12,11 @@ from pathlib import Path
 import msgspec
 
 from sequencer.errors import StorageError
-from sequencer.service._epoch_remainder import Remainder
+from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.state_machine import Record
 
 
-def write_differences(remainder: Remainder, directory: Path) -> Path | None:
+def write_differences(remainder: EpochRemainder, directory: Path) -> Path | None:
     """Write the differences into a file beside the snapshots; it replaces an earlier file of the same epoch.
 
     Returns:

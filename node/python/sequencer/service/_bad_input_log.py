@@ -12,7 +12,7 @@ EVERY_S: Final = 1.0
 """Minimum time between two groups of warnings. Each group has at most 16, since a kernel keeps no more."""
 
 
-class Naming:
+class BadInputLog:
     """Rate limit for warnings about undecodable messages. Times are in seconds of a monotonic clock."""
 
     def __init__(self) -> None:

@@ -19,7 +19,7 @@ from sequencer.canary import CanaryReport, CanaryState, Expectation, OutsideGate
 from sequencer.service._canary_findings import CanaryCode
 from sequencer.service._digest_check import DigestCheck
 from sequencer.service._outside_gates import OutsideGates
-from sequencer.service._processing_times import Timing
+from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._readiness import LAG_BYTES_MAX
 from sequencer.service._way_back_checks import WayBackChecks
 from sequencer.service.canary_report import REPORT, read_report
@@ -66,7 +66,7 @@ class Canary:
         self._path = settings.state / REPORT
         self._machines = [*machines, *(one for classes in previous.values() for one in classes)]
         self._expectations = expectations
-        self._own_timing = Timing()
+        self._own_timing = ProcessingTimes()
         self._code = CanaryCode(settings.state, self._machines)
         known = read_report(self._path)
         if known is not None and (known.version, known.service) != (settings.version, settings.name):

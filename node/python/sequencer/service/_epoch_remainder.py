@@ -36,8 +36,8 @@ class Difference(NamedTuple):
     """Output of the next version; None if it has none."""
 
 
-class Remainder:
-    """Remaining outputs of one epoch. `Sending` takes outputs from it as from a kernel.
+class EpochRemainder:
+    """Remaining outputs of one epoch. `OutputSender` takes outputs from it as from a kernel.
 
     Args:
         epoch: Number of the epoch.

@@ -27,10 +27,10 @@ from sequencer._bodies import ABANDON_IF_REPORTED, NOBODY, SUCCESSOR
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._answer_differences import write_differences
 from sequencer.service._divergence import NOWHERE, first_doubt, read_report
-from sequencer.service._epoch_remainder import Remainder
+from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_schedule import Keeper
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
 from sequencer.state_machine import Divergence, Kernel
 from sequencer.state_machine.inputs import KIND, Awaited
 from sequencer.types import FrameKind, Position
@@ -59,7 +59,7 @@ def _awaited(kernel: Kernel | NativeKernel) -> Awaited | None:
     return None if isinstance(kernel, Kernel) and kernel.is_observer else kernel.awaited
 
 
-class Succession:
+class EpochTakeover:
     """Takeover of the previous epoch by this replica. Times are in seconds of a monotonic clock.
 
     Attributes:
@@ -67,11 +67,11 @@ class Succession:
         restart: Starting point for a kernel that restarts for another reason.
     """
 
-    def __init__(self, native: _native.Client, settings: ServiceSettings, keeper: Keeper) -> None:
+    def __init__(self, native: _native.Client, settings: ServiceSettings, keeper: ReplicaSnapshots) -> None:
         self._native = native
         self._settings = settings
         self._keeper = keeper
-        self.remainder: Remainder | None = None
+        self.remainder: EpochRemainder | None = None
         self.restart = Restart()
         self._epoch = 0
         self._reported: dict[int, dict[int, Divergence]] = {}
@@ -173,7 +173,7 @@ class Succession:
         """Adapt to a kernel that has restarted, from a snapshot or from the start of the log."""
         self._epoch = kernel.epoch
         if self.remainder is not None:
-            self.remainder = Remainder(self.remainder.epoch, since=kernel.position)
+            self.remainder = EpochRemainder(self.remainder.epoch, since=kernel.position)
             kernel.keep_outputs_of(self.remainder.epoch)
 
     def give_up(self) -> bool:
@@ -200,12 +200,12 @@ class Succession:
             "the previous version has halted: this version computes the remaining outputs of its epoch",
             extra={"facts": {"epoch": awaited.epoch, "end": awaited.end}},
         )
-        self.remainder = Remainder(awaited.epoch, since=awaited.end)
+        self.remainder = EpochRemainder(awaited.epoch, since=awaited.end)
         self._open_outputs(SUCCESSOR)
         self.restart = Restart(self._first_difference(awaited.epoch) or awaited.end)
         return self.restart
 
-    def _go_on(self, remainder: Remainder, awaited: Awaited | None) -> Restart | None:
+    def _go_on(self, remainder: EpochRemainder, awaited: Awaited | None) -> Restart | None:
         if remainder.is_closed:
             _LOG.info(
                 "the epoch of the previous version has ended", extra={"facts": {"epoch": remainder.epoch}}

@@ -17,26 +17,26 @@ from typing import TYPE_CHECKING
 from sequencer import _native
 from sequencer._bodies import SchemaOwner
 from sequencer.backup import ArchivedLog
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.uploads import Uploads
-from sequencer.service._bad_input_log import Naming
+from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError, changed_code_error, halt_error, own_error
-from sequencer.service._epoch_takeover import Restart, Succession
+from sequencer.service._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._markers import cut_frames
 from sequencer.service._missing_log import ended_error
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._output_sender import Sending, facts_of
-from sequencer.service._processing_times import Timing
-from sequencer.service._queries import Queries
-from sequencer.service._readiness import Look, Readiness, ReadyState
+from sequencer.service._output_sender import OutputSender, facts_of
+from sequencer.service._processing_times import ProcessingTimes
+from sequencer.service._queries import QueryQueue
+from sequencer.service._readiness import Observation, Readiness, ReadyState
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_schedule import Keeper
-from sequencer.service._stops import Stops
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._stops import StopResolver
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel, Progress, StoppedError
 from sequencer.state_machine.versions import LogVersion
@@ -94,7 +94,7 @@ class Host:
         self,
         settings: ServiceSettings,
         machines: Machines,
-        keeper: Keeper,
+        keeper: ReplicaSnapshots,
         *,
         uploads: Uploads | None = None,
         archived: ArchivedLog | None = None,
@@ -108,18 +108,18 @@ class Host:
         schemas: dict[int, SchemaOwner] = {}
         self.kernel = keeper.begin(schemas, frozenset())
         self._native = connect(settings)
-        self._troubles = Troubles(settings.addresses)
+        self._troubles = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
         self.requests = LeaderRequests(self._native, settings, handled=self.reads, schemas=schemas)
         self.reader = LogReader(self._native, settings, self.requests, archived or ArchivedLog(()))
-        self._stops = Stops(self._native, settings)
-        self.sending = Sending(self._native, self.kernel, resend_s=settings.resend_s)
-        self.queries = Queries(self._native, self.kernel)
-        self._succession = Succession(self._native, settings, keeper)
+        self._stops = StopResolver(self._native, settings)
+        self.sending = OutputSender(self._native, self.kernel, resend_s=settings.resend_s)
+        self.queries = QueryQueue(self._native, self.kernel)
+        self._takeover = EpochTakeover(self._native, settings, keeper)
         store_bytes = 0 if uploads is None else settings.store_bytes
         self._markers = MarkerSchedule(store_bytes, keeper.last_marker)
-        self.timing = Timing()
-        self._naming = Naming()
+        self.timing = ProcessingTimes()
+        self._bad_inputs = BadInputLog()
         # Time of the last input that was not a tick or progress of a replica.
         self._active_s = clock()
         self._is_untold = True
@@ -178,7 +178,7 @@ class Host:
         self._send(now_s)
         self._tell(now_s)
         is_current = self.reader.has_read_all and self.term > 0
-        if (restart := self._succession.turn(self.kernel, now_s, is_current=is_current)) is not None:
+        if (restart := self._takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self._begin_again(restart)
         self._readiness.turn(self._look(), now_s)
         # Invariant: only code that has computed the whole log is accepted. Code that has stopped has not.
@@ -188,7 +188,7 @@ class Host:
             and self._readiness.state(now_s) is ReadyState.READY
         ):
             self.keeper.code.accept()
-        self._naming.turn(self.kernel, now_s)
+        self._bad_inputs.turn(self.kernel, now_s)
         if self.canary is not None and isinstance(self.kernel, Kernel):
             self.canary.turn(self.kernel, now_s, lag_bytes=max(0, self.commit - self.kernel.position))
         self._offer()
@@ -216,9 +216,9 @@ class Host:
         """Whether changed code is being compared with the log, so that it must not answer queries yet."""
         return self.keeper.code.is_new and self.kernel.stopped is None
 
-    def _look(self) -> Look:
+    def _look(self) -> Observation:
         kernel = self.kernel
-        return Look(
+        return Observation(
             # Changed code is accepted once it is ready, so the digests of what it has read must be compared by then.
             has_begun=self._told_epoch > 0 and not self.keeper.awaits_digest(self._told_at),
             lag_bytes=max(0, self.commit - kernel.position),
@@ -259,7 +259,7 @@ class Host:
                 self.queries.on_wanted(query_id, at_least, timeout_ms, query, self._clock())
             case ("answer", tag, answer):
                 self.requests.on_answer(tag, answer, self._clock())
-                self._succession.on_answer(tag, answer)
+                self._takeover.on_answer(tag, answer)
             case ("answer_lost", tag):
                 self.requests.on_lost(tag, self._clock())
             case ("connected", purpose, _, address):
@@ -282,14 +282,14 @@ class Host:
 
     def _on_trimmed(self, start: Position) -> None:
         """Continue from a stored snapshot or with stored log, because the log of the nodes begins at `start`."""
-        if self._succession.restart.upto is None and self.keeper.recover(start):
+        if self._takeover.restart.upto is None and self.keeper.recover(start):
             self._begin_again()
         elif not self.reader.bridge(start, has_state=self.kernel.position > 0):
             self._on_missing_log(ended_error(self.settings, self.kernel.position, "trimmed", start))
 
     def _on_missing_log(self, error: SubscriptionEndedError) -> None:
         """End with the error, unless only a takeover needed that part of the log."""
-        if not self._succession.give_up():
+        if not self._takeover.give_up():
             raise error
         self._begin_again()
 
@@ -302,7 +302,7 @@ class Host:
             return
         if self.canary is not None and isinstance(self.kernel, Kernel):
             self.canary.read(self.kernel, frames, at)
-        if (restart := self._succession.read(self.kernel, frames, at)) is not None:
+        if (restart := self._takeover.read(self.kernel, frames, at)) is not None:
             self._begin_again(restart)
         self._choose_outputs()
         self._send(now_s)
@@ -323,7 +323,7 @@ class Host:
         if kernel.stopped is not None:
             if self._stops.read_ahead(kernel, frames, at):
                 # Changed code must not start from a snapshot behind the stop, or the log before it stays unchecked.
-                is_bounded = self.keeper.code.is_new and self._succession.restart.upto is None
+                is_bounded = self.keeper.code.is_new and self._takeover.restart.upto is None
                 self._begin_again(Restart(kernel.stopped.position) if is_bounded else None)
             return False
         if self.uploads is not None:
@@ -358,10 +358,10 @@ class Host:
     def _begin_again(self, restart: Restart | None = None) -> None:
         """Restart the kernel from the snapshot that `restart` selects; by default, as the current takeover needs."""
         skips = frozenset(self.kernel.skips)
-        restart = restart or self._succession.restart
+        restart = restart or self._takeover.restart
         self.kernel = self.keeper.begin({}, skips, upto=restart.upto, is_doubtful=restart.is_doubtful)
         self._stops.restarted(self.kernel)
-        self._succession.restarted(self.kernel)
+        self._takeover.restarted(self.kernel)
         if self.canary is not None:
             self.canary.trial.restart()
         self._choose_outputs()
@@ -370,7 +370,7 @@ class Host:
 
     def _choose_outputs(self) -> None:
         """Send the remaining outputs of a halted version, or, once its epoch has ended, those of the kernel."""
-        remainder = self._succession.remainder
+        remainder = self._takeover.remainder
         self.sending.replace(self.kernel if remainder is None else remainder)
 
     def _on_refused(self, k: int, why: "Why") -> None:

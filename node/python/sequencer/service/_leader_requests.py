@@ -39,7 +39,7 @@ _LOG = logging.getLogger(__name__)
 _ASK_AGAIN_S = 0.5
 
 
-class _Asked(Enum):
+class _Request(Enum):
     SERVICE = auto()
     SCHEMA = auto()
     REPORT = auto()
@@ -71,9 +71,9 @@ class LeaderRequests:
         self._native = native
         self._settings = settings
         self._handled = handled
-        self._asked: dict[int, tuple[_Asked, int]] = {}
+        self._asked: dict[int, tuple[_Request, int]] = {}
         self._progress: dict[int, Position] = {}
-        self._not_before_s: dict[tuple[_Asked, int], float] = {}
+        self._not_before_s: dict[tuple[_Request, int], float] = {}
         self.schemas = schemas
         self._registered_at: int | None = None
         self.is_reported = False
@@ -88,7 +88,7 @@ class LeaderRequests:
         Returns:
             None until the answer has arrived. Each answer is returned once, because the service may register later.
         """
-        key = (_Asked.PLACE, 0)
+        key = (_Request.PLACE, 0)
         found, self._registered_at = self._registered_at, None
         if found is not None:
             del self._not_before_s[key]
@@ -121,14 +121,14 @@ class LeaderRequests:
                 tick_ns=round(settings.tick_s * 1e9),
                 agree=settings.agree,
             )
-            self._ask((_Asked.SERVICE, 0), FrameKind.SERVICE_REGISTRATION, body, now_s, settings.service)
+            self._ask((_Request.SERVICE, 0), FrameKind.SERVICE_REGISTRATION, body, now_s, settings.service)
         elif self._is_untold:
             # The service may have been registered before its replicas had stores.
             self._is_untold = False
             tag = self._native.command(
                 FrameKind.SERVICE_REGISTRATION, reader_body(name=settings.name), source_id=settings.service
             )
-            self._asked[tag] = (_Asked.READER, 0)
+            self._asked[tag] = (_Request.READER, 0)
         for schema_id in settings.client_schemas:
             known, version = self.schemas.get(schema_id), self._handled[schema_id]
             if known is None or (known.kind is OwnerKind.CLASS and known.version < version):
@@ -166,11 +166,11 @@ class LeaderRequests:
             tag = self._native.command(
                 FrameKind.SNAPSHOT_MARKER, wanted_body(), source_id=self._settings.service
             )
-            self._asked[tag] = (_Asked.MARKER, 0)
+            self._asked[tag] = (_Request.MARKER, 0)
 
     def tell_divergence(self, divergence: Divergence, now_s: float) -> None:
         """Report that this replica differs from the log; repeated until it is acknowledged."""
-        key = (_Asked.REPORT, 0)
+        key = (_Request.REPORT, 0)
         if self.is_reported or now_s < self._not_before_s.get(key, 0.0):
             return
         self._not_before_s[key] = float("inf")
@@ -196,7 +196,7 @@ class LeaderRequests:
         self._progress.pop(tag, None)
         if (key := self._asked.pop(tag, None)) is not None:
             self._not_before_s[key] = now_s
-            self._is_untold |= key[0] is _Asked.READER
+            self._is_untold |= key[0] is _Request.READER
 
     def on_answer(self, tag: int, answer: bytes, now_s: float) -> None:
         """Process an answer.
@@ -215,23 +215,23 @@ class LeaderRequests:
             return
         asked, which = key
         refusal = reply.get("refusal")
-        if asked is _Asked.READER:
+        if asked is _Request.READER:
             self._note_reader(reply)
-        elif asked is _Asked.PLACE and refusal in {None, "unknown_service"}:
+        elif asked is _Request.PLACE and refusal in {None, "unknown_service"}:
             self._registered_at = reply["last"] if refusal is None else NOWHERE
         elif refusal is None:
-            self.is_reported |= asked is _Asked.REPORT
+            self.is_reported |= asked is _Request.REPORT
             # The registration appears in the log in a moment, unless it was lost with its leader.
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
         elif reply.get("is_retryable"):
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
-        elif asked is _Asked.MARKER:
+        elif asked is _Request.MARKER:
             self._may_mark = False
             facts = {"why": reply.get("message")}
             _LOG.warning(
                 "this replica cannot request snapshots for the object stores", extra={"facts": facts}
             )
-        elif asked is _Asked.REPORT:
+        elif asked is _Request.REPORT:
             self.is_reported = True
             _LOG.warning("the divergence report was refused", extra={"facts": {"why": reply.get("message")}})
         else:
@@ -250,19 +250,23 @@ class LeaderRequests:
         self, schema_id: int, version: int, kind: OwnerKind, owner: int, now_s: float
     ) -> None:
         body = schema_body(schema_id=schema_id, version=version, owner_kind=kind, owner=owner)
-        self._ask((_Asked.SCHEMA, schema_id), FrameKind.SCHEMA_REGISTRATION, body, now_s, 0)
+        self._ask((_Request.SCHEMA, schema_id), FrameKind.SCHEMA_REGISTRATION, body, now_s, 0)
 
-    def _ask(self, key: tuple[_Asked, int], kind: FrameKind, body: bytes, now_s: float, source: int) -> None:
+    def _ask(
+        self, key: tuple[_Request, int], kind: FrameKind, body: bytes, now_s: float, source: int
+    ) -> None:
         if now_s < self._not_before_s.get(key, 0.0):
             return
         self._not_before_s[key] = float("inf")
         self._asked[self._native.command(kind, body, source_id=source)] = key
         _LOG.info("registering", extra={"facts": {"what": key[0].name.lower(), "id": key[1] or source}})
 
-    def _refused(self, asked: _Asked, which: int, reply: dict[str, Any]) -> SequencerError:
+    def _refused(self, asked: _Request, which: int, reply: dict[str, Any]) -> SequencerError:
         settings, kind = self._settings, str(reply["refusal"])
         what = (
-            f"Schema {which}" if asked is _Asked.SCHEMA else f"Service {settings.service} ({settings.name!r})"
+            f"Schema {which}"
+            if asked is _Request.SCHEMA
+            else f"Service {settings.service} ({settings.name!r})"
         )
         hints = {
             "reserved_kind": "use credentials with the role operator, or ask an operator to register it",

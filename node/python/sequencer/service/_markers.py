@@ -9,7 +9,7 @@ from sequencer.state_machine.inputs import END, PAYLOAD
 from sequencer.types import FrameKind, Position
 
 
-class Piece(NamedTuple):
+class MarkedFrames(NamedTuple):
     """Frames for one call of `Kernel.apply_frames`."""
 
     frames: bytes
@@ -18,7 +18,7 @@ class Piece(NamedTuple):
     """Whether a snapshot is requested at their end."""
 
 
-def cut_frames(frames: bytes, at: Position, *, service: int) -> Iterator[Piece]:
+def cut_frames(frames: bytes, at: Position, *, service: int) -> Iterator[MarkedFrames]:
     """Split whole frames that begin at a position, after each frame that requests a snapshot.
 
     The last piece requests none; it is left out if it is empty.
@@ -27,7 +27,7 @@ def cut_frames(frames: bytes, at: Position, *, service: int) -> Iterator[Piece]:
     ends = [marker[END] for marker in markers if is_wanted(marker[PAYLOAD])]
     begin = 0
     for end in ends:
-        yield Piece(frames[begin : end - at], Position(at + begin), is_wanted=True)
+        yield MarkedFrames(frames[begin : end - at], Position(at + begin), is_wanted=True)
         begin = end - at
     if begin < len(frames):
-        yield Piece(frames[begin:] if begin else frames, Position(at + begin), is_wanted=False)
+        yield MarkedFrames(frames[begin:] if begin else frames, Position(at + begin), is_wanted=False)

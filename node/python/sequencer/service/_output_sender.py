@@ -14,7 +14,7 @@ import msgspec
 from sequencer._native import Client as NativeClient
 from sequencer.client.refusals import refusal_error
 from sequencer.errors import RetryableError, SequencerError
-from sequencer.service._epoch_remainder import Remainder
+from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
 from sequencer.state_machine.engine_view import EncodedBatch, EngineView
@@ -22,7 +22,7 @@ from sequencer.state_machine.engine_view import EncodedBatch, EngineView
 if TYPE_CHECKING:
     from sequencer._native import _Why as Why
 
-Source: TypeAlias = Kernel | NativeKernel | Remainder
+Source: TypeAlias = Kernel | NativeKernel | EpochRemainder
 """Source of outputs."""
 RETRY_S_MIN = 0.005
 RETRY_S_MAX = 1.0
@@ -30,7 +30,7 @@ RETRY_S_MAX = 1.0
 _PASSING = frozenset({"output_gap", "epoch_over", "epoch_not_open", "not_committed"})
 
 
-class Sending:
+class OutputSender:
     """Queue between a kernel and the native client. Times are in seconds of a monotonic clock.
 
     Attributes:

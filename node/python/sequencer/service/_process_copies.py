@@ -42,7 +42,7 @@ _FIRST_PLAIN: Final = 3
 """Descriptors below this one are standard input, output and error."""
 
 
-class Outcome(msgspec.Struct, kw_only=True):
+class CopyOutcome(msgspec.Struct, kw_only=True):
     """What a copy has done with the state at a position.
 
     Attributes:
@@ -89,15 +89,15 @@ class _Copy:
                 return True
             self.received += part
 
-    def take(self) -> list[Outcome]:
+    def take(self) -> list[CopyOutcome]:
         """Return the outcomes that were received since the last call."""
         *lines, rest = self.received.split(b"\n")
         self.received = rest
-        outcomes = [msgspec.json.decode(line, type=Outcome) for line in lines]
+        outcomes = [msgspec.json.decode(line, type=CopyOutcome) for line in lines]
         self.is_done = self.is_done or any(outcome.is_final for outcome in outcomes)
         return outcomes
 
-    def end(self) -> list[Outcome]:
+    def end(self) -> list[CopyOutcome]:
         """Clean up after a copy that has ended; return an outcome if it has not sent its last one."""
         os.close(self.reader)
         _, status = os.waitpid(self.process, 0)
@@ -106,10 +106,10 @@ class _Copy:
         code = os.waitstatus_to_exitcode(status)
         why = f"signal {-code}" if code < 0 else f"exit code {code}"
         error = f"the process that encodes the state ended early: {why}"
-        return [Outcome(position=self.position, error=error)]
+        return [CopyOutcome(position=self.position, error=error)]
 
 
-class Copies:
+class ProcessCopies:
     """Copies of this process. `begin` and `end` are called by the engine."""
 
     def __init__(self) -> None:
@@ -138,18 +138,18 @@ class Copies:
         else:
             # After a failure, the replica encodes the next state itself, and gets the error.
             self._finish(
-                Outcome(position=self._position, digest=digest, cpu_s=0.0 if digest is None else cpu_s)
+                CopyOutcome(position=self._position, digest=digest, cpu_s=0.0 if digest is None else cpu_s)
             )
 
     def note(self, cpu_s: float) -> None:
         """Note the CPU time for encoding the state."""
         self.is_worth_it = cpu_s >= _WORTH_IT_S
 
-    def run(self, position: int, work: Callable[[Outcome], object]) -> bool:
+    def run(self, position: int, work: Callable[[CopyOutcome], object]) -> bool:
         """Run `work` in a copy, where it completes the outcome; return False if no copy can be made."""
         where = self._fork(position)
         if where == "copy":
-            outcome = Outcome(position=position)
+            outcome = CopyOutcome(position=position)
             try:
                 work(outcome)
             except MisuseError as error:
@@ -162,16 +162,16 @@ class Copies:
             self._finish(outcome)
         return where is not None
 
-    def tell(self, outcome: Outcome) -> None:
+    def tell(self, outcome: CopyOutcome) -> None:
         """In a copy, send an outcome."""
         assert self._writer is not None  # noqa: S101  # only a copy gets here
         data = memoryview(msgspec.json.encode(outcome) + b"\n")
         while data:
             data = data[os.write(self._writer, data) :]
 
-    def turn(self) -> list[Outcome]:
+    def turn(self) -> list[CopyOutcome]:
         """Return the outcomes that copies have sent since the last call."""
-        outcomes: list[Outcome] = []
+        outcomes: list[CopyOutcome] = []
         for copy in list(self._running):
             has_ended = copy.read()
             found = copy.take()
@@ -190,7 +190,7 @@ class Copies:
         """Return whether a copy of the state at this position, or at an earlier one, is still running."""
         return any(copy.position <= position for copy in self._running)
 
-    def wait(self) -> list[Outcome]:
+    def wait(self) -> list[CopyOutcome]:
         """Wait until all copies have ended, and return their outcomes."""
         for copy in self._running:
             os.set_blocking(copy.reader, True)
@@ -222,7 +222,7 @@ class Copies:
         self._position, self._began_s = position, time.thread_time()
         return "copy"
 
-    def _finish(self, outcome: Outcome) -> None:
+    def _finish(self, outcome: CopyOutcome) -> None:
         """Send the last outcome of a copy, and end it."""
         try:
             self.tell(outcome)

@@ -31,7 +31,7 @@ class Histogram:
         self.sum_s += seconds
 
 
-class Timing:
+class ProcessingTimes:
     """Applies frames, and has the engine measure one message every `SAMPLE_EVERY_S`.
 
     Attributes:

@@ -29,7 +29,7 @@ _SENTENCE_CHARACTERS: Final = 500
 _ALIGNMENT: Final = 8
 
 
-class _Waiting(NamedTuple):
+class _WaitingQuery(NamedTuple):
     at_least: int
     number: int
     """Number of its arrival: queries for the same position are answered in this order."""
@@ -38,7 +38,7 @@ class _Waiting(NamedTuple):
     query: tuple[int, int, bytes]
 
 
-class Queries:
+class QueryQueue:
     """Queue of forwarded queries. Times are in seconds of a monotonic clock.
 
     Args:
@@ -57,7 +57,7 @@ class Queries:
     ) -> None:
         self._native = native
         self._clock = clock
-        self._waiting: list[_Waiting] = []
+        self._waiting: list[_WaitingQuery] = []
         self._arrived = 0
         self.outcomes: dict[str, int] = {}
         self.replace(kernel)
@@ -83,7 +83,7 @@ class Queries:
             self._refuse(query_id, "replica_busy", f"this replica already has {WAITING_MAX} pending queries")
             return
         self._arrived += 1
-        one = _Waiting(at_least, self._arrived, now_s + timeout_ms / 1000, query_id, query)
+        one = _WaitingQuery(at_least, self._arrived, now_s + timeout_ms / 1000, query_id, query)
         heapq.heappush(self._waiting, one)
 
     def turn(self, now_s: float) -> None:
@@ -122,7 +122,7 @@ class Queries:
             return "replica_busy", "this replica differs from the log and is about to stop"
         return None
 
-    def _answer(self, one: _Waiting) -> None:
+    def _answer(self, one: _WaitingQuery) -> None:
         kernel = self._kernel
         if not kernel.is_in_charge:
             self._refuse(one.id, "replica_busy", f"another version answers at position {kernel.position}")

@@ -39,7 +39,7 @@ class ReadyState(StrEnum):
     """The loop is blocked."""
 
 
-class Look(NamedTuple):
+class Observation(NamedTuple):
     """State of a replica at one moment."""
 
     has_begun: bool
@@ -59,7 +59,7 @@ class Readiness:
         self._state = ReadyState.READING
         self._turned_s = self._near_s = self._connected_s = now_s
 
-    def turn(self, look: Look, now_s: float) -> None:
+    def turn(self, look: Observation, now_s: float) -> None:
         """Update the readiness; called in each turn of the loop."""
         self._turned_s = now_s
         is_near = look.lag_bytes <= LAG_BYTES_MAX

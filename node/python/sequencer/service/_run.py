@@ -7,14 +7,14 @@ from types import MappingProxyType
 from sequencer.backup import ArchivedLog, LogArchive, SnapshotStore
 from sequencer.canary import Expectation, OutsideGate
 from sequencer.errors import ConfigError, SequencerError, StorageError
-from sequencer.hosting.snapshots import Snapshots
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import Uploads
 from sequencer.object_store import ObjectStore
 from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_schedule import Keeper
+from sequencer.service._snapshot_schedule import ReplicaSnapshots
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
 from sequencer.state_machine import Kernel
@@ -63,8 +63,8 @@ def run_service(
     stores = [SnapshotStore(place, cluster=settings.cluster, service=settings.service) for place in places]
     archived = ArchivedLog([LogArchive(place, cluster=settings.cluster) for place in places])
     with (
-        Snapshots(settings.state) as snapshots,
-        contextlib.closing(Keeper(settings, machines, snapshots, stores, previous)) as keeper,
+        SnapshotDirectory(settings.state) as snapshots,
+        contextlib.closing(ReplicaSnapshots(settings, machines, snapshots, stores, previous)) as keeper,
     ):
         uploads = None
         if stores:

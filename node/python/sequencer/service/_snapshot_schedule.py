@@ -26,10 +26,10 @@ from sequencer.errors import (
 )
 from sequencer.hosting.code_check import CodeCheck, code_identity
 from sequencer.hosting.downloads import Downloads
-from sequencer.hosting.snapshots import SnapshotHead, Snapshots, check_belongs
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead, check_belongs
 from sequencer.service._divergence import first_doubt
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._process_copies import Copies, Outcome
+from sequencer.service._process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
 from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError, Progress
@@ -58,7 +58,7 @@ class _Task(NamedTuple):
     """Position of the snapshot before this one."""
 
 
-class Keeper:
+class ReplicaSnapshots:
     """Manager of a replica's snapshots.
 
     Args:
@@ -81,7 +81,7 @@ class Keeper:
         self,
         settings: ServiceSettings,
         machines: Machines,
-        snapshots: Snapshots,
+        snapshots: SnapshotDirectory,
         stores: Sequence[SnapshotStore] = (),
         previous: Previous = MappingProxyType({}),
     ) -> None:
@@ -94,7 +94,7 @@ class Keeper:
         )
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
         self._writing: Future[int] | None = None
-        self._copies = Copies()
+        self._copies = ProcessCopies()
         self._tasks: dict[int, _Task] = {}
         """Tasks of the running copies, by position."""
         self._makes_copies = False
@@ -375,7 +375,7 @@ class Keeper:
     def _copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None, *, is_marker: bool) -> bool:
         """Encode and write the state in a copy of the process; return False if none can be made."""
 
-        def work(outcome: Outcome) -> None:
+        def work(outcome: CopyOutcome) -> None:
             if is_marker:
                 measured = kernel.measure()
                 outcome.digest = None if measured is None else measured.digest
@@ -391,7 +391,7 @@ class Keeper:
             self.position = kernel.position
         return True
 
-    def _take(self, outcome: Outcome, kernel: Kernel | NativeKernel | None) -> Progress | None:
+    def _take(self, outcome: CopyOutcome, kernel: Kernel | NativeKernel | None) -> Progress | None:
         """Process what a copy has finished; return progress at a marker."""
         task = self._tasks.get(outcome.position)
         found = None if kernel is None else kernel.arrived(outcome.position, outcome.digest)

@@ -29,7 +29,7 @@ _LOG = logging.getLogger(__name__)
 _SKIP_ADVICE: Final = "; fix the code, or skip the input"
 
 
-class Stops:
+class StopResolver:
     """Stops of one replica, and the early changes that have ended them."""
 
     def __init__(self, native: _native.Client, settings: ServiceSettings) -> None:

@@ -15,7 +15,7 @@ import msgspec
 from sequencer._bodies import SchemaOwner
 from sequencer.canary import WayBack
 from sequencer.canary.way_back import Findings, try_messages, try_state
-from sequencer.service._process_copies import Copies, Outcome
+from sequencer.service._process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.canary_report import WAY_BACK_REQUEST
 from sequencer.service.machine_loader import Previous
@@ -46,7 +46,7 @@ class WayBackChecks:
         self._settings = settings
         self._machines = machines
         self._previous = previous
-        self._copies = Copies()
+        self._copies = ProcessCopies()
         self._running: WayBack | None = None
         self._is_asked = False
         self._wanted_s = self._next_s = self._look_s = -math.inf
@@ -96,7 +96,7 @@ class WayBackChecks:
         version = kernel.continued_version() if self._previous else 0
         begun = WayBack(version=version, epoch=kernel.epoch, position=kernel.position, copied_at=time.time())
 
-        def work(outcome: Outcome) -> None:
+        def work(outcome: CopyOutcome) -> None:
             admitted = {schema_id: owner.version for schema_id, owner in schemas.items()}
             # The replica registers these itself, also after a rollback.
             admitted |= dict.fromkeys(self._settings.client_schemas, _ANY_VERSION)
@@ -121,7 +121,7 @@ class WayBackChecks:
             return f"it lacks the code of version {version}; restart it with --previous {version}=DIRECTORY"
         return f"the epoch before the current one does not belong to a version below {own}"
 
-    def _finish(self, begun: WayBack, outcome: Outcome) -> None:
+    def _finish(self, begun: WayBack, outcome: CopyOutcome) -> None:
         if outcome.result:
             obstacles, lost = msgspec.json.decode(outcome.result, type=Findings)
         else:
