@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from sequencer.cli.kubectl.log_lines import read_line
+from sequencer.kubernetes._log_lines import read_line
 from support.operator.plugin_stage import WAIT_S, PluginStage, plugin_stage
 
 NODE = (

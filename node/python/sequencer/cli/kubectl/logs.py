@@ -6,13 +6,14 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
-from sequencer.cli.kubectl.log_lines import LogLine
-from sequencer.cli.kubectl.log_streams import new_lines, past_lines
-from sequencer.cli.kubectl.resources import Cluster, Pod, read_cluster, read_pods
+from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
 from sequencer.cli.output import print_note, print_text
 from sequencer.cli.streams import end_with_reader
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._log_lines import LogLine
+from sequencer.kubernetes._log_streams import new_lines, past_lines
+from sequencer.kubernetes._resources import Cluster, Pod, read_cluster, read_pods
 from sequencer.node.logs import LogLevel
 
 _COLORS = {LogLevel.WARNING: "yellow", LogLevel.ERROR: "red"}

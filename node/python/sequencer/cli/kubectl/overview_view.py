@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from rich.console import Group, RenderableType
 from rich.table import Table
 
-from sequencer.cli.kubectl.operations import age, describe_operation, describe_past
-from sequencer.cli.kubectl.overview import Overview, ServicePart
 from sequencer.cli.output import make_line, make_table
+from sequencer.kubernetes._operations import age, describe_operation, describe_past
+from sequencer.kubernetes._overview import Overview, ServicePart
 
 _REASON_MAX = 160
 _ADVICE = re.compile(r" [A-Z][^.`]* with `kubectl [^`]*`\.")

@@ -5,9 +5,10 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
-from sequencer.cli.kubectl.resources import CLUSTERS, SERVICES, read_cluster
+from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
 from sequencer.cli.output import print_text
+from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._resources import CLUSTERS, SERVICES, read_cluster
 
 ServicesOption = Annotated[bool, typer.Option("--services", help="Also its services and gateways.")]
 

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from sequencer.cli.kubectl.resources import PREFIX, Cluster, Member, Pod, Ports
 from sequencer.errors import FailedError
+from sequencer.kubernetes._resources import PREFIX, Cluster, Member, Pod, Ports
 
 
 @dataclass(frozen=True)

@@ -5,18 +5,12 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.calls import (
-    NO_REACTION,
-    ContextOption,
-    Kubectl,
-    NamespaceOption,
-    WaitOption,
-    watch_until,
-)
-from sequencer.cli.kubectl.operations import sentence
-from sequencer.cli.kubectl.resources import CLUSTERS, PREFIX, Cluster, Member, read_cluster
+from sequencer.cli.kubectl.options import ContextOption, NamespaceOption, WaitOption
 from sequencer.cli.output import print_text
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
+from sequencer.kubernetes._operations import sentence
+from sequencer.kubernetes._resources import CLUSTERS, PREFIX, Cluster, Member, read_cluster
 
 
 def replace(

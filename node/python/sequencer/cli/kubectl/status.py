@@ -8,13 +8,14 @@ from typing import Annotated
 import typer
 from rich.console import RenderableType
 
-from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
-from sequencer.cli.kubectl.overview import Overview, make_overview, needs_pods
+from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
 from sequencer.cli.kubectl.overview_view import to_table, to_view
-from sequencer.cli.kubectl.resources import read_all, read_cluster, read_pods
 from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
 from sequencer.cli.streams import end_with_reader
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._overview import Overview, make_overview, needs_pods
+from sequencer.kubernetes._resources import read_all, read_cluster, read_pods
 
 _EVERY_S = 2.0
 

@@ -8,10 +8,11 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption, missing
+from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
 from sequencer.cli.kubectl.remote import admin_options, choose_pod, client_options
-from sequencer.cli.kubectl.resources import PREFIX, Cluster, Pod, Service, read_cluster, read_pods
 from sequencer.cli.output import Output, OutputOption, print_text
+from sequencer.kubernetes._calls import Kubectl, missing
+from sequencer.kubernetes._resources import PREFIX, Cluster, Pod, Service, read_cluster, read_pods
 
 _METRICS_PORT = 9464
 

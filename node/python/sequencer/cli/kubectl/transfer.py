@@ -4,11 +4,12 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.calls import ClusterArgument, ContextOption, Kubectl, NamespaceOption
+from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
 from sequencer.cli.kubectl.remote import admin_options, choose_pod
-from sequencer.cli.kubectl.resources import read_cluster, read_pods
 from sequencer.cli.output import print_text
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._resources import read_cluster, read_pods
 
 
 def transfer(

@@ -12,17 +12,12 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.calls import (
-    ClusterArgument,
-    ContextOption,
-    Kubectl,
-    NamespaceOption,
-    NotFoundError,
-)
-from sequencer.cli.kubectl.operations import describe_operation, describe_past, newest, went_back
-from sequencer.cli.kubectl.resources import CLUSTERS, Cluster, PastOperation, read_cluster
+from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
 from sequencer.cli.output import print_text
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl, NotFoundError
+from sequencer.kubernetes._operations import describe_operation, describe_past, newest, went_back
+from sequencer.kubernetes._resources import CLUSTERS, Cluster, PastOperation, read_cluster
 
 LOOK_EVERY_S = 0.5
 FAILURES_MAX = 60

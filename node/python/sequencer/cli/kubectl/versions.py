@@ -12,17 +12,11 @@ from typing import Annotated, Any
 
 import typer
 
-from sequencer.cli.kubectl.calls import (
-    NO_REACTION,
-    ContextOption,
-    Kubectl,
-    NamespaceOption,
-    WaitOption,
-    watch_until,
-)
-from sequencer.cli.kubectl.resources import PREFIX, SERVICES
+from sequencer.cli.kubectl.options import ContextOption, NamespaceOption, WaitOption
 from sequencer.cli.output import make_table, print_table, print_text
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
+from sequencer.kubernetes._resources import PREFIX, SERVICES
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of the StateMachineService.")]
 _WAIT_S = 90.0

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from sequencer.cli.kubectl.resources import Member, Operation, PastOperation
+from sequencer.kubernetes._resources import Member, Operation, PastOperation
 
 _TO_IMAGE = frozenset({"Upgrade", "Return"})
 """Operations that change the image."""

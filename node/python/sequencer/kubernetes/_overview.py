@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from sequencer.cli.kubectl.attention import Attention, needs_attention
-from sequencer.cli.kubectl.operations import newest
-from sequencer.cli.kubectl.resources import (
+from sequencer.kubernetes._attention import Attention, needs_attention
+from sequencer.kubernetes._operations import newest
+from sequencer.kubernetes._resources import (
     Canary,
     Cluster,
     Member,

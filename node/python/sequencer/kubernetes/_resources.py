@@ -9,8 +9,8 @@ from typing import Literal
 
 import msgspec
 
-from sequencer.cli.kubectl.calls import Kubectl, NotFoundError
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl, NotFoundError
 
 PREFIX = "sequencer.dev"
 CLUSTERS = "sequencerclusters.sequencer.dev"

@@ -18,10 +18,10 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from typing import IO
 
-from sequencer.cli.kubectl.calls import Kubectl, missing
-from sequencer.cli.kubectl.log_lines import LogLine, read_line
-from sequencer.cli.kubectl.resources import Pod
 from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl, missing
+from sequencer.kubernetes._log_lines import LogLine, read_line
+from sequencer.kubernetes._resources import Pod
 
 HOLD_S = 0.5
 _LIST_EVERY_S = 2.0

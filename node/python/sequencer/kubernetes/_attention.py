@@ -8,8 +8,8 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 
-from sequencer.cli.kubectl.operations import describe_past, newest, went_back
-from sequencer.cli.kubectl.resources import Cluster, Condition, Member, Part, Service
+from sequencer.kubernetes._operations import describe_past, newest, went_back
+from sequencer.kubernetes._resources import Cluster, Condition, Member, Part, Service
 
 _USUAL = {
     "Ready": "True",

@@ -6,10 +6,9 @@ import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Annotated, TypeVar
+from typing import TypeVar
 
 import msgspec
-import typer
 
 from sequencer.errors import FailedError
 
@@ -48,20 +47,6 @@ _KINDS = {
 }
 
 T = TypeVar("T")
-
-NamespaceOption = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace; default: that of the current context.")
-]
-ContextOption = Annotated[
-    str | None, typer.Option("--context", help="Context of the kubeconfig; default: the current one.")
-]
-WaitOption = Annotated[
-    float, typer.Option("--wait", help="Seconds to wait for the operator; 0 only makes the request.", min=0)
-]
-ClusterArgument = Annotated[
-    str | None,
-    typer.Argument(metavar="NAME", help="Name of the cluster.", show_default="the only one"),
-]
 
 
 class NotFoundError(FailedError):

@@ -1,0 +1,1 @@
+"""Clusters and services on Kubernetes, through the user's `kubectl`."""
