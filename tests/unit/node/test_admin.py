@@ -201,7 +201,8 @@ def test_what_is_not_there_is_refused_in_the_same_form(client: TestClient) -> No
 def test_the_status_is_passed_on(client: TestClient) -> None:
     tree = status_tree()
     del tree["a_field_of_the_next_release"]
-    assert client.get("/v1/status").json() == tree
+    served = client.get("/v1/status").json()
+    assert served == tree | {"process": None, "disk": {"syncs": None} | tree["disk"]}
 
 
 def test_the_newest_saved_state_is_passed_on_without_its_header(

@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+from sequencer._certificate_dates import read_validities
 from sequencer._text_files import EncodingError, parse_toml, read_text_file
 from sequencer._tls import FILES, MEMBERS, Tls
 from sequencer.errors import ConfigError
@@ -81,6 +82,8 @@ class Access:
 
     Attributes:
         native: The rules as JSON for the native node.
+        validities: Validity periods of the certificate in use and of its CAs.
+        trouble: Reason why the present files are not in use; empty if they are.
 
     Raises:
         ConfigError: A file is missing or invalid, or other members would refuse the certificate.
@@ -88,7 +91,7 @@ class Access:
 
     def __init__(self, directory: str) -> None:
         self._directory = directory
-        self._digest = self._trouble = ""
+        self._digest = self.trouble = ""
         self._has_rules = False
         self._load(lambda _: None)
 
@@ -96,23 +99,23 @@ class Access:
         """Pass changed files to the native node. Invalid ones are reported once, and change nothing."""
         try:
             self._load(apply)
-            self._trouble = ""
+            self.trouble = ""
         except ConfigError as error:
-            if str(error) != self._trouble:
+            if str(error) != self.trouble:
                 logger.error(
                     "the previous certificates and rules stay in use", extra={"facts": {"why": str(error)}}
                 )
-            self._trouble = str(error)
+            self.trouble = str(error)
 
     def _load(self, apply: Callable[[bytes], None]) -> None:
         try:
             text = read_text_file(Path(self._directory, RULES_FILE))
-            public = b"".join(Path(self._directory, name).read_bytes() for name in FILES[:2])
+            authorities, chain = (Path(self._directory, name).read_bytes() for name in FILES[:2])
         except (OSError, EncodingError) as error:
             raise ConfigError(
                 f"tls_directory: {self._directory} cannot be read: {error}.", path="tls_directory"
             ) from error
-        if (digest := hashlib.sha256(public + text.encode()).hexdigest()[:16]) == self._digest:
+        if (digest := hashlib.sha256(authorities + chain + text.encode()).hexdigest()[:16]) == self._digest:
             return
         is_renewal = bool(self._digest)
         if not text.strip() and is_renewal and self._has_rules:
@@ -127,6 +130,7 @@ class Access:
         native = msgspec.json.encode(msgspec.structs.asdict(rules) | fields)
         apply(native)
         self._digest, self.rules, self.tls, self.native = digest, rules, tls, native
+        self.validities = read_validities(chain, authorities)
         logger.info("certificates and rules are loaded", extra={"facts": {"digest": digest}})
         self._has_rules = bool(text.strip())
         if not self._has_rules:

@@ -37,7 +37,7 @@ from sequencer.node.config import NODE_ID_MAX
 from sequencer.node.health_log import Watch
 from sequencer.node.native import Done, NativeNode, Refusal, decode_answer, read_status
 from sequencer.node.saved_state import read_saved_state
-from sequencer.node.status import NodeStatus, is_ready
+from sequencer.node.status import NodeStatus, ProcessStatus, is_ready
 
 COMMAND_TIMEOUT_S = 10.0
 TEXT: Final = "text/plain; charset=utf-8"
@@ -57,6 +57,8 @@ class Surface:
     registry: CollectorRegistry
     directory: Path = Path()
     """Data directory of the node."""
+    describe: Callable[[], ProcessStatus | None] = lambda: None
+    """Returns the part of the status that the native node does not know."""
 
 
 @dataclass(frozen=True)
@@ -137,7 +139,7 @@ def get_metrics(surface: Surface) -> Answer:
 
 def get_status(surface: Surface) -> NodeStatus:
     """Request the status from the event loop."""
-    return read_status(surface.node)
+    return msgspec.structs.replace(read_status(surface.node), process=surface.describe())
 
 
 def get_saved_state(surface: Surface) -> SavedState:

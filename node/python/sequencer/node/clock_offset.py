@@ -6,6 +6,7 @@ eight times the difference. A new leader jumps forward, but never back.
 
 from typing import Final
 
+from sequencer._units import span_text
 from sequencer.node.status import NodeStatus
 
 OFFSET_NS_MAX: Final = 5_000_000_000
@@ -31,6 +32,4 @@ def describe_clock(status: NodeStatus) -> str | None:
 
 
 def _duration(span_ns: int) -> str:
-    units = (("days", 86_400), ("h", 3600), ("min", 60))
-    name, unit_s = next((unit for unit in units if span_ns >= 2e9 * unit[1]), ("s", 1))
-    return f"{span_ns / 1e9 / unit_s:.0f} {name}"
+    return span_text(span_ns / 1e9)

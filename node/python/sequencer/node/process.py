@@ -15,7 +15,9 @@ import contextlib
 import logging
 import signal
 import socket
+import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from importlib.metadata import version
 from pathlib import Path
 
 import msgspec
@@ -38,7 +40,7 @@ from sequencer.node.lifelines import serve_lifelines
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.native import NativeNode, read_status
 from sequencer.node.startup import Opening
-from sequencer.node.status import NodeStatus
+from sequencer.node.status import NodeStatus, ProcessStatus
 
 logger = logging.getLogger(__name__)
 
@@ -47,6 +49,8 @@ WAIT_SLICE_S = 0.25
 ADMIN_CONNECTIONS_MAX = 256
 REFRESH_S = 0.5
 ADMIN_CLOSE_S_MAX = 1
+_RELEASE = version("sequencer")
+"""Read at the start, because an upgrade replaces the installed package while the old process still runs."""
 
 
 class NodeEndedError(Exception):
@@ -196,6 +200,7 @@ async def serve(
         watch=watch,
         registry=make_registry(collector),
         directory=Path(config.directory),
+        describe=lambda: _describe(config, access),
     )
     async with contextlib.AsyncExitStack() as stack:
         if admin_socket is not None:
@@ -313,6 +318,17 @@ async def _admin(
         bound.close()
         server.should_exit = True
         await task
+
+
+def _describe(config: NodeConfig, access: Access | None) -> ProcessStatus:
+    return ProcessStatus(
+        release=_RELEASE,
+        time_s=time.time(),
+        reserve_bytes=config.limits.reserve_bytes,
+        retain_bytes=config.limits.retain_bytes,
+        certificates=() if access is None else access.validities,
+        reload_error="" if access is None else access.trouble,
+    )
 
 
 def _status_or_none(node: NativeNode) -> NodeStatus | None:

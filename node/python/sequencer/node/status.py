@@ -10,6 +10,7 @@ from uuid import UUID
 import msgspec
 from msgspec import Meta, Struct
 
+from sequencer._certificate_dates import Validity
 from sequencer.node.config import Durability, Idle
 
 
@@ -98,6 +99,16 @@ class Clock(Struct, frozen=True, kw_only=True):
     ] = 0
 
 
+class SyncTimes(Struct, frozen=True, kw_only=True):
+    """Durations of the syncs of the log that finished in the last 30 to 60 seconds."""
+
+    count: int
+    total_s: Annotated[float, Meta(description="Sum of their durations.")]
+    longest_s: Annotated[
+        float, Meta(description="Longest duration, including that of a sync that has not finished yet.")
+    ]
+
+
 class DiskRoom(Struct, frozen=True, kw_only=True):
     """Free space on the disk with the log."""
 
@@ -119,6 +130,7 @@ class DiskRoom(Struct, frozen=True, kw_only=True):
             "oldest hold, or enlarge the disk."
         ),
     ] = False
+    syncs: Annotated[SyncTimes | None, Meta(description="Null before release 0.3.0.")] = None
 
 
 class Unverified(Struct, frozen=True, kw_only=True):
@@ -301,6 +313,21 @@ class WaitBucket(Struct, frozen=True, kw_only=True):
     ]
 
 
+class ProcessStatus(Struct, frozen=True, kw_only=True):
+    """Release, wall clock, limits and certificates of the node's process."""
+
+    release: Annotated[str, Meta(description="Version of the package, such as 0.3.0.")]
+    time_s: Annotated[float, Meta(description="Wall clock of the host, in seconds since 1970.")]
+    reserve_bytes: Annotated[int, Meta(description="The setting `limits.reserve_bytes`.")]
+    retain_bytes: Annotated[int, Meta(description="The setting `limits.retain_bytes`.")]
+    certificates: Annotated[
+        tuple[Validity, ...], Meta(description="The certificate in use, and its CAs; empty without TLS.")
+    ] = ()
+    reload_error: Annotated[
+        str, Meta(description="Reason why the node does not use the present files of `tls_directory`.")
+    ] = ""
+
+
 class NodeStatus(Struct, frozen=True, kw_only=True):
     """Status of one node."""
 
@@ -365,6 +392,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     ] = ()
     tls: Annotated[TlsStatus | None, Meta(description="Null if the node has no certificates.")] = None
     uptime_s: float = 0.0
+    process: Annotated[ProcessStatus | None, Meta(description="Null before release 0.3.0.")] = None
 
 
 _DECODER = msgspec.json.Decoder(NodeStatus)
