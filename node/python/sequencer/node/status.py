@@ -217,6 +217,19 @@ class ConnectedReplica(Struct, frozen=True, kw_only=True):
 
     replica: Annotated[int, Meta(description="Number of the replica.")]
     is_active: Annotated[bool, Meta(description="Whether it runs the active version.")]
+    version: Annotated[
+        int | None,
+        Meta(
+            description="Version that it runs, as the log encodes it; null if the leader does not report it."
+        ),
+    ] = None
+    host: Annotated[
+        str | None,
+        Meta(description="IP address from which it has connected; null if it runs on the leader's host."),
+    ] = None
+    metrics_port: Annotated[
+        int, Meta(description="Port of its metrics and reports; 0 if it has none, or does not name it.")
+    ] = 0
     halted_at: Annotated[int | None, Meta(description="Position of an input that it cannot process.")] = None
     reason: Annotated[str, Meta(description="Error at that input.")] = ""
 
