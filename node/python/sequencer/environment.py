@@ -5,13 +5,13 @@ code step by step, with a clock that it controls.
 """
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from sequencer import _native
 
-__all__ = ["SYSTEM", "Clock", "Environment", "Transport"]
+__all__ = ["SYSTEM", "Clock", "Environment", "Response", "Transport"]
 
 
 class Clock:
@@ -30,6 +30,21 @@ class Clock:
         time.sleep(seconds)
 
 
+@dataclass(frozen=True)
+class Response:
+    """An HTTP response of any status.
+
+    Attributes:
+        headers: By their names in lower case.
+        reason: The words behind the status, such as `Not Found`.
+    """
+
+    status: int
+    body: bytes
+    headers: Mapping[str, str] = field(default_factory=dict)
+    reason: str = ""
+
+
 class Transport:
     """The network of the operating system. Derive from this class to reach a cluster in another way."""
 
@@ -45,6 +60,51 @@ class Transport:
     ) -> _native.Client:
         """Return a client of the log, which connects when it is polled."""
         return _native.Client(cluster, addresses, identity=identity, secret=secret, role=role, tls=tls)
+
+    def request(
+        self,
+        method: str,
+        url: str,
+        *,
+        body: bytes | None = None,
+        headers: Mapping[str, str] | None = None,
+        tls: str = "",
+        server: str | None = None,
+        timeout_s: float = 5.0,
+        bytes_max: int = 64 * 2**20,
+        is_outside: bool = False,
+    ) -> Response:
+        """Send one HTTP request, and return the response, whatever its status. Redirects are not followed.
+
+        Args:
+            tls: Directory with the certificates of a cluster, for https://. If it is empty, the server needs a
+                certificate for its host name from a CA of the operating system.
+            server: With `tls`, the identity that the server must have; it is checked before anything is sent. None
+                accepts each certificate of the cluster's CA.
+            timeout_s: Longest wait for the connection, and for each part of the response.
+            bytes_max: A longer body is cut off here.
+            is_outside: Whether the server is no part of the cluster. The variables http_proxy, https_proxy and
+                no_proxy then apply, and SEQUENCER_TUNNEL does not.
+
+        Raises:
+            UnavailableError: There is no complete response; `__cause__` says why.
+            CertificateRefusedError: One side refuses the certificate of the other.
+            ConfigError: The certificates in `tls` cannot be used.
+        """
+        # Most programs send no request, and the import takes long.
+        from sequencer import _http
+
+        return _http.request(
+            method,
+            url,
+            body=body,
+            headers=headers or {},
+            tls=tls,
+            server=server,
+            timeout_s=timeout_s,
+            bytes_max=bytes_max,
+            is_outside=is_outside,
+        )
 
 
 def _threads(name: str, count: int) -> Executor:

@@ -243,6 +243,10 @@ class FailedError(SequencerError):
     """The operation failed; the message says why."""
 
 
+class CertificateRefusedError(FailedError):
+    """One side of the connection has refused the certificate of the other. Repeating the request does not help."""
+
+
 class RefusedError(RejectedError):
     """The cluster refused a change that an administrator has requested.
 

@@ -1,7 +1,6 @@
 """Client for the admin endpoint of a node."""
 
 import contextlib
-import http.client
 import json
 import re
 from pathlib import Path
@@ -10,16 +9,11 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from sequencer._tls import MEMBERS, RenewedTls, certificate_problem, own_directory
+from sequencer._tls import MEMBERS, own_directory
+from sequencer.environment import SYSTEM, Transport
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.config_file import read_token_file
 from sequencer.node.status import NodeStatus, decode_status
-
-_ANSWER_BYTES_MAX = 64 * 2**20
-
-
-class CertificateRefusedError(FailedError):
-    """One side of the connection has refused the certificate of the other. Repeating the request does not help."""
 
 
 class AdminClient:
@@ -33,12 +27,18 @@ class AdminClient:
     """
 
     def __init__(
-        self, url: str, *, token: str | None = None, timeout_s: float = 12.0, tls: str | None = None
+        self,
+        url: str,
+        *,
+        token: str | None = None,
+        timeout_s: float = 12.0,
+        tls: str | None = None,
+        transport: Transport = SYSTEM.transport,
     ) -> None:
         self._directory = own_directory() if tls is None else tls
         self.url = url if "://" in url else f"{'https' if self._directory else 'http'}://{url}"
-        self._is_tls, self._host, self._port = _split(self.url, given=url)
-        self._tls = RenewedTls(self._directory, is_server=False) if self._directory and self._is_tls else None
+        self._origin = _origin(self.url, given=url)
+        self._transport = transport
         self._token = token
         self._timeout_s = timeout_s
 
@@ -93,43 +93,31 @@ class AdminClient:
             headers["content-type"] = "application/json"
         if self._token is not None:
             headers["authorization"] = f"Bearer {self._token}"
-        tls = None if self._tls is None else self._tls.current()
-        make = http.client.HTTPSConnection if self._is_tls and tls is None else http.client.HTTPConnection
-        connection = make(self._host, self._port, timeout=timeout_s or self._timeout_s)
         try:
-            if tls is not None:
-                connection.connect()
-                connection.sock = tls.context.wrap_socket(connection.sock)
-                if tls.identity_of(connection.sock) != MEMBERS:
-                    raise CertificateRefusedError(
-                        f"{self.url} has no certificate of {MEMBERS}.{tls.domain}. Check the address, and the domain "
-                        "of this program's certificate."
-                    )
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            data = response.read(_ANSWER_BYTES_MAX)
-        except (OSError, http.client.HTTPException) as error:
-            if problem := certificate_problem(error):
-                where = f"the files in {self._directory}" if self._directory else "SEQUENCER_TLS_DIR"
-                raise CertificateRefusedError(
-                    f"{self.url} cannot be used: {problem}. Check {where}."
-                ) from error
-            text = f"{self.url} does not respond ({error}). Is the node running?"
-            raise UnavailableError(text, retry_after_s=1.0) from error
-        finally:
-            connection.close()
+            response = self._transport.request(
+                method,
+                self._origin + path,
+                body=None if body is None else json.dumps(body).encode(),
+                headers=headers,
+                tls=self._directory,
+                server=MEMBERS,
+                timeout_s=timeout_s or self._timeout_s,
+            )
+        except UnavailableError as error:
+            raise UnavailableError(f"{error} Is the node running?", retry_after_s=1.0) from error
         if response.status < 300:
-            return data
-        raise _error(self.url, response.status, data)
+            return response.body
+        raise _error(self.url, response.status, response.body)
 
 
-def _split(url: str, *, given: str) -> tuple[bool, str, int | None]:
-    """Return whether a URL asks for TLS, and its host and port."""
+def _origin(url: str, *, given: str) -> str:
+    """Return scheme, host and port of a URL, in ASCII."""
     with contextlib.suppress(ValueError):
         parts = urlsplit(url)
         host = (parts.hostname or "").encode("idna").decode()
         if parts.scheme in {"http", "https"} and re.fullmatch("[!-~]+", host) and parts.path in {"", "/"}:
-            return parts.scheme == "https", host, parts.port
+            port = "" if parts.port is None else f":{parts.port}"
+            return f"{parts.scheme}://[{host}]{port}" if ":" in host else f"{parts.scheme}://{host}{port}"
     raise FailedError(f"{given!r} is not the address of an admin endpoint. Write http://host:port.")
 
 

@@ -2,14 +2,13 @@
 
 import http.client
 import json
-import urllib.error
 import urllib.parse
-import urllib.request
 from typing import Final
 
 import msgspec
 
-from sequencer.errors import ConfigError
+from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import CertificateRefusedError, ConfigError, UnavailableError
 
 NOT_ASKED: Final = "it was not asked yet"
 _TIMEOUT_S: Final = 5.0
@@ -34,13 +33,6 @@ class OutsideGate(msgspec.Struct, frozen=True, kw_only=True):
     query: str = ""
 
 
-class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """Treats a redirect as a refusal: it often leads to a login page, whose status is 200."""
-
-    def redirect_request(self, *_: object, **__: object) -> None:
-        return None
-
-
 def read_outside_gate(text: str) -> OutsideGate:
     """Parse `NAME=URL` or `NAME=URL EXPRESSION`.
 
@@ -59,7 +51,7 @@ def read_outside_gate(text: str) -> OutsideGate:
     return OutsideGate(name=name.strip(), url=url, query=query.strip())
 
 
-def ask_outside(gate: OutsideGate, canary: dict[str, object]) -> str:
+def ask_outside(gate: OutsideGate, canary: dict[str, object], *, environment: Environment = SYSTEM) -> str:
     """Ask another system whether a canary may be promoted; return why not, or an empty text.
 
     If there is no valid answer, the promotion is not allowed.
@@ -70,29 +62,28 @@ def ask_outside(gate: OutsideGate, canary: dict[str, object]) -> str:
         kind = "application/x-www-form-urlencoded"
     else:
         url, data, kind = gate.url, json.dumps(canary).encode(), "application/json"
-    # The scheme was checked when the condition was read.
-    request = urllib.request.Request(url, data, {"Content-Type": kind})  # noqa: S310
     try:
-        return _judge_answer(request, is_prometheus=bool(gate.query))
-    except http.client.HTTPException as error:
-        return f"{url} gives a broken answer: {error!r:.{_TEXT_MAX}}"
-    except (OSError, ValueError) as error:
-        return f"{url} does not answer: {getattr(error, 'reason', None) or error}"
-
-
-def _judge_answer(request: urllib.request.Request, *, is_prometheus: bool) -> str:
-    try:
-        with urllib.request.build_opener(_NoRedirects).open(request, timeout=_TIMEOUT_S) as answer:
-            text = answer.read(_ANSWER_BYTES_MAX)
-            if answer.length and len(text) < _ANSWER_BYTES_MAX:
-                raise http.client.IncompleteRead(text, answer.length)
-            return _judge_series(text) if is_prometheus else ""
-    except urllib.error.HTTPError as error:
-        with error:
-            text = error.read(_ANSWER_BYTES_MAX)
-        if (location := error.headers.get("Location")) is not None:
-            return f"it redirects to {location:.{_TEXT_MAX}}, and a gate must answer itself (status {error.code})"
-        return f"{_reason_in(text) or error.reason} (status {error.code})"
+        answer = environment.transport.request(
+            "POST",
+            url,
+            body=data,
+            headers={"Content-Type": kind},
+            timeout_s=_TIMEOUT_S,
+            bytes_max=_ANSWER_BYTES_MAX,
+            is_outside=True,
+        )
+    except (UnavailableError, CertificateRefusedError) as error:
+        if isinstance(error.__cause__, http.client.HTTPException):
+            return f"{url} gives a broken answer: {error.__cause__!r:.{_TEXT_MAX}}"
+        return f"{url} does not answer: {error.__cause__ or error}"
+    if 200 <= answer.status < 300:
+        return _judge_series(answer.body) if gate.query else ""
+    # A redirect often leads to a login page, whose status is 200.
+    if (location := answer.headers.get("location")) is not None:
+        return (
+            f"it redirects to {location:.{_TEXT_MAX}}, and a gate must answer itself (status {answer.status})"
+        )
+    return f"{_reason_in(answer.body) or answer.reason} (status {answer.status})"
 
 
 def _reason_in(text: bytes) -> str:

@@ -1,18 +1,243 @@
-"""Options that select the cluster for commands that publish or read."""
+"""The options by which every command selects its cluster; docs/guides/connect.md describes them."""
 
 import os
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from sequencer._text_files import marked_encoding, read_small_file
+from sequencer._cluster_file import DEFAULT_DIRECTORY, default_stores
+from sequencer._text_files import marked_encoding
+from sequencer.admin import Admin, Connection, Profile, Profiles
+from sequencer.admin._connection import read_secret as read_secret_file
+from sequencer.admin._selection import CONTRADICTION, Selection, check_stores, select_cluster, split_addresses
+from sequencer.cli.old_spellings import without_variable
 from sequencer.cli.output import print_note
 from sequencer.cli.store_option import stores_of
-from sequencer.client.blocking import Client
-from sequencer.errors import FailedError
-from sequencer.local.cluster import DEFAULT_DIRECTORY, read_cluster
+from sequencer.errors import ConfigError
+from sequencer.local.cluster import read_cluster
+
+if TYPE_CHECKING:
+    from sequencer.client.blocking import Client
+
+
+def _option(flag: str, metavar: str, variable: str, text: str) -> Any:  # noqa: ANN401  # as `typer.Option`
+    """Return an option of the group. `select_cluster` reads the variable, because it ranks below other flags."""
+    return typer.Option(
+        flag,
+        metavar=metavar,
+        help=text,
+        envvar=variable,
+        callback=without_variable,
+        rich_help_panel="Connection",
+    )
+
+
+@dataclass(frozen=True)
+class ConnectionOptions:
+    """Options that select a cluster, with the credentials for it. The fields hold only what flags have given."""
+
+    profile: Annotated[
+        str | None,
+        _option(
+            "--profile", "NAME", "SEQUENCER_PROFILE", "Connection that `sequencer profile save` has saved."
+        ),
+    ] = None
+    node: Annotated[
+        list[str] | None,
+        _option(
+            "--node",
+            "ADDRESS",
+            "SEQUENCER_ADMIN",
+            "Admin endpoint of a node, as host:port or URL. One is enough; repeat it or use commas for more.",
+        ),
+    ] = None
+    connect: Annotated[
+        list[str] | None,
+        _option(
+            "--connect",
+            "ADDRESS",
+            "SEQUENCER_ADDRESSES",
+            "Address at which a member serves the log, as host:port; repeat it or use commas. Default: ask --node.",
+        ),
+    ] = None
+    cluster: Annotated[
+        str | None,
+        _option("--cluster", "UUID", "SEQUENCER_CLUSTER", "UUID of the cluster. Default: ask --node."),
+    ] = None
+    directory: Annotated[
+        Path | None,
+        _option(
+            "--dir",
+            "PATH",
+            "SEQUENCER_DIR",
+            "Directory of a cluster of `sequencer dev`. Default: .sequencer.",
+        ),
+    ] = None
+    tls_dir: Annotated[
+        Path | None,
+        _option(
+            "--tls-dir",
+            "PATH",
+            "SEQUENCER_TLS_DIR",
+            "Directory with ca.crt, tls.crt and tls.key, which replace token and secret.",
+        ),
+    ] = None
+    token_file: Annotated[
+        Path | None,
+        _option(
+            "--token-file", "PATH", "SEQUENCER_ADMIN_TOKEN_FILE", "File with the token for admin endpoints."
+        ),
+    ] = None
+    identity: Annotated[
+        str | None,
+        _option(
+            "--identity",
+            "NAME",
+            "SEQUENCER_IDENTITY",
+            "Name of the credentials for the log; needs --secret-file.",
+        ),
+    ] = None
+    secret_file: Annotated[
+        Path | None,
+        _option(
+            "--secret-file",
+            "PATH",
+            "SEQUENCER_SECRET_FILE",
+            "File with the secret of these credentials; surrounding white space is ignored.",
+        ),
+    ] = None
+    store: Annotated[
+        list[str] | None,
+        _option(
+            "--store",
+            "URL",
+            "SEQUENCER_STORE",
+            "Object store with snapshots and the older log, such as s3://bucket/folder; may be repeated. Default for "
+            "a cluster of `sequencer dev`: the stores that it was restored from, or `store` in --dir.",
+        ),
+    ] = None
+
+    def connection(self) -> Connection:
+        """Return the selected connection. It may lack `cluster` and `addresses`; `admin().resolved()` has them.
+
+        Raises:
+            FailedError: A file cannot be read.
+            ConfigError: A profile or the URL of a store is invalid.
+            typer.BadParameter: The options contradict each other.
+        """
+        return self._connection
+
+    def admin(self, *, changes: bool = False) -> Admin:
+        """Return the administration of the selected cluster.
+
+        Args:
+            changes: Whether the command changes the cluster. If a profile or variables have selected the cluster, a
+                note then says which one it is.
+        """
+        admin, name = Admin(self.connection()), self.selection.profile
+        if changes and (name or not (self.node or self.connect or admin.connection.directory)):
+            source = f"profile {name}" if name else "selected by variables"
+            print_note(f"This command is for cluster {admin.resolved().cluster} ({source}).")
+        return admin
+
+    def client(self, *, changes: bool = False) -> "Client":
+        """Return a client of the selected cluster. The caller must enter its context. `changes` is as for `admin`."""
+        return self.admin(changes=changes).resolved().client()
+
+    def stores(self) -> tuple[str, ...]:
+        """Return the URLs of the selected stores. Unlike `connection`, this needs no cluster in the directory."""
+        settings = self.selection.settings
+        check_stores(settings.stores)
+        return settings.stores or (default_stores(Path(settings.directory)) if settings.directory else ())
+
+    def local_directory(self) -> Path:
+        """Return the directory for local state: --dir, that of the profile, SEQUENCER_DIR, or ./.sequencer."""
+        selected = self.directory or self.selection.settings.directory
+        return Path(selected or os.environ.get("SEQUENCER_DIR") or DEFAULT_DIRECTORY)
+
+    def flags(self) -> str:
+        """Return the given flags, each behind a space, so that a recommended command reaches the same cluster."""
+        given = {
+            "--profile": self.selection.profile,
+            "--node": ",".join(self.node or ()),
+            "--connect": ",".join(self.connect or ()),
+            "--cluster": self.cluster,
+            "--dir": self.directory,
+            "--tls-dir": self.tls_dir,
+            "--token-file": self.token_file,
+            "--identity": self.identity,
+            "--secret-file": self.secret_file,
+        }
+        pairs = [*given.items(), *(("--store", url) for url in self.store or ())]
+        return "".join(f" {flag} {shlex.quote(str(value))}" for flag, value in pairs if value)
+
+    def given(self) -> Profile:
+        """Return the settings that flags have given."""
+        return Profile(
+            admin_endpoints=tuple(split_addresses(self.node or [])),
+            addresses=tuple(split_addresses(self.connect or [])),
+            cluster=self.cluster or "",
+            directory=str(self.directory or ""),
+            identity=self.identity or "",
+            secret_file=str(self.secret_file or ""),
+            token_file=str(self.token_file or ""),
+            tls=str(self.tls_dir or ""),
+            stores=tuple(self.store or ()),
+        )
+
+    @cached_property
+    def selection(self) -> Selection:
+        """The settings that flags, variables and profiles select together. No secret is read, and no node asked."""
+        given = self.given()
+        # An empty value, as from an unset variable of a script, must not select another cluster instead.
+        for flag, value, parsed in (
+            ("--node", self.node or None, given.admin_endpoints),
+            ("--connect", self.connect or None, given.addresses),
+            ("--profile", self.profile, self.profile),
+        ):
+            if value is not None and not parsed:
+                raise typer.BadParameter("the value is empty.", param_hint=[flag])
+        default = None if os.path.lexists(DEFAULT_DIRECTORY) or not _is_typed() else Profiles().default()
+        with _as_usage_error():
+            return select_cluster(given, profile=self.profile or "", fallback=default or "")
+
+    @cached_property
+    def _connection(self) -> Connection:
+        settings = self.selection.settings
+        with _as_usage_error():
+            found = Connection.from_profile(settings)
+        if found.secret is not None and (warning := secret_warning(Path(settings.secret_file), found.secret)):
+            print_note(warning)
+        return found
+
+
+@contextmanager
+def _as_usage_error() -> Iterator[None]:
+    try:
+        yield
+    except ConfigError as error:
+        if error.path != CONTRADICTION:
+            raise
+        raise typer.BadParameter(str(error)) from error
+
+
+def _is_typed() -> bool:
+    """Return whether a person has typed this command.
+
+    An interactive shell makes each command line the terminal's foreground job, in a process group of its own. The
+    commands of a script stay in the process group of the script, even if that runs in a terminal.
+    """
+    for descriptor in (2, 0):
+        with suppress(OSError):
+            return os.tcgetpgrp(descriptor) == os.getpgrp() != os.getpgid(os.getppid())
+    return False
+
 
 DirOption = Annotated[
     Path,
@@ -83,7 +308,7 @@ class ClusterAccess:
             raise typer.BadParameter("--identity and --secret-file must be used together.")
         return None if self.secret_file is None else read_secret(self.secret_file)
 
-    def client(self) -> Client:
+    def client(self) -> "Client":
         """Create a client of the cluster. The caller must enter its context.
 
         The variable SEQUENCER_STORE names object stores with the older part of the log. A cluster of `sequencer dev`
@@ -93,6 +318,8 @@ class ClusterAccess:
             ConfigError: An option has an invalid value.
             FailedError, typer.BadParameter: As for `members` and `secret`.
         """
+        from sequencer.client.blocking import Client
+
         secret = self.secret()
         cluster, addresses = self.members()
         stores = stores_of(
@@ -101,25 +328,10 @@ class ClusterAccess:
         return Client(addresses, cluster=cluster, identity=self.identity, secret=secret, stores=stores)
 
 
-def split_addresses(options: list[str]) -> list[str]:
-    """Return the addresses of all options. Each option may contain several, separated by commas."""
-    return [part.strip() for option in options for part in option.split(",") if part.strip()]
-
-
 def read_secret(path: Path) -> bytes:
-    """Read a secret like the nodes do.
-
-    Raises:
-        FailedError: The file cannot be read, or is empty.
-    """
-    try:
-        secret = read_small_file(path).strip()
-    except OSError as error:
-        raise FailedError(f"The secret file {path} cannot be read: {error.strerror}.") from error
-    if not secret:
-        raise FailedError(f"The secret file {path} is empty.")
-    warning = secret_warning(path, secret)
-    if warning is not None:
+    """Read a secret, and warn of a byte-order mark."""
+    secret = read_secret_file(path)
+    if (warning := secret_warning(path, secret)) is not None:
         print_note(warning)
     return secret
 

@@ -6,6 +6,7 @@ cannot control the terminal or forge a line. Commands write for people only thro
 
 import sys
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from enum import StrEnum
 from typing import Annotated
 
@@ -18,6 +19,7 @@ from rich.table import Table
 from rich.text import Text
 
 from sequencer._printable import printable, printable_lines
+from sequencer.errors import RefusedError
 
 _WIDE = 10_000
 """Width of the output without a terminal, at which no line is wrapped."""
@@ -40,6 +42,17 @@ OutputOption = Annotated[
 def print_json(value: object) -> None:
     """Print one line of JSON, in UTF-8 regardless of the terminal's encoding."""
     typer.echo(printable(msgspec.json.encode(value).decode()).encode())
+
+
+@contextmanager
+def printing_refusal(output: Output) -> Iterator[None]:
+    """With JSON output, print the cluster's refusal before its exception ends the command."""
+    try:
+        yield
+    except RefusedError as error:
+        if output is Output.JSON:
+            print_json(error.body)
+        raise
 
 
 def print_text(*lines: str, color: str | None = None) -> None:

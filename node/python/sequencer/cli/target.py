@@ -8,10 +8,10 @@ from urllib.parse import urlencode
 
 import typer
 
-from sequencer.admin.endpoint import AdminClient, CertificateRefusedError, read_token
+from sequencer.admin.endpoint import AdminClient, read_token
 from sequencer.cli.connection import DirOption, split_addresses
 from sequencer.cli.output import Output, print_json
-from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.errors import CertificateRefusedError, FailedError, RefusedError, UnavailableError
 from sequencer.local.cluster import DEFAULT_DIRECTORY, read_cluster
 from sequencer.node.status import NodeStatus
 

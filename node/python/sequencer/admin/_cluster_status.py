@@ -1,0 +1,80 @@
+"""What the nodes of a cluster have answered to a request for their status."""
+
+from dataclasses import dataclass
+
+from sequencer.errors import CertificateRefusedError, FailedError, UnavailableError
+from sequencer.node.status import NodeStatus, Role
+
+
+@dataclass(frozen=True)
+class NodeReport:
+    """The answer of one admin endpoint.
+
+    Attributes:
+        endpoint: URL of the endpoint.
+        status: Status of the node; None if it gave none.
+        error: Why there is no status.
+        is_certificate_refused: Whether the reason is a certificate, so that asking again does not help.
+    """
+
+    endpoint: str
+    status: NodeStatus | None
+    error: str | None = None
+    is_certificate_refused: bool = False
+
+
+@dataclass(frozen=True)
+class ClusterStatus:
+    """The status of a cluster, as its nodes report it.
+
+    Attributes:
+        nodes: One report for each admin endpoint: first those of the connection, then those that nodes have named.
+    """
+
+    nodes: tuple[NodeReport, ...]
+
+    @property
+    def statuses(self) -> list[NodeStatus]:
+        """The status of each node that has answered."""
+        return [one.status for one in self.nodes if one.status is not None]
+
+    @property
+    def cluster(self) -> str | None:
+        """UUID of the cluster; None if no node has answered."""
+        return next((str(one.cluster) for one in self.statuses), None)
+
+    @property
+    def leader(self) -> NodeStatus | None:
+        """Status of the leader that accepts messages, or None. Of two leaders, the one with the newer term counts."""
+        leading = [one for one in self.statuses if one.role is Role.LEADER and one.is_caught_up]
+        return max(leading, key=lambda one: one.term, default=None)
+
+    @property
+    def unreached_leader(self) -> int | None:
+        """Id of the leader that the nodes follow, if it has not answered itself; otherwise None."""
+        followed = {one.leader for one in self.statuses} - {None}
+        elsewhere = followed - {one.node for one in self.statuses}
+        return elsewhere.pop() if len(followed) == 1 and elsewhere else None
+
+    def endpoint_of(self, node: int) -> str | None:
+        """Return the URL at which a node has answered; None if it has not."""
+        return next((one.endpoint for one in self.nodes if one.status and one.status.node == node), None)
+
+    def why_no_leader(self) -> UnavailableError | FailedError:
+        """Return the error for a status without a leader, with the reasons why nodes did not respond."""
+        errors = [one.error for one in self.nodes if one.error is not None]
+        refusals = [one.error for one in self.nodes if one.error is not None and one.is_certificate_refused]
+        if not self.statuses:
+            if refusals:
+                return CertificateRefusedError(refusals[0])
+            return UnavailableError(f"No node responds: {' '.join(errors)}", retry_after_s=1.0)
+        if self.unreached_leader is not None and not errors:
+            return FailedError(
+                f"Node {self.unreached_leader} is the leader. Add its admin endpoint with --node. The other nodes do "
+                "not name it: that needs release 0.3.0, and `admin` in their `peers` if the ports differ."
+            )
+        if self.unreached_leader is not None:
+            text = f"The nodes follow node {self.unreached_leader}, whose admin endpoint does not respond."
+            return UnavailableError(" ".join([text, *errors]), retry_after_s=1.0)
+        text = f"{len(self.statuses)} of {len(self.nodes)} nodes respond, but none is the leader. A majority must run."
+        return UnavailableError(" ".join([text, *refusals]), retry_after_s=1.0)

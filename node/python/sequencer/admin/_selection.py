@@ -1,0 +1,172 @@
+"""Decides which cluster flags, variables and profiles select; docs/guides/connect.md states the rules for users.
+
+1. One source names the cluster: the flags, else the variables, else ./.sequencer, else the default profile.
+2. Flags for credentials, TLS and stores apply to whichever cluster that is.
+3. A profile takes nothing from variables.
+4. A token or secret in variables does not apply if the variables name another cluster than the flags.
+"""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from sequencer import _tls
+from sequencer._cluster_file import DEFAULT_DIRECTORY, read_local_cluster
+from sequencer.admin._profiles import Profile, Profiles
+from sequencer.errors import ConfigError
+
+CONTRADICTION = "connection"
+"""`ConfigError.path` for settings that contradict each other, or that are incomplete."""
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Settings of the selected cluster.
+
+    Attributes:
+        profile: Name of the profile that they come from; empty for none.
+    """
+
+    settings: Profile
+    profile: str = ""
+
+
+def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> Selection:
+    """Combine flags, variables and profiles.
+
+    Args:
+        profile: Value of --profile.
+        fallback: Profile to use in place of ./.sequencer, if no flag and no variable is set.
+
+    Raises:
+        ConfigError: One source names two clusters, or a profile cannot be read.
+    """
+    variables, named = _read_variables(), os.environ.get("SEQUENCER_PROFILE", "")
+    if profile and (_has_address(flags) or flags.directory):
+        raise contradiction(
+            "--profile selects a cluster, so it cannot be used with --node, --connect or --dir."
+        )
+    if _has_address(flags) or flags.directory:
+        place = flags
+        if named or (_has_address(variables) and not _is_same_cluster(flags, variables)):
+            variables = replace(variables, identity="", secret_file="", token_file="", replica_addresses=())
+    elif profile:
+        return _from_profile(profile, flags)
+    elif sum(map(bool, (named, _has_address(variables), variables.directory))) > 1:
+        names = ("SEQUENCER_PROFILE", "SEQUENCER_ADMIN", "SEQUENCER_ADDRESSES", "SEQUENCER_DIR")
+        raise contradiction(
+            f"The variables {' and '.join(filter(os.environ.get, names))} may select different clusters. Unset one, "
+            "or select the cluster with a flag."
+        )
+    elif _has_address(variables):
+        place = variables
+    elif named or (fallback and flags == variables == Profile()):
+        return _from_profile(named or fallback, flags)
+    else:
+        place = Profile()
+    directory = flags.directory or variables.directory or str(DEFAULT_DIRECTORY)
+    found = replace(
+        variables,
+        admin_endpoints=place.admin_endpoints or _endpoints_in(directory, place),
+        addresses=place.addresses,
+        cluster=place.cluster,
+        directory="" if _has_address(place) else directory,
+    )
+    return Selection(_with_flags(found, flags))
+
+
+def split_addresses(texts: list[str]) -> list[str]:
+    """Return the addresses in all texts. Each may contain several, separated by commas."""
+    return [part.strip() for text in texts for part in text.split(",") if part.strip()]
+
+
+def check_stores(urls: tuple[str, ...]) -> None:
+    """Check the URLs of stores.
+
+    Raises:
+        ConfigError: A URL names no store.
+    """
+    if not urls:
+        return
+    # The import takes long, and most commands need no store.
+    from sequencer.object_store import Location
+
+    if list(urls) == os.environ.get("SEQUENCER_STORE", "").split():
+        for word in urls[1:]:
+            if "://" not in word and not word.startswith(("/", "./", "../", "~")):
+                raise ConfigError(
+                    f"Spaces separate the stores in SEQUENCER_STORE, and {word.partition('?')[0]!r} is no URL. Write "
+                    "%20 for a space in a URL, as in file:///mnt/my%20backups.",
+                    path="SEQUENCER_STORE",
+                )
+    for url in urls:
+        Location.parse(url)
+
+
+def contradiction(text: str) -> ConfigError:
+    """Return the error for settings that contradict each other, or that are incomplete."""
+    return ConfigError(text, path=CONTRADICTION)
+
+
+def _read_variables() -> Profile:
+    def read(name: str) -> str:
+        return os.environ.get(name, "")
+
+    return Profile(
+        admin_endpoints=tuple(split_addresses([read("SEQUENCER_ADMIN")])),
+        addresses=tuple(split_addresses([read("SEQUENCER_ADDRESSES")])),
+        cluster=read("SEQUENCER_CLUSTER"),
+        directory=read("SEQUENCER_DIR"),
+        identity=read("SEQUENCER_IDENTITY"),
+        secret_file=read("SEQUENCER_SECRET_FILE"),
+        token_file=read("SEQUENCER_ADMIN_TOKEN_FILE"),
+        tls=_tls.own_directory(),
+        stores=tuple(read("SEQUENCER_STORE").split()),
+        replica_addresses=tuple(split_addresses([read("SEQUENCER_REPLICA_ADDRESSES")])),
+    )
+
+
+def _has_address(settings: Profile) -> bool:
+    return bool(settings.admin_endpoints or settings.addresses)
+
+
+def _is_same_cluster(flags: Profile, variables: Profile) -> bool:
+    """Return whether the flags only repeat addresses of the variables."""
+    given = {*flags.admin_endpoints, *flags.addresses}
+    return bool(given) and given <= {*variables.admin_endpoints, *variables.addresses}
+
+
+def _endpoints_in(directory: str, place: Profile) -> tuple[str, ...]:
+    """Return the admin endpoints in a directory of `sequencer dev`, if it has the very cluster that `place` names."""
+    if not (place.addresses and place.cluster):
+        return ()
+    try:
+        found = read_local_cluster(Path(directory))
+    except ConfigError:
+        return ()
+    return found.admin_endpoints if found.cluster == place.cluster else ()
+
+
+def _from_profile(name: str, flags: Profile) -> Selection:
+    return Selection(_with_flags(Profiles().read(name), flags), name)
+
+
+def _with_flags(found: Profile, flags: Profile) -> Profile:
+    if flags.cluster and found.cluster and flags.cluster.lower() != found.cluster.lower():
+        raise contradiction(
+            f"--cluster is {flags.cluster}, but the profile or the variables select cluster {found.cluster}."
+        )
+    # A name and its secret belong together.
+    credentials = flags if flags.identity or flags.secret_file else found
+    return replace(
+        found,
+        cluster=flags.cluster or found.cluster,
+        identity=credentials.identity,
+        secret_file=credentials.secret_file,
+        token_file=flags.token_file or found.token_file,
+        tls=flags.tls or found.tls,
+        stores=flags.stores or found.stores,
+        replica_addresses=flags.replica_addresses or found.replica_addresses,
+    )
