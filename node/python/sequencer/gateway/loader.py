@@ -9,7 +9,7 @@ import msgspec
 from sequencer._text_files import parse_toml, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.gateway._gateway import Gateway
-from sequencer.service import load_class
+from sequencer.hosting.loading import load_class
 from sequencer.state_machine.message_check import check_nothing_ignored
 
 _LOG = logging.getLogger(__name__)

@@ -1,17 +1,13 @@
 """Imports the state machines that a command line names."""
 
-import importlib
-import os
-import sys
-import traceback
 from collections.abc import Mapping, Sequence
-from pathlib import Path
-from types import ModuleType
 from typing import TypeAlias
 
 from sequencer.errors import ConfigError
+from sequencer.hosting.loading import load_module as load_module
+from sequencer.hosting.loading import load_object
 from sequencer.service._native_kernel import NativeMachine, is_native
-from sequencer.state_machine import MisuseError, StateMachine, schema_of
+from sequencer.state_machine import StateMachine, schema_of
 from sequencer.state_machine.sent_messages import sent_schemas
 
 Machines: TypeAlias = Sequence[type[StateMachine] | NativeMachine]
@@ -34,21 +30,6 @@ def load_machines(names: Sequence[str]) -> Machines:
     machines = [_load(name) for name in names]
     native_of(machines)
     return machines
-
-
-def load_class(name: str, *, path: str) -> tuple[ModuleType, type]:
-    """Import a class named `module:Class`; modules are also searched in the current directory.
-
-    Args:
-        path: Name of the setting, for the error.
-
-    Raises:
-        ConfigError: The module cannot be imported, or the class is missing.
-    """
-    module, found = _find(name, path=path)
-    if not isinstance(found, type):
-        raise ConfigError(f"{name} is not a class.", path=path)
-    return module, found
 
 
 def load_python_machines(names: Sequence[str]) -> list[type[StateMachine]]:
@@ -109,7 +90,7 @@ def client_schemas_of(machines: Machines) -> list[int]:
 
 
 def _load(name: str) -> type[StateMachine] | NativeMachine:
-    _, found = _find(name, path="machines")
+    _, found = load_object(name, path="machines")
     if is_native(found):
         return found
     if not (isinstance(found, type) and issubclass(found, StateMachine)):
@@ -117,87 +98,3 @@ def _load(name: str) -> type[StateMachine] | NativeMachine:
             f"{name} is not a state machine. Derive the class from StateMachine.", path="machines"
         )
     return found
-
-
-def load_module(name: str, *, path: str) -> ModuleType:
-    """Import a module by its name, or by its file below the current directory: `./risk.py` is `risk`.
-
-    Args:
-        path: Name of the setting, for the error.
-
-    Raises:
-        ConfigError: The module cannot be imported.
-    """
-    here = str(Path.cwd())
-    if here not in sys.path:
-        sys.path.insert(0, here)
-    name = _module_name(name, path)
-    try:
-        return importlib.import_module(name)
-    except ModuleNotFoundError as error:
-        # If the module itself exists, the error names the import that is missing in it.
-        if error.name is not None and not (name + ".").startswith(error.name + "."):
-            raise _broken(name, error, path) from error
-        raise ConfigError(
-            f"There is no module {name!r}. Run the command in the directory of the module, or set PYTHONPATH.",
-            path=path,
-        ) from error
-    except MisuseError:
-        raise
-    except (Exception, SystemExit) as error:
-        # A script that exits must not end the command with its own exit code.
-        raise _broken(name, error, path) from error
-
-
-def _find(name: str, *, path: str) -> tuple[ModuleType, object]:
-    module_name, _, class_name = name.partition(":")
-    if not module_name or not class_name:
-        first, _, last = name.rpartition(".")
-        example = f"{first}:{last}" if first and last.isidentifier() and last != "py" else "module:Class"
-        raise ConfigError(f"{name!r} does not name a class: write {example}.", path=path)
-    module = load_module(module_name, path=path)
-    found: object = getattr(module, class_name, None)
-    if found is None:
-        raise ConfigError(f"Module {module.__name__!r} has no class {class_name!r}.", path=path)
-    return module, found
-
-
-def _module_name(name: str, path: str) -> str:
-    """Return the import name of a module, which may be given as a file."""
-    if "/" not in name and not (name.endswith(".py") and Path(name).is_file()):
-        if name.startswith("."):
-            raise ConfigError(
-                f"{name!r} is a relative name without a package: write {name.strip('.')!r}.", path=path
-            )
-        return name
-    here = Path.cwd()
-    module = Path(os.path.normpath(here / name.removesuffix(".py")))
-    if not (module.with_name(f"{module.name}.py").is_file() or module.is_dir()):
-        raise ConfigError(f"There is no Python file {name!r}.", path=path)
-    if module.name == "__init__":
-        module = module.parent
-    if not module.is_relative_to(here) or module == here:
-        raise ConfigError(
-            f"{name!r} is not below the current directory. Run the command in {module.parent}, and write "
-            f"{module.name!r}.",
-            path=path,
-        )
-    return ".".join(module.relative_to(here).parts)
-
-
-def _broken(module_name: str, error: BaseException, path: str) -> ConfigError:
-    """Describe the error in a module and its location, without the frames of the import system."""
-    if isinstance(error, SyntaxError):
-        what, where = error.msg, f"{error.filename}, line {error.lineno}"
-        if error.filename is None:
-            # Python reports UTF-16 this way, because its letters contain zero bytes.
-            where = "its file or one that it imports; save it as UTF-8"
-        elif "codec can't decode" in what:
-            where += "; save it as UTF-8"
-    else:
-        last = traceback.extract_tb(error.__traceback__)[-1]
-        what, where = str(error), f"{last.filename}, line {last.lineno}"
-    return ConfigError(
-        f"Module {module_name!r} cannot be imported: {type(error).__name__}: {what} ({where}).",
-        path=path,
-    )
