@@ -82,6 +82,7 @@ class GatewayHost:
             identity=settings.identity,
             secret=settings.secret,
             stores=settings.stores,
+            tls=settings.tls,
         )
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s

@@ -71,14 +71,14 @@ class Lifeline:
             name=settings.session,
             id=session,
             epoch=epoch,
-            certificates=_certificates(),
+            certificates=_certificates(own_directory() if settings.tls is None else settings.tls),
         )
         self._writer.write(msgspec.json.encode(line) + b"\n")
 
 
-def _certificates() -> tuple[bytes, ...]:
+def _certificates(directory: str) -> tuple[bytes, ...]:
     try:
-        return tuple(Path(own_directory(), name).read_bytes() for name in FILES if own_directory())
+        return tuple(Path(directory, name).read_bytes() for name in FILES if directory)
     except OSError:
         # Without them, the session of a dead gateway ends by its timeout.
         return ()

@@ -55,6 +55,11 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     """Name of the credentials."""
     secret: bytes | None = None
     """Secret of the credentials."""
+    tls: str | None = None
+    """Directory with the certificates, which replace identity and secret; empty for no TLS.
+
+    None takes it from the variable SEQUENCER_TLS_DIR.
+    """
     timeout_s: float = 1.2
     """Timeout of the gateway's session.
 

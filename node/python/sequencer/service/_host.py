@@ -60,6 +60,7 @@ def _connect(settings: ServiceSettings) -> _native.Client:
         identity=settings.identity,
         secret=settings.secret,
         role=settings.role,
+        tls=settings.tls,
     )
 
 

@@ -43,6 +43,11 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Name of the credentials."""
     secret: bytes | None = None
     """Secret of the credentials."""
+    tls: str | None = None
+    """Directory with the certificates, which replace identity and secret; empty for no TLS.
+
+    None takes it from the variable SEQUENCER_TLS_DIR.
+    """
     role: str = "operator"
     """Role of the connection. A `client` can do everything except registering the service and its schemas."""
     read_at: str = "near"

@@ -69,6 +69,14 @@ def python_machines(machines: Machines) -> list[type[StateMachine]]:
     ]
 
 
+def default_name(machines: Machines) -> str:
+    """Return the default name of a service: that of its first state machine, in lower case."""
+    first: object = machines[0]
+    if isinstance(first, type) and issubclass(first, StateMachine):
+        return first._spec.name.lower()
+    return getattr(first, "__name__", "service").lower()
+
+
 def handled_schemas(machines: Machines) -> dict[int, int]:
     """Return the schemas that the state machines handle or answer: the newest known version by id."""
     found: dict[int, int] = {}
