@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 from process.service.test_promotion import audit, under_load
 from sequencer.backup import LogArchive
+from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.exits import ExitCode
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog, Replayer
-from sequencer.service.canary_report import REPORT, read_report
 from sequencer.types import FrameKind, Position, Term
 from support.machines.services import Echo, Next
 from support.processes.cluster import Cluster

@@ -12,10 +12,10 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
-from sequencer.service.canary_report import REPORT, read_report
 from support.processes.dev_cluster import WAIT_S, running, wait_for
 
 MESSAGES = """

@@ -6,9 +6,9 @@ from sequencer._bodies import NOBODY, divergence_body, promote_body, rollback_bo
 from sequencer.admin._rollback_check import find_promotion_harm, find_rollback_harm
 from sequencer.admin._service_health import judge_service
 from sequencer.canary import CanaryReport, CanaryState
+from sequencer.canary.report_file import REPORT
 from sequencer.errors import SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
-from sequencer.service.canary_report import REPORT
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 from support.logs.builder import LogBuilder

@@ -26,7 +26,7 @@ class Found(NamedTuple):
     @property
     def is_stale(self) -> bool:
         """Whether the replica has stopped reporting."""
-        from sequencer.service.canary_report import AGE_S_MAX
+        from sequencer.canary.report_file import AGE_S_MAX
 
         return self.age_s > AGE_S_MAX
 
@@ -115,7 +115,7 @@ class Replicas(NamedTuple):
         return sorted(place for place in places if place.name.startswith(f"{self.name}-"))
 
     def _read(self, place: Path) -> Found | None:
-        from sequencer.service.canary_report import REPORT, read_report
+        from sequencer.canary.report_file import REPORT, read_report
 
         report = read_report(place / REPORT)
         if report is not None and report.service == self.name:

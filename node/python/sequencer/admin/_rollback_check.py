@@ -11,10 +11,10 @@ from itertools import pairwise
 from pathlib import Path
 
 from sequencer._bodies import CONTINUES, NOBODY, read_promotion
+from sequencer.canary.report_file import REPORT, read_report
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._divergence import read_report as read_divergence_report
-from sequencer.service.canary_report import REPORT, read_report
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import EPOCH, KIND, PAYLOAD, SEQUENCE
 from sequencer.state_machine.versions import LogVersion

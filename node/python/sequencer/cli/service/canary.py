@@ -231,7 +231,7 @@ def _try_rollback(replicas: Replicas, asked_at: float, wait_s: float) -> list[Fo
         FailedError: A replica cannot be asked, or ignores the request.
     """
     from sequencer.canary import CanaryState
-    from sequencer.service.canary_report import WAY_BACK_REQUEST
+    from sequencer.canary.report_file import WAY_BACK_REQUEST
 
     requests = [one.directory / WAY_BACK_REQUEST for one in replicas.find() if not one.is_stale]
     for path in requests:
