@@ -124,6 +124,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         awaits_digest: Whether its copy of the active version's state was not compared with a digest in the log yet.
         way_back: Newest trial of a rollback; None unless one was requested shortly before.
         replicas: Number of replicas of this version, according to its settings; 0 if it is not known.
+        cluster: UUID of the cluster; empty in reports of releases before 0.3.0.
     """
 
     service: str
@@ -148,6 +149,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     awaits_digest: bool = False
     way_back: WayBack | None = None
     replicas: int = 0
+    cluster: str = ""
 
     @property
     def compared(self) -> int:
