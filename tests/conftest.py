@@ -1,5 +1,6 @@
-"""Settings for every Python suite: the hypothesis profile, and the handler of Ctrl-C."""
+"""Settings for every Python suite: the hypothesis profile, the handler of Ctrl-C, and no cluster of the user's."""
 
+import os
 import signal
 
 from hypothesis import settings
@@ -12,3 +13,11 @@ settings.load_profile("sequencer")
 
 # A shell starts background commands with SIGINT ignored, and child processes would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# No test may reach a cluster that the user has selected in this shell, or read the user's profiles. Nothing can be
+# created below the null device, so a test that saves profiles must choose a directory.
+os.environ["XDG_CONFIG_HOME"] = f"{os.devnull}/config"
+for name in ("PROFILE", "ADMIN", "ADDRESSES", "CLUSTER", "DIR", "REPLICA_ADDRESSES", "STORE", "TUNNEL"):
+    os.environ.pop(f"SEQUENCER_{name}", None)
+for name in ("TLS_DIR", "ADMIN_TOKEN_FILE", "IDENTITY", "SECRET_FILE"):
+    os.environ.pop(f"SEQUENCER_{name}", None)

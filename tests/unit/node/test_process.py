@@ -18,9 +18,9 @@ from collections.abc import Callable
 
 import msgspec
 import pytest
+from sequencer.admin import ClusterStatus, NodeReport
 from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.status import headlines
-from sequencer.cli.target import Asked
 from sequencer.errors import StartError, StorageError, UnavailableError
 from sequencer.node.config_file import parse_config
 from sequencer.node.health_log import SILENCE_S_MAX, Watch, changes
@@ -175,7 +175,7 @@ def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, said):
     (warning,) = changes(right, off)
     assert warning.level == logging.WARNING
     assert re.search(said, warning.facts["why"])
-    assert warning.facts["why"] in headlines([Asked(AdminClient("127.0.0.1:9"), off, None)])
+    assert warning.facts["why"] in headlines(ClusterStatus((NodeReport("http://node-1:7401", off),)))
     assert [*changes(right, near), *changes(off, off)] == []
     assert [one.message for one in changes(off, near)] == ["the log's clock agrees with this host's again"]
 

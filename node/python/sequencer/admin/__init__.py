@@ -4,6 +4,9 @@ A `Connection` says how to reach a cluster, and `Admin` has the operations. Resu
 exceptions. Nothing here prints. See docs/guides/admin-api.md.
 """
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from sequencer.admin._admin import AddedMember, Admin, Change, LeadershipTransfer, Lease
 from sequencer.admin._cluster_status import ClusterStatus, NodeReport
 from sequencer.admin._connection import Connection
@@ -11,18 +14,46 @@ from sequencer.admin._profiles import Profile, Profiles
 from sequencer.admin._service_health import ServiceHealth, judge_services
 from sequencer.admin._waiting import wait_for
 
+if TYPE_CHECKING:
+    from sequencer.admin._canary import Canary, CanaryStatus, UnmetConditionsError
+    from sequencer.admin._log import Appended, LogAccess
+    from sequencer.admin._service import Service
+    from sequencer.admin._service_snapshot import ServiceSnapshot
+    from sequencer.admin._switch import EpochEnd, Switch, TakeOver
+
 __all__ = [
     "AddedMember",
     "Admin",
+    "Appended",
+    "Canary",
+    "CanaryStatus",
     "Change",
     "ClusterStatus",
     "Connection",
+    "EpochEnd",
     "LeadershipTransfer",
     "Lease",
+    "LogAccess",
     "NodeReport",
     "Profile",
     "Profiles",
+    "Service",
     "ServiceHealth",
+    "ServiceSnapshot",
+    "Switch",
+    "TakeOver",
+    "UnmetConditionsError",
     "judge_services",
     "wait_for",
 ]
+
+_LOADED_ON_USE = ("_log", "_switch", "_service_snapshot", "_canary", "_service")
+"""Modules with the other public names. They load the client or the SDK, which most commands do not need."""
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        for module in _LOADED_ON_USE if name in __all__ else ():
+            if found := getattr(import_module(f"{__name__}.{module}"), name, None):
+                return found
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

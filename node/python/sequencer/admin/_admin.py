@@ -1,22 +1,27 @@
 """The operations of an administrator on a whole cluster."""
 
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import asdict, dataclass, field
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 from uuid import UUID, uuid4
 
 from sequencer import _native
-from sequencer.admin._cluster_status import ClusterStatus, NodeReport
+from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
+from sequencer.admin._nodes import Nodes
 from sequencer.admin._service_health import ServiceHealth, judge_services
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
-from sequencer.errors import CertificateRefusedError, ConfigError, FailedError, UnavailableError
+from sequencer.errors import FailedError
 from sequencer.node.status import NodeStatus
 
+if TYPE_CHECKING:
+    from sequencer.admin._backup import BackupAdmin
+    from sequencer.admin._log import LogAccess
+    from sequencer.admin._service import Service
+
 LEADER_WAIT_S = 5.0
-STATUS_TIMEOUT_S = 2.0
 TRANSFER_WAIT_S = 10.0
 
 
@@ -63,15 +68,17 @@ class LeadershipTransfer:
 
 @dataclass(frozen=True, kw_only=True)
 class Lease:
-    """The `operator` lease, under which an `Admin` makes its changes.
+    """The `operator` lease, after it was taken.
 
     Attributes:
         session: Id of the lease's session in the log.
         epoch: Raised whenever somebody takes the lease. The cluster refuses changes with an older one.
+        operation: Number for the first change under the lease.
     """
 
     session: int
     epoch: int
+    operation: int
 
 
 class Admin:
@@ -79,7 +86,7 @@ class Admin:
 
     Each change raises `RefusedError` if the cluster refuses it; it has then changed nothing. It raises
     `UnavailableError` if there is no leader, or if the leader did not answer in time; in the latter case the change may
-    still be made.
+    still be made. With `take_lease=True`, a change is made under the `operator` lease; see `take_lease`.
 
     Args:
         connection: How to reach the cluster.
@@ -89,26 +96,21 @@ class Admin:
     def __init__(self, connection: Connection, environment: Environment = SYSTEM) -> None:
         self.connection = connection
         self.environment = environment
-        self._resolved = connection
-        self._lease: dict[str, int] | None = None
+        self._nodes = Nodes(connection, environment)
 
     # Status
 
     def status(self) -> ClusterStatus:
-        """Ask all nodes for their status. A node that does not answer is part of the result.
+        """Ask all nodes for their status: those of the connection, and the other members that these name.
+
+        A node that does not answer is part of the result.
 
         Raises:
             ConfigError: The connection has no admin endpoint.
             RefusedError: A node refuses the token or the identity.
             FailedError: A node belongs to another cluster.
         """
-        if not self.connection.admin_endpoints:
-            raise ConfigError(
-                "This needs the admin endpoint of a node, but only addresses of the log are known. Add one with "
-                "--node.",
-                path="admin_endpoints",
-            )
-        return ClusterStatus(tuple(self._ask(self.endpoint(url)) for url in self.connection.admin_endpoints))
+        return self._nodes.status()
 
     def leader(self, *, wait_s: float = LEADER_WAIT_S) -> NodeStatus:
         """Return the status of the leader, and wait while an election is in progress.
@@ -117,11 +119,30 @@ class Admin:
             UnavailableError: No node became the leader within `wait_s` seconds.
             FailedError: The leader's admin endpoint is unknown, or a certificate is the reason why no node responds.
         """
-        return self._find_leader(wait_s)[0]
+        return self._nodes.leader(wait_s)[0]
 
     def services(self) -> list[ServiceHealth]:
         """Return the health of all services: which are down, since when, why, and the next step."""
         return judge_services(self.leader())
+
+    def service(self, service: str | int, *, service_id: int | None = None) -> "Service":
+        """Return the operations on one service.
+
+        Args:
+            service: Its name, or its id. The leader is asked for the name that belongs to an id.
+            service_id: With a name, the id if it is not the one that the name determines.
+        """
+        # This loads the SDK, which is slow; most commands do not need it.
+        from sequencer.admin._service import Service
+
+        return Service(self, service, service_id)
+
+    @property
+    def backup(self) -> "BackupAdmin":
+        """The operations on the cluster's backup."""
+        from sequencer.admin._backup import BackupAdmin
+
+        return BackupAdmin(self)
 
     def resolved(self) -> Connection:
         """Return the connection with `cluster` and `addresses`. If it lacks them, ask a node once.
@@ -130,35 +151,36 @@ class Admin:
             UnavailableError: No node responds.
             FailedError: A certificate is the reason, or the node knows no address.
         """
-        reports = []
-        for url in self.connection.admin_endpoints:
-            if self._resolved.cluster and self._resolved.addresses:
-                break
-            reports.append(self._ask(self.endpoint(url)))
-        if self._resolved.cluster and self._resolved.addresses:
-            return self._resolved
-        if any(one.status for one in reports):
-            raise FailedError("The nodes name no address of the log. Add one with --connect.")
-        raise ClusterStatus(tuple(reports)).why_no_leader()
+        return self._nodes.resolved()
+
+    def check(self) -> str:
+        """Check that a node answers and accepts the token or certificate; return the cluster's UUID.
+
+        If the connection has credentials for the log, or no admin endpoint, the log must accept it too.
+
+        Raises:
+            UnavailableError: No node responds.
+            RejectedError: A node refuses the credentials.
+            FailedError: A certificate is refused, or a node belongs to another cluster.
+        """
+        if self.connection.admin_endpoints and not (found := self._nodes.status(only_leader=True)).statuses:
+            raise found.why_no_leader()
+        if self.connection.identity or not self.connection.admin_endpoints:
+            with self.resolved().client():
+                pass
+        return self.resolved().cluster
 
     # Changes
 
     def take_lease(self) -> Lease:
         """Take over the `operator` lease, which stops its previous holder from making changes.
 
-        This object then sends its changes to the admin endpoint under the lease. The cluster refuses them once somebody
-        else has taken it, or after a minute without a change.
+        The operator on Kubernetes holds it, and takes it back when it next has to change the cluster.
         """
-        taken = self.leader_endpoint().send("POST", "/v1/lease", {})
-        self._lease = {
-            "session": taken["session"],
-            "epoch": taken["epoch"],
-            "operation": taken["next_operation"],
-        }
-        return Lease(session=taken["session"], epoch=taken["epoch"])
+        return _take_lease(self.leader_endpoint())
 
     def transfer_leadership(
-        self, to: int | None = None, *, wait_s: float = TRANSFER_WAIT_S
+        self, to: int | None = None, *, wait_s: float = TRANSFER_WAIT_S, take_lease: bool = False
     ) -> LeadershipTransfer:
         """Transfer the leadership, and wait until the new leader accepts messages.
 
@@ -169,13 +191,13 @@ class Admin:
         Raises:
             FailedError: `to` leads already, no new leader was elected in time, or another one than `to`.
         """
-        before, endpoint = self._find_leader(LEADER_WAIT_S)
+        before, endpoint = self._nodes.leader(LEADER_WAIT_S)
         if to == before.node:
             raise FailedError(f"Node {to} is already the leader.")
-        self._send(endpoint, "POST", "/v1/leader/transfer", {"to": to})
+        _send(endpoint, "POST", "/v1/leader/transfer", {"to": to}, take_lease=take_lease)
 
         def successor() -> tuple[int, int] | None:
-            found = self.status()
+            found = self._nodes.status(only_leader=True)
             if found.leader is not None and found.leader.term > before.term:
                 return found.leader.node, found.leader.term
             # Without the admin endpoint of the new leader, a follower that has caught up with it is the witness.
@@ -197,7 +219,7 @@ class Admin:
             )
         return LeadershipTransfer(leader=leader, term=term, previous=before.node)
 
-    def add_member(self, member: int, *, data: UUID | None = None) -> AddedMember:
+    def add_member(self, member: int, *, data: UUID | None = None, take_lease: bool = False) -> AddedMember:
         """Add a learner with a new id. It receives the log and does not vote.
 
         Args:
@@ -205,28 +227,28 @@ class Admin:
             data: UUID of its data, as in its configuration; None for a new one.
         """
         data = data or uuid4()
-        done = self.change("POST", "/v1/members", {"id": member, "data": str(data)})
+        done = self.change("POST", "/v1/members", {"id": member, "data": str(data)}, take_lease=take_lease)
         return AddedMember(outcome=done.outcome, facts=done.facts, id=member, data=data)
 
-    def promote_member(self, member: int) -> Change:
+    def promote_member(self, member: int, *, take_lease: bool = False) -> Change:
         """Make a learner a voter. Refused until it has caught up."""
-        return self.change("POST", f"/v1/members/{member}/promote")
+        return self.change("POST", f"/v1/members/{member}/promote", take_lease=take_lease)
 
-    def remove_member(self, member: int) -> Change:
+    def remove_member(self, member: int, *, take_lease: bool = False) -> Change:
         """Remove a member. Its id can never be used again. Refused for the leader."""
-        return self.change("DELETE", f"/v1/members/{member}")
+        return self.change("DELETE", f"/v1/members/{member}", take_lease=take_lease)
 
-    def trim(self, floor: int) -> Change:
+    def trim(self, floor: int, *, take_lease: bool = False) -> Change:
         """Delete the log before a position, on all nodes. Refused while a service, reader or archive needs it."""
-        return self.change("POST", "/v1/trim", {"floor": floor})
+        return self.change("POST", "/v1/trim", {"floor": floor}, take_lease=take_lease)
 
-    def finalize(self, version: int = _native.CLUSTER_VERSION) -> Change:
+    def finalize(self, version: int = _native.CLUSTER_VERSION, *, take_lease: bool = False) -> Change:
         """Finalize an upgrade, once all members run the new release. They cannot be downgraded afterwards.
 
         Args:
             version: New version of the cluster; by default that of this release.
         """
-        return self.change("POST", "/v1/finalize", {"version": version})
+        return self.change("POST", "/v1/finalize", {"version": version}, take_lease=take_lease)
 
     def give_up_claim(self, member: int, *, term: int, position: int) -> Change:
         """Accept that bytes which a member may have acknowledged are lost, so that a leader can be elected.
@@ -255,18 +277,26 @@ class Admin:
 
     # Parts for further operations
 
+    @property
+    def log(self) -> "LogAccess":
+        """Access to the log with the role `operator`, for changes that have no method here."""
+        from sequencer.admin._log import LogAccess
+
+        return LogAccess(self)
+
     def endpoint(self, url: str) -> AdminClient:
         """Return a client for one admin endpoint, with the token and certificates of the connection."""
-        given = self.connection
-        return AdminClient(url, token=given.token, tls=given.tls, transport=self.environment.transport)
+        return self._nodes.endpoint(url)
 
     def leader_endpoint(self, *, wait_s: float = LEADER_WAIT_S) -> AdminClient:
         """Return a client for the admin endpoint of the leader; see `leader`."""
-        return self._find_leader(wait_s)[1]
+        return self._nodes.leader(wait_s)[1]
 
-    def change(self, method: str, path: str, body: dict[str, Any] | None = None) -> Change:
-        """Send a request of docs/reference/admin-openapi.json to the leader, under the lease if it was taken."""
-        return self._send(self.leader_endpoint(), method, path, body or {})
+    def change(
+        self, method: str, path: str, body: dict[str, Any] | None = None, *, take_lease: bool = False
+    ) -> Change:
+        """Send a request of docs/reference/admin-openapi.json to the leader."""
+        return _send(self.leader_endpoint(), method, path, body or {}, take_lease=take_lease)
 
     def log_client(self, *, role: str = "client") -> _native.Client:
         """Return a new native client of the log. With the role `operator`, it may send commands."""
@@ -280,48 +310,17 @@ class Admin:
             tls=found.tls,
         )
 
-    def _send(self, leader: AdminClient, method: str, path: str, body: dict[str, Any]) -> Change:
-        lease = self._lease
-        if method == "DELETE":
-            answer = leader.send(method, path + ("" if lease is None else f"?{urlencode(lease)}"), None)
-        else:
-            answer = leader.send(method, path, {**body, "lease": lease})
-        if lease is not None:
-            self._lease = lease | {"operation": lease["operation"] + 1}
-        return _change(answer)
 
-    def _ask(self, endpoint: AdminClient) -> NodeReport:
-        try:
-            status = endpoint.status(timeout_s=STATUS_TIMEOUT_S)
-        except (UnavailableError, FailedError) as error:
-            return NodeReport(endpoint.url, None, str(error), isinstance(error, CertificateRefusedError))
-        addresses = [member.address for member in status.members if member.address]
-        self._resolved = self._resolved.with_members(str(status.cluster), addresses)
-        if self._resolved.cluster.lower().replace("-", "") != status.cluster.hex:
-            raise FailedError(
-                f"{endpoint.url} is a node of cluster {status.cluster}, not of {self._resolved.cluster}. Check the "
-                "addresses."
-            )
-        return NodeReport(endpoint.url, status)
+def _send(leader: AdminClient, method: str, path: str, body: dict[str, Any], *, take_lease: bool) -> Change:
+    lease = asdict(_take_lease(leader)) if take_lease else None
+    if method == "DELETE":
+        return _change(leader.send(method, path + ("" if lease is None else f"?{urlencode(lease)}"), None))
+    return _change(leader.send(method, path, {**body, "lease": lease}))
 
-    def _find_leader(self, wait_s: float) -> tuple[NodeStatus, AdminClient]:
-        found = ClusterStatus(())
 
-        def is_decided() -> bool:
-            nonlocal found
-            found = self.status()
-            is_unknown = found.unreached_leader is not None and len(found.statuses) == len(found.nodes)
-            return (
-                found.leader is not None
-                or is_unknown
-                or all(one.is_certificate_refused for one in found.nodes)
-            )
-
-        wait_for(is_decided, clock=self.environment.clock, timeout_s=wait_s)
-        leader = found.leader
-        if leader is None:
-            raise found.why_no_leader()
-        return leader, self.endpoint(next(one.endpoint for one in found.nodes if one.status is leader))
+def _take_lease(leader: AdminClient) -> Lease:
+    taken = leader.send("POST", "/v1/lease", {})
+    return Lease(session=taken["session"], epoch=taken["epoch"], operation=taken["next_operation"])
 
 
 def _change(answer: dict[str, Any]) -> Change:

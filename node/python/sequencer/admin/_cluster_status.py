@@ -74,7 +74,10 @@ class ClusterStatus:
                 "not name it: that needs release 0.3.0, and `admin` in their `peers` if the ports differ."
             )
         if self.unreached_leader is not None:
-            text = f"The nodes follow node {self.unreached_leader}, whose admin endpoint does not respond."
-            return UnavailableError(" ".join([text, *errors]), retry_after_s=1.0)
+            text = (
+                f"The nodes follow node {self.unreached_leader}, which has given no status. {' '.join(errors)} Try "
+                "again, or add its admin endpoint with --node."
+            )
+            return UnavailableError(text, retry_after_s=1.0)
         text = f"{len(self.statuses)} of {len(self.nodes)} nodes respond, but none is the leader. A majority must run."
         return UnavailableError(" ".join([text, *refusals]), retry_after_s=1.0)

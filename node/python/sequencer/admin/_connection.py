@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
+from uuid import UUID
 
 from sequencer._cluster_file import default_stores, read_local_cluster
 from sequencer._text_files import read_small_file
@@ -38,7 +39,7 @@ class Connection:
         directory: Directory of `sequencer dev` that the addresses were read from; None for other clusters.
 
     Raises:
-        ConfigError: There is no address, or only one of `identity` and `secret`.
+        ConfigError: There is no address, `cluster` is no UUID, or there is only one of `identity` and `secret`.
     """
 
     admin_endpoints: Sequence[str] = ()
@@ -61,6 +62,12 @@ class Connection:
             object.__setattr__(self, name, str(getattr(self, name) or ""))
         if not self.admin_endpoints and not (self.addresses and self.cluster):
             raise contradiction("A connection needs `admin_endpoints`, or `addresses` and `cluster`.")
+        if self.cluster:
+            try:
+                object.__setattr__(self, "cluster", str(UUID(self.cluster)))
+            except ValueError:
+                text = f"cluster: {self.cluster!r} is not a UUID. `sequencer status` shows that of a cluster."
+                raise ConfigError(text, path="cluster") from None
         if bool(self.identity) != (self.secret is not None):
             raise contradiction("`identity` and `secret` must be used together.")
 

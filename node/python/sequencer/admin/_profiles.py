@@ -150,13 +150,20 @@ def _checked(profile: Profile, start: Path) -> Profile:
     """Return the profile with absolute paths.
 
     Raises:
-        ValueError: It does not select one cluster.
+        ValueError: It does not select one cluster, or is incomplete.
     """
     if bool(profile.directory) == bool(profile.admin_endpoints or profile.addresses):
         raise ValueError("it needs either `directory`, or `admin_endpoints` or `addresses`")
+    if bool(profile.identity) != bool(profile.secret_file):
+        raise ValueError("`identity` and `secret_file` must be used together")
+    if profile.addresses and not (profile.cluster or profile.admin_endpoints):
+        raise ValueError("`addresses` need `cluster` or `admin_endpoints`")
+    if any("@" in one for one in profile.admin_endpoints):
+        raise ValueError("an admin endpoint must not contain credentials")
     paths = {name: getattr(profile, name) for name in ("directory", "secret_file", "token_file", "tls")}
     absolute = {name: str(start / os.path.expanduser(path)) for name, path in paths.items() if path}  # noqa: PTH111  # raises nothing without a home
-    return msgspec.structs.replace(profile, **absolute)
+    stores = tuple(one if "://" in one else str(start / os.path.expanduser(one)) for one in profile.stores)  # noqa: PTH111  # as above
+    return msgspec.structs.replace(profile, stores=stores, **absolute)
 
 
 def _replace(path: Path, text: str) -> None:

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from sequencer._tls import MEMBERS, own_directory
-from sequencer.environment import SYSTEM, Transport
+from sequencer.environment import SYSTEM, Response, Transport
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.config_file import read_token_file
 from sequencer.node.status import NodeStatus, decode_status
@@ -69,6 +69,21 @@ class AdminClient:
             return False
         return True
 
+    def cluster_digest(self, *, timeout_s: float | None = None) -> str | None:
+        """Ask without the token which cluster the node belongs to. Releases before 0.3.0 do not say: None.
+
+        Raises:
+            UnavailableError: The node does not answer, or has no status yet.
+        """
+        response = self._exchange("GET", "/readyz", None, {}, timeout_s)
+        try:
+            answer = msgspec.json.decode(response.body, type=dict[str, Any])
+        except msgspec.DecodeError:
+            return None
+        if answer.get("cluster_digest", "") is None:
+            raise UnavailableError(str(answer.get("reason")), retry_after_s=1.0)
+        return answer.get("cluster_digest")
+
     def send(self, method: str, path: str, body: dict[str, Any] | None) -> dict[str, Any]:
         """Send a request and return the decoded response.
 
@@ -93,11 +108,21 @@ class AdminClient:
             headers["content-type"] = "application/json"
         if self._token is not None:
             headers["authorization"] = f"Bearer {self._token}"
+        response = self._exchange(
+            method, path, None if body is None else json.dumps(body).encode(), headers, timeout_s
+        )
+        if response.status < 300:
+            return response.body
+        raise _error(self.url, response.status, response.body)
+
+    def _exchange(
+        self, method: str, path: str, body: bytes | None, headers: dict[str, str], timeout_s: float | None
+    ) -> Response:
         try:
-            response = self._transport.request(
+            return self._transport.request(
                 method,
                 self._origin + path,
-                body=None if body is None else json.dumps(body).encode(),
+                body=body,
                 headers=headers,
                 tls=self._directory,
                 server=MEMBERS,
@@ -105,9 +130,6 @@ class AdminClient:
             )
         except UnavailableError as error:
             raise UnavailableError(f"{error} Is the node running?", retry_after_s=1.0) from error
-        if response.status < 300:
-            return response.body
-        raise _error(self.url, response.status, response.body)
 
 
 def _origin(url: str, *, given: str) -> str:
@@ -132,6 +154,8 @@ def _error(url: str, status: int, data: bytes) -> RefusedError | UnavailableErro
         return FailedError(f"{url} returned HTTP status {status}. Is it the admin endpoint of a node?")
     if kind == "unavailable":
         return UnavailableError(message, retry_after_s=1.0)
+    if kind == "not_authorized":
+        message += " Commands take a token with --token-file, and certificates with --tls-dir."
     return RefusedError(f"{message} ({kind})", body=body)
 
 

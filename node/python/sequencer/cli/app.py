@@ -27,6 +27,7 @@ _GROUPS = {
     "member": "member",
     "backup": "backup.app",
     "log": "log",
+    "profile": "profile",
 }
 """Commands with subcommands, and their modules."""
 _CONTEXT = 60

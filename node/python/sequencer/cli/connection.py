@@ -20,10 +20,17 @@ from sequencer.cli.old_spellings import without_variable
 from sequencer.cli.output import print_note
 from sequencer.cli.store_option import stores_of
 from sequencer.errors import ConfigError
-from sequencer.local.cluster import read_cluster
 
 if TYPE_CHECKING:
     from sequencer.client.blocking import Client
+
+LeaseOption = Annotated[
+    bool,
+    typer.Option(
+        "--take-lease",
+        help="Take over the `operator` lease first, which stops its previous holder from making changes.",
+    ),
+]
 
 
 def _option(flag: str, metavar: str, variable: str, text: str) -> Any:  # noqa: ANN401  # as `typer.Option`
@@ -294,8 +301,8 @@ class ClusterAccess:
             raise typer.BadParameter("--connect and --cluster must be used together.")
         if self.cluster is not None:
             return self.cluster, addresses
-        found = read_cluster(self.directory, options=CLUSTER_OPTIONS)
-        return found.cluster, [node.address for node in found.nodes]
+        found = Connection.from_directory(self.directory)
+        return found.cluster, list(found.addresses)
 
     def secret(self) -> bytes | None:
         """Return the secret of the credentials; None without credentials.

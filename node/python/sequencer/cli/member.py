@@ -1,18 +1,15 @@
-"""`sequencer member`: adds, promotes and removes members of the cluster."""
+"""`sequencer member`: adds, promotes and removes members of the cluster, and gives up their claims."""
 
+from dataclasses import asdict
 from typing import Annotated
-from uuid import UUID, uuid4
+from uuid import UUID
 
 import typer
 
+from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
-from sequencer.cli.target import (
-    AdminAccess,
-    LeaseOption,
-    change,
-)
+from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
 from sequencer.node.config import NODE_ID_MAX
 
 app = Commands(help="Add, promote and remove members, one at a time.", no_args_is_help=True)
@@ -28,38 +25,40 @@ def add(
         UUID | None,
         typer.Option("--data", help="UUID of its data, as in its configuration; default: a new one."),
     ] = None,
-    admin: AdminAccess,
+    options: ConnectionOptions,
     take_lease: LeaseOption = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Add a learner with a new id. It receives the log and does not vote."""
-    identity = data or uuid4()
-    body = {"id": member, "data": str(identity)}
-    clients = admin.clients()
-    answer = change(clients, "POST", "/v1/members", body, take_lease=take_lease, output=output)
+    """Add a learner with a new id. It receives the log and does not vote.
+
+    Example: sequencer member add 4
+    """
+    with printing_refusal(output):
+        added = options.admin(changes=True).add_member(member, data=data, take_lease=take_lease)
     if output is Output.JSON:
-        print_json({**answer, "id": member, "data": str(identity)})
+        print_json({"ok": True, **asdict(added)})
         return
     print_text(
-        f'Node {member} is now a learner. Start it with `node = {member}` and `data = "{identity}"`. After it has '
-        f"caught up, make it a voter with `sequencer member promote {member}`."
+        f'Node {member} is now a learner. Start it with `node = {member}` and `data = "{added.data}"`. After it has '
+        f"caught up, make it a voter with `sequencer member promote {member}{options.flags()}`."
     )
 
 
 @app.command(epilog=EPILOG)
 def promote(
     member: IdArgument,
-    admin: AdminAccess,
+    options: ConnectionOptions,
     take_lease: LeaseOption = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Make a learner a voter, once it has caught up."""
-    clients = admin.clients()
-    answer = change(
-        clients, "POST", f"/v1/members/{member}/promote", {}, take_lease=take_lease, output=output
-    )
+    """Make a learner a voter, once it has caught up.
+
+    Example: sequencer member promote 4
+    """
+    with printing_refusal(output):
+        done = options.admin(changes=True).promote_member(member, take_lease=take_lease)
     if output is Output.JSON:
-        print_json({**answer, "id": member})
+        print_json({"ok": True, **asdict(done), "id": member})
     else:
         print_text(f"Node {member} is now a voter.")
 
@@ -67,14 +66,46 @@ def promote(
 @app.command(epilog=EPILOG)
 def remove(
     member: IdArgument,
-    admin: AdminAccess,
+    options: ConnectionOptions,
     take_lease: LeaseOption = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Remove a member. Its id can never be used again. A leader must transfer leadership first."""
-    clients = admin.clients()
-    answer = change(clients, "DELETE", f"/v1/members/{member}", {}, take_lease=take_lease, output=output)
+    """Remove a member. Its id can never be used again. A leader must transfer leadership first.
+
+    Example: sequencer member remove 3
+    """
+    with printing_refusal(output):
+        done = options.admin(changes=True).remove_member(member, take_lease=take_lease)
     if output is Output.JSON:
-        print_json({**answer, "id": member})
+        print_json({"ok": True, **asdict(done), "id": member})
     else:
         print_text(f"Node {member} was removed. Stop its process.")
+
+
+@app.command(epilog=EPILOG)
+def give_up_claim(
+    *,
+    member: IdArgument,
+    term: Annotated[int, typer.Option("--term", help="Term of the claim, as `sequencer status` shows it.")],
+    position: Annotated[
+        int, typer.Option("--position", help="Position of the claim, as `sequencer status` shows it.")
+    ],
+    options: ConnectionOptions,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Accept that messages which a member may have acknowledged are lost, so that a leader can be elected.
+
+    Use it only if the other members with these messages are gone for good, and no backup has them. Acknowledged
+    messages between the end of the longest remaining log and the position are then lost.
+
+    Example: sequencer member give-up-claim 2 --term 7 --position 81920
+    """
+    with printing_refusal(output):
+        done = options.admin(changes=True).give_up_claim(member, term=term, position=position)
+    if output is Output.JSON:
+        print_json({"ok": True, **asdict(done), "id": member})
+    else:
+        print_text(
+            f"Node {member} has given up its claim to the log before position {position}. Once there is a leader, "
+            "replace the lost members."
+        )

@@ -1,16 +1,9 @@
 """`sequencer status`: prints the status of all nodes of a cluster."""
 
-import msgspec
-
+from sequencer.admin import ClusterStatus, judge_services
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
-from sequencer.cli.service.status import health_of, print_health
-from sequencer.cli.target import (
-    AdminAccess,
-    Asked,
-    ask_all,
-    leader_of,
-    nobody_leads,
-)
+from sequencer.cli.service.status import print_health
 from sequencer.node.clock_offset import describe_clock
 from sequencer.node.status import Holder, NodeStatus
 
@@ -31,59 +24,49 @@ COLUMNS = (
 NUMBERS = ("term", "commit", "durable", "end", "lag")
 
 
-def status(
-    admin: AdminAccess,
-    output: OutputOption = Output.TEXT,
-) -> None:
-    """Print each node's role, log positions and whether it has caught up, and the state of each service."""
-    asked = ask_all(admin.clients())
-    leader = leader_of(asked)
-    services = health_of(leader.status if leader else None, admin)
+def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
+    """Print each node's role, log positions and whether it has caught up, and the state of each service.
+
+    Example: sequencer status --node 10.0.0.1:7401 --token-file admin-token
+    """
+    cluster = options.admin().status()
+    services = judge_services(cluster.leader, options.flags())
     if output is Output.JSON:
-        print_json(to_json(asked) | {"services": services})
+        print_json(to_json(cluster) | {"services": services})
     else:
-        for line in headlines(asked):
+        for line in headlines(cluster):
             print_text(line)
-        print_table(make_table(COLUMNS, rows(asked), right=NUMBERS))
+        print_table(make_table(COLUMNS, rows(cluster), right=NUMBERS))
         if services:
             print_text("")
             print_health(services)
-    if all(one.status is None for one in asked):
-        raise nobody_leads(asked)
+    if not cluster.statuses:
+        raise cluster.why_no_leader()
 
 
-def to_json(asked: list[Asked]) -> dict[str, object]:
+def to_json(cluster: ClusterStatus) -> dict[str, object]:
     """Convert the responses for JSON output."""
-    leader = leader_of(asked)
-    statuses = [one.status for one in asked if one.status is not None]
     return {
-        "cluster": str(statuses[0].cluster) if statuses else None,
-        "leader": leader.status.node if leader and leader.status else None,
-        "nodes": [
-            {
-                "admin": one.client.url,
-                "status": None if one.status is None else msgspec.to_builtins(one.status),
-                "error": one.error,
-            }
-            for one in asked
-        ],
+        "cluster": cluster.cluster,
+        "leader": cluster.leader.node if cluster.leader else None,
+        "nodes": [{"admin": one.endpoint, "status": one.status, "error": one.error} for one in cluster.nodes],
     }
 
 
-def headlines(asked: list[Asked]) -> list[str]:
+def headlines(cluster: ClusterStatus) -> list[str]:
     """Return the most important facts as sentences."""
-    leader = leader_of(asked)
-    statuses = [one.status for one in asked if one.status is not None]
+    leader, statuses = cluster.leader, cluster.statuses
     lines = []
-    if leader is not None and leader.status is not None:
-        found = leader.status
-        lines.append(f"Node {found.node} is the leader of cluster {found.cluster} in term {found.term}.")
+    if leader is not None:
+        lines.append(f"Node {leader.node} is the leader of cluster {leader.cluster} in term {leader.term}.")
         lines += [
-            f"Node {member.id} gets no log: its release is too old for cluster version {found.cluster_version}. "
+            f"Node {member.id} gets no log: its release is too old for cluster version {leader.cluster_version}. "
             "Upgrade it."
-            for member in found.members
-            if member.supported_version is not None and member.supported_version < found.cluster_version
+            for member in leader.members
+            if member.supported_version is not None and member.supported_version < leader.cluster_version
         ]
+    elif cluster.unreached_leader is not None:
+        lines.append(str(cluster.why_no_leader()))
     elif statuses:
         lines.append(f"Cluster {statuses[0].cluster} has no leader.")
     if any(found.insecure for found in statuses):
@@ -95,8 +78,8 @@ def headlines(asked: list[Asked]) -> list[str]:
         for found in statuses
         if (tls := found.tls) is not None and (tls.plain_members or tls.plain_programs)
     ]
-    if leader is not None and leader.status is not None and leader.status.retention.holder is not None:
-        lines.append(describe_holder(leader.status.retention.holder))
+    if leader is not None and leader.retention.holder is not None:
+        lines.append(describe_holder(leader.retention.holder))
     lines += [
         f"The disk of node {found.node} has reached its reserve." for found in statuses if found.disk.is_low
     ]
@@ -112,7 +95,7 @@ def headlines(asked: list[Asked]) -> list[str]:
         if found.claim is not None
     ]
     lines += filter(None, map(describe_clock, statuses))
-    lines += [one.error for one in asked if one.error and one.is_certificate_refused and statuses]
+    lines += [one.error for one in cluster.nodes if one.error and one.is_certificate_refused and statuses]
     return lines
 
 
@@ -126,14 +109,14 @@ def describe_holder(holder: Holder) -> str:
     return f"{who} holds the log from position {holder.position} on: {holder.held_bytes / MIB:,.1f} MiB."
 
 
-def rows(asked: list[Asked]) -> list[tuple[object, ...]]:
+def rows(cluster: ClusterStatus) -> list[tuple[object, ...]]:
     """Return one table row for each node."""
-    commit = max((one.status.positions.commit for one in asked if one.status is not None), default=0)
+    commit = max((one.positions.commit for one in cluster.statuses), default=0)
     return [
         _row(one.status, commit)
         if one.status is not None
-        else ("?", "no response", *[""] * (len(COLUMNS) - 3), one.client.url)
-        for one in asked
+        else ("?", "no response", *[""] * (len(COLUMNS) - 3), one.endpoint)
+        for one in cluster.nodes
     ]
 
 

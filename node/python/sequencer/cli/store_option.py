@@ -1,13 +1,12 @@
 """The option `--store`, which names object stores, and its default."""
 
-import os
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from sequencer.errors import ConfigError
-from sequencer.local.cluster import CLUSTER_FILE, read_cluster
+from sequencer._cluster_file import default_stores
+from sequencer.admin._selection import check_stores
 
 StoresOption = Annotated[
     list[str] | None,
@@ -43,27 +42,5 @@ def stores_of(given: list[str] | None, directory: Path | None) -> tuple[str, ...
     Raises:
         ConfigError: A given URL names no store.
     """
-    if given:
-        _check(given)
-        return tuple(given)
-    if directory is None:
-        return ()
-    if (directory / CLUSTER_FILE).exists() and (stores := read_cluster(directory).stores):
-        return stores
-    return ((directory / "store").absolute().as_uri(),)
-
-
-def _check(urls: list[str]) -> None:
-    # The import takes long, and most commands need no store.
-    from sequencer.object_store import Location
-
-    if urls == os.environ.get("SEQUENCER_STORE", "").split():
-        for word in urls[1:]:
-            if "://" not in word and not word.startswith(("/", "./", "../", "~")):
-                raise ConfigError(
-                    f"Spaces separate the stores in SEQUENCER_STORE, and {word.partition('?')[0]!r} is no URL. Write "
-                    "%20 for a space in a URL, as in file:///mnt/my%20backups.",
-                    path="SEQUENCER_STORE",
-                )
-    for url in urls:
-        Location.parse(url)
+    check_stores(tuple(given or ()))
+    return tuple(given or (() if directory is None else default_stores(directory)))

@@ -8,11 +8,12 @@ from urllib.parse import urlencode
 
 import typer
 
+from sequencer._cluster_file import DEFAULT_DIRECTORY
+from sequencer.admin import Connection
 from sequencer.admin.endpoint import AdminClient, read_token
 from sequencer.cli.connection import DirOption, split_addresses
 from sequencer.cli.output import Output, print_json
 from sequencer.errors import CertificateRefusedError, FailedError, RefusedError, UnavailableError
-from sequencer.local.cluster import DEFAULT_DIRECTORY, read_cluster
 from sequencer.node.status import NodeStatus
 
 LEADER_WAIT_S = 5.0
@@ -54,9 +55,7 @@ class AdminAccess:
             FailedError: The directory contains no cluster.
         """
         token = read_token(self.token_file)
-        places = split_addresses(self.node or []) or [
-            node.admin for node in read_cluster(self.directory).nodes if node.admin
-        ]
+        places = split_addresses(self.node or []) or Connection.from_directory(self.directory).admin_endpoints
         return [AdminClient(place, token=token) for place in places]
 
 

@@ -1,15 +1,12 @@
 """`sequencer trim`: deletes the old part of the log."""
 
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
-from sequencer.cli.target import (
-    AdminAccess,
-    LeaseOption,
-    change,
-)
+from sequencer.cli.connection import ConnectionOptions, LeaseOption
+from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
 from sequencer.node.admin_bodies import EXACT_MAX
 
 
@@ -18,20 +15,17 @@ def trim(
         int,
         typer.Argument(help="First position to keep.", min=0, max=EXACT_MAX, show_default=False),
     ],
-    admin: AdminAccess,
+    options: ConnectionOptions,
     take_lease: LeaseOption = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Delete the log before a position, on all nodes. Refused while a service or reader needs it."""
-    answer = change(
-        admin.clients(),
-        "POST",
-        "/v1/trim",
-        {"floor": floor},
-        take_lease=take_lease,
-        output=output,
-    )
+    """Delete the log before a position, on all nodes. Refused while a service or reader needs it.
+
+    Example: sequencer trim 1073741824
+    """
+    with printing_refusal(output):
+        done = options.admin(changes=True).trim(floor, take_lease=take_lease)
     if output is Output.JSON:
-        print_json({**answer, "floor": floor})
+        print_json({"ok": True, **asdict(done), "floor": floor})
     else:
         print_text(f"The trim floor is position {floor}. Each node deletes whole segments before it.")
