@@ -148,7 +148,11 @@ class ConnectionOptions:
                 note then says which one it is.
         """
         admin, name = Admin(self.connection()), self.selection.profile
-        if changes and (name or not (self.node or self.connect or admin.connection.directory)):
+        # Behind a tunnel, the user has selected the cluster on the command line of `kubectl sequencer`.
+        is_visible = (
+            self.node or self.connect or admin.connection.directory or os.environ.get("SEQUENCER_TUNNEL")
+        )
+        if changes and (name or not is_visible):
             source = f"profile {name}" if name else "selected by variables"
             print_note(f"This command is for cluster {admin.resolved().cluster} ({source}).")
         return admin

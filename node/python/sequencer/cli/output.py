@@ -5,7 +5,7 @@ cannot control the terminal or forge a line. Commands write for people only thro
 """
 
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
 from typing import Annotated
@@ -24,6 +24,8 @@ from sequencer.errors import RefusedError
 _WIDE = 10_000
 """Width of the output without a terminal, at which no line is wrapped."""
 
+_rewrite: Callable[[str], str] = str
+
 
 class Output(StrEnum):
     """Output format of a command."""
@@ -37,6 +39,12 @@ class Output(StrEnum):
 OutputOption = Annotated[
     Output, typer.Option("--output", "-o", help="`text` for people, `json` for programs.", show_default=True)
 ]
+
+
+def rewrite_advice(rewrite: Callable[[str], str]) -> None:
+    """Pass all further text for people through a function that adapts the commands in it to another program."""
+    global _rewrite  # set once by the program
+    _rewrite = rewrite
 
 
 def print_json(value: object) -> None:
@@ -57,18 +65,18 @@ def printing_refusal(output: Output) -> Iterator[None]:
 
 def print_text(*lines: str, color: str | None = None) -> None:
     """Print each argument as one line. A line end within an argument is escaped."""
-    text = "\n".join(map(printable, lines))
+    text = "\n".join(printable(_rewrite(line)) for line in lines)
     typer.echo(text if color is None else typer.style(text, fg=color))
 
 
 def print_note(text: str) -> None:
     """Print an error or a remark on standard error. Its further lines are indented."""
-    sys.stderr.write(f"{printable_lines(text)}\n")
+    sys.stderr.write(f"{printable_lines(_rewrite(text))}\n")
 
 
 def make_line(text: str, style: str = "") -> Text:
     """Return one line of a view."""
-    return Text(printable(text), style=style)
+    return Text(printable(_rewrite(text)), style=style)
 
 
 def make_table(
