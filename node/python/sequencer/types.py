@@ -92,6 +92,12 @@ def service_id(name: str) -> int:
     return zlib.crc32(name.encode()) or 1
 
 
+def parse_service(text: str) -> int:
+    """Return the id of a service that a person has selected by its name or by its id."""
+    is_id = text.isascii() and text.isdigit() and len(text) <= 10 and int(text) < 2**32
+    return int(text) if is_id else service_id(text)
+
+
 def with_service_name(text: str, service: int, name: object) -> str:
     """Replace the id of a service by its name, in a message of a node or an engine. Both know only ids."""
     return re.sub(rf"(?<=\b[Ss]ervice ){service}\b", lambda _: str(name), text)

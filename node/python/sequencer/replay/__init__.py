@@ -1,25 +1,32 @@
-"""Replays the recorded traffic of a service through its code, and compares the outputs with the log.
+"""Reads the recorded log, replays the traffic of a service through its code, and compares the outputs with the log.
 
-This package reads the log on a node's disk, runs a kernel on it and compares the results. The kernel itself is in
-`sequencer.state_machine`, and replicas that take part in a cluster are in `sequencer.service`. docs/guides/replay.md
-describes what a replay proves.
+The log comes from a node's disk or from a running cluster, and its older part from object stores. The kernel that runs
+the code is in `sequencer.state_machine`, and replicas that take part in a cluster are in `sequencer.service`.
+docs/guides/replay.md describes what a replay proves.
 """
 
 from sequencer.canary.differences import Answer, Difference, What
-from sequencer.replay._recorded_log import RecordedLog, Survey
+from sequencer.replay._cluster_log import ClusterLog
+from sequencer.replay._log_history import LogHistory, Survey
+from sequencer.replay._recorded_log import RecordedLog
 from sequencer.replay._replayer import Replayer
 from sequencer.replay._report import EpochShare, ReplayReport, ShadowReport
+from sequencer.replay._service_replay import ServiceReplay, replay_service
 from sequencer.replay._start_point import choose_snapshot
 
 __all__ = [
     "Answer",
+    "ClusterLog",
     "Difference",
     "EpochShare",
+    "LogHistory",
     "RecordedLog",
     "ReplayReport",
     "Replayer",
+    "ServiceReplay",
     "ShadowReport",
     "Survey",
     "What",
     "choose_snapshot",
+    "replay_service",
 ]

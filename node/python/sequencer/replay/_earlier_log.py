@@ -3,7 +3,7 @@
 Invariant: a reader gets every frame from the position that it asks for, or an error. It never begins later.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -36,6 +36,10 @@ class Part(NamedTuple):
         """Verify and decode the frames."""
         return decode_frames(self.frames, at=self.at, previous_term=self.previous_term)
 
+    def first_frame(self) -> bytes:
+        """Return the first frame, encoded; no bytes if there is none."""
+        return self.frames and self.frames[: self.decode()[0].end - self.at]
+
 
 class _Listing(NamedTuple):
     """The objects of one store that lead to the start of the disk without a gap, the last one first."""
@@ -48,23 +52,39 @@ class EarlierLog:
     """See the module's description. No store is asked until a reader needs a position before `end`.
 
     Args:
-        directory: The directory `log` of a node.
-        cluster: UUID of its cluster; None if the disk does not tell.
-        end: First position on the disk.
-        stores: URLs of the stores. None stands for those of `sequencer dev`, if the node belongs to such a cluster.
+        place: Words that follow "the log" in messages.
+        cluster: UUID of the cluster; None if a disk does not tell.
+        end: First position that the node has.
+        stores: Returns the URLs of the stores.
     """
 
     def __init__(
-        self, directory: Path, *, cluster: str | None, end: Position, stores: Sequence[str] | None
+        self, place: str, *, cluster: str | None, end: Position, stores: Callable[[], Sequence[str]]
     ) -> None:
-        self._directory, self._cluster, self._end = directory, cluster, end
-        self._given = [stores] if isinstance(stores, str) else stores
+        self._place, self._cluster, self._end, self._find_stores = place, cluster, end, stores
         self._failure: SequencerError | None = None
+
+    @classmethod
+    def of_disk(
+        cls, directory: Path, *, cluster: str | None, end: Position, stores: Sequence[str] | None
+    ) -> "EarlierLog":
+        """Return the log before that in the directory `log` of a node.
+
+        Args:
+            stores: URLs. None stands for those of `sequencer dev`, if the node belongs to such a cluster.
+        """
+
+        def find_stores() -> Sequence[str]:
+            if stores is None:
+                return _dev_stores(directory.absolute().parent.parent)
+            return [stores] if isinstance(stores, str) else stores
+
+        return cls(f"in {directory}", cluster=cluster, end=end, stores=find_stores)
 
     @cached_property
     def stores(self) -> Sequence[str]:
         """URLs of the stores."""
-        return _dev_stores(self._directory.absolute().parent.parent) if self._given is None else self._given
+        return self._find_stores()
 
     def first(self) -> Position:
         """Return the position from which a store has the log up to `end`; `end` itself if none has any of it."""
@@ -91,7 +111,7 @@ class EarlierLog:
         else:
             lack = f"the stores have it only from {first} on"
         raise ConfigError(
-            f"The log in {self._directory} begins at {self._end}, after a trim or a restore, and {lack}. Name a store "
+            f"The log {self._place} begins at {self._end}, after a trim or a restore, and {lack}. Name a store "
             f"with the log from {begin} on with --store, or {advice.format(first=first)}.",
             path="from",
         )
@@ -119,9 +139,9 @@ class EarlierLog:
                 raise StorageError(f"The stores no longer return the log at {at}. Try again.")
             part = Part(piece.at if piece.frames else piece.end, piece.term_before, piece.frames)
             if at < begin < piece.end:
-                part = _split(part, begin, "from")[1]
+                part = split_part(part, begin, "from")[1]
             if until < piece.end:
-                part = _split(part, until, "to")[0]
+                part = split_part(part, until, "to")[0]
             at = piece.end
             if begin < at:
                 yield part
@@ -152,7 +172,7 @@ class EarlierLog:
         return found
 
 
-def _split(part: Part, position: Position, option: str) -> tuple[Part, Part]:
+def split_part(part: Part, position: Position, option: str) -> tuple[Part, Part]:
     """Return the frames of a part before a position, and those from it on."""
     if position == part.at:
         return part._replace(frames=b""), part

@@ -5,7 +5,7 @@ from types import MappingProxyType
 from typing import TypedDict
 
 from sequencer.errors import ConfigError
-from sequencer.replay._recorded_log import RecordedLog
+from sequencer.replay._log_history import LogHistory
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._run import Run, Watcher
 from sequencer.replay._shadow import ShadowKernel
@@ -67,7 +67,7 @@ class Replayer:
 
     def run(
         self,
-        log: RecordedLog,
+        log: LogHistory,
         *,
         snapshot: bytes | None = None,
         until: Position | None = None,
@@ -79,7 +79,7 @@ class Replayer:
 
         Args:
             snapshot: Kernel snapshot (`Snapshot.kernel`) to start from; None for empty state at the start of the log.
-            until: Position at which a frame ends; None for the end of the log on disk.
+            until: Position at which a frame ends; None for the end of the log.
             compare_from: Position at which the comparison begins. The log before it is only applied. None compares the
                 whole log.
             on_progress: Called with `survey` or `replay`, and the position reached.
@@ -113,7 +113,8 @@ class Replayer:
             )
         if compare_from is not None and compare_from >= survey.end:
             raise ConfigError(
-                f"The replay of {log.path} ends at {survey.end}, so nothing can be compared from {compare_from} on.",
+                f"The replay of the log {log.place} ends at {survey.end}, so nothing can be compared from "
+                f"{compare_from} on.",
                 path="from",
             )
         replay = Run(self, log, survey, snapshot, max(begin, compare_from or begin), on_progress)

@@ -18,7 +18,7 @@ from sequencer._native import Frame, decode_inputs
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
 from sequencer.replay._explanation import explain
-from sequencer.replay._recorded_log import RecordedLog, Survey
+from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._report import EpochShare, ReplayReport
 from sequencer.replay._shadow import Shadow, ShadowKernel
 from sequencer.state_machine import Diverged, Divergence, Input, StoppedError
@@ -44,7 +44,7 @@ class Run:
     def __init__(
         self,
         replayer: "Replayer",
-        log: RecordedLog,
+        log: LogHistory,
         survey: Survey,
         snapshot: bytes | None,
         compare_from: Position,

@@ -10,7 +10,7 @@ from sequencer.hosting.snapshots import (
     list_snapshots,
     read_snapshot,
 )
-from sequencer.replay._recorded_log import RecordedLog
+from sequencer.replay._log_history import LogHistory
 from sequencer.types import Position
 
 SNAPSHOT_ADVICE = (
@@ -19,7 +19,7 @@ SNAPSHOT_ADVICE = (
 
 
 def choose_snapshot(
-    state: Path, log: RecordedLog, *, service: int, at_most: Position | None = None
+    state: Path, log: LogHistory, *, service: int, at_most: Position | None = None
 ) -> Snapshot | None:
     """Choose the snapshot of a replica from which a replay of a log begins.
 
@@ -50,7 +50,7 @@ def choose_snapshot(
     found = ", ".join(str(one.head.position) for one in snapshots) or "none"
     bound = "" if at_most is None else f" and at or before {at_most}"
     raise ConfigError(
-        f"The log in {log.path} and its stores begins at {first}, so the replay needs a snapshot at or after that "
+        f"The log {log.place} and its stores begins at {first}, so the replay needs a snapshot at or after that "
         f"position{bound}, or a store with the earlier log (--store). Snapshots in {state}: {found}.",
         path="state",
     )

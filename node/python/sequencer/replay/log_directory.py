@@ -5,10 +5,12 @@ an error, it therefore reads the doubtful part again.
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import chain
 from pathlib import Path
 
 from sequencer._native import Frame, decode_frames, read_log, scan_log
@@ -122,7 +124,9 @@ class LogDirectory:
             raise FailedError(f"{path} contains no segment at or after {self.start}, where the log begins.")
         # A log that was never synced has no watermark.
         self.watermark = watermark or Watermark(self.start, self.start, self.start)
-        self.earlier = EarlierLog(path, cluster=cluster_of(self.segments), end=self.start, stores=stores)
+        self.earlier = EarlierLog.of_disk(
+            path, cluster=cluster_of(self.segments), end=self.start, stores=stores
+        )
 
     def stored_frames(self, position: Position) -> Iterator[list[Frame]]:
         """Return the frames from a position up to the start of the disk, which only the stores have.
@@ -242,6 +246,69 @@ class LogDirectory:
         start = walk.position
         yield from self._frames_from(walk, position)
         self.check(self.judge(walk, start))
+
+    def last_frames(self, count: int, *, lowest: int = 0) -> Iterator[list[Frame]]:
+        """Return the last frames on the disk, but none before the position `lowest`.
+
+        Raises:
+            FailedError: The log is damaged before these frames. After the frames, as `check`.
+        """
+        # Read backwards, one segment at a time, because the log may be large and only its end is needed.
+        last: list[Frame] = []
+        verdict: Verdict | None = None
+        end: Position | None = None
+        for segment in reversed(self.segments):
+            walk = self.walk_segment(segment)
+            frames: deque[Frame] = deque(maxlen=count - len(last))
+            for read in walk:
+                frames.extend(one for one in read if one.at >= lowest and (end is None or one.at < end))
+                if end is not None and walk.position >= end:
+                    break
+            if end is None:
+                verdict = self.judge(walk, segment.base)
+            elif walk.position < end:
+                raise FailedError(
+                    f"The log in {self.path} is damaged at {walk.position}: {walk.stop or 'a segment is missing'}."
+                )
+            last, end = [*frames, *last], segment.base
+            if len(last) == count or segment.base <= lowest:
+                break
+        yield last
+        if verdict is not None:
+            self.check(verdict)
+
+    def verify(
+        self, begin: Position, on_progress: Callable[[int, int], None] = lambda _done, _whole: None
+    ) -> Verdict:
+        """Check every frame, from the segment that contains a position. Damage is a result, not an error.
+
+        Args:
+            begin: The log from there to the start of the disk is read from the stores.
+            on_progress: Called with the checked bytes of the disk, and with all of them.
+
+        Raises:
+            FailedError: The log ends before `begin`, or as `stored_frames`.
+        """
+        stored = sum(map(len, self.stored_frames(begin)))
+        walk = self.walk_from_segment(begin)
+        start = walk.position
+        terms = {segment.base: segment.term_before for segment in self.segments}
+        for _ in chain([None], self.skip_valid(walk), walk):
+            # The header of each segment must match the frames before it.
+            if terms.get(walk.position, walk.term) != walk.term:
+                wrong = f"the header of the segment at {walk.position} is damaged, or does not match the previous frame"
+                verdict = Verdict(Health.DAMAGED, start, walk.position, walk.frames, self.watermark, wrong)
+                break
+            on_progress(walk.position - start, self.watermark.intent - start)
+        else:
+            verdict = self.judge(walk, start)
+        if verdict.health is Health.CLEAN and verdict.end < begin:
+            raise FailedError(f"The log in {self.path} ends at {verdict.end}, before {begin}.")
+        return replace(verdict, start=min(begin, start), frames=stored + verdict.frames)
+
+    def segments_of(self, verdict: Verdict) -> int:
+        """Return the number of segments that a check has covered."""
+        return sum(verdict.start <= one.base < max(verdict.end, verdict.start + 1) for one in self.segments)
 
     def judge(self, walk: Walk, start: Position) -> Verdict:
         """Return the state of the log after a walk has ended."""

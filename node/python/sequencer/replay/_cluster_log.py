@@ -1,0 +1,167 @@
+"""Reads the committed log of a running cluster from its leader, and its older part from object stores.
+
+Nothing is kept on this host. A replay reads the log more than once, and so transfers it more than once.
+"""
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import chain
+
+from sequencer._native import Frame
+from sequencer.admin import Admin, Connection
+from sequencer.client.refusals import Troubles
+from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import (
+    ConfigError,
+    FailedError,
+    NotAuthorizedError,
+    SequencerError,
+    SubscriptionEndedError,
+    UnavailableError,
+)
+from sequencer.replay._earlier_log import EarlierLog, Part, split_part
+from sequencer.replay._log_history import LogHistory, Scanned, Survey
+from sequencer.types import Position
+
+_POLL_S = 0.1
+
+
+class ClusterLog(LogHistory):
+    """The log of a running cluster, up to its commit position at the time when this object is created.
+
+    It takes the place of a `RecordedLog` where the disks of the nodes are out of reach. The identity needs the
+    permission `read`.
+
+    Args:
+        connection: The cluster, and the stores with its log from before a trim or a restore.
+        environment: Clock and transport.
+        timeout_s: Longest wait for the next frames, which includes the wait for a leader.
+
+    Raises:
+        UnavailableError: No leader has answered in time.
+        RejectedError: The nodes refuse the connection, or the identity may not read.
+    """
+
+    def __init__(
+        self, connection: Connection, environment: Environment = SYSTEM, *, timeout_s: float = 10.0
+    ) -> None:
+        self._admin, self._timeout_s = Admin(connection, environment), timeout_s
+        self.cluster = self._admin.resolved().cluster
+        self.place = f"of cluster {self.cluster}"
+        self.start = Position(0)
+        while True:
+            try:
+                _, self.committed = next(self._subscribe(self.start))
+                break
+            except SubscriptionEndedError as error:
+                if error.reason != "trimmed" or error.position <= self.start:
+                    raise
+                self.start = error.position
+        self.synced = self.committed
+        self.earlier = EarlierLog(
+            self.place, cluster=self.cluster, end=self.start, stores=lambda: connection.stores
+        )
+
+    def frames_from(self, position: Position) -> Iterator[list[Frame]]:
+        """Return the frames from a position to `committed`.
+
+        Raises:
+            FailedError: No frame begins at this position, or neither the nodes nor the stores have it.
+        """
+        try:
+            for part in chain(self.earlier.parts(position), self._read(max(position, self.start), None)):
+                if part.frames:
+                    yield part.decode()
+        except ConfigError as error:
+            raise FailedError(str(error)) from error
+
+    def last_frames(self, count: int, *, lowest: int = 0) -> Iterator[list[Frame]]:
+        """Return the last frames that the nodes have, but none before the position `lowest`."""
+        last: list[Frame] = []
+        end = self.committed
+        for begin in self._frame_starts():
+            frames: deque[Frame] = deque(maxlen=count - len(last))
+            for part in self._read(begin, end):
+                frames.extend(one for one in part.decode() if one.at >= lowest)
+            last, end = [*frames, *last], begin
+            if len(last) == count or begin <= lowest:
+                break
+        yield last
+
+    def _frame_starts(self) -> list[Position]:
+        """Return positions at which frames are known to begin, the newest first. A log cannot be read backwards."""
+        known = {int(self.start)}
+        # Without the leader's status, the reader merely takes longer.
+        with suppress(SequencerError):
+            leader = self._admin.leader(wait_s=0)
+            known.add(leader.positions.snapshot)
+            known.update(one for service in leader.services for one in (service.applied, service.last_cause))
+        return sorted((Position(one) for one in known if self.start <= one < self.committed), reverse=True)
+
+    def _scan_recent(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
+        return map(Scanned.of, self._read(begin, until))
+
+    def _recent_parts(self, survey: Survey) -> Iterator[Part]:
+        return self._committed_parts(max(survey.begin, self.start), survey.end)
+
+    def _committed_parts(self, begin: Position, until: Position) -> Iterator[Part]:
+        # A part without frames would mark a restore.
+        return (part for part in self._read(begin, until) if part.frames) if begin <= until else iter(())
+
+    def _recent_frame(self, position: Position) -> bytes:
+        return next(self._read(position, None)).first_frame()
+
+    def _read(self, begin: Position, until: Position | None) -> Iterator[Part]:
+        """Return the log between two positions from the leader, in at least one part, which may be empty."""
+        end = self.committed if until is None else until
+        for option, position in (("from", begin), ("to", end)):
+            if position > self.committed:
+                raise ConfigError(
+                    f"The committed log {self.place} ends at {self.committed}, before {position}.",
+                    path=option,
+                )
+        try:
+            for part, _ in self._subscribe(begin):
+                yield part if part.end <= end else split_part(part, max(begin, end), "to")[0]
+                if part.end >= end:
+                    return
+        except SubscriptionEndedError as error:
+            if error.reason == "trimmed":
+                raise
+            raise ConfigError(
+                f"No frame begins at {begin}. `sequencer log dump` prints the positions of all frames.",
+                path="from",
+            ) from error
+
+    def _subscribe(self, begin: Position) -> Iterator[tuple[Part, Position]]:
+        """Follow the log from a position on, without an end. Return each part with the commit position."""
+        client, clock = self._admin.log_client(), self._admin.environment.clock
+        troubles = Troubles(self._admin.resolved().addresses)
+        client.subscribe(begin, at="leader")
+        deadline_s = clock.monotonic() + self._timeout_s
+        while clock.monotonic() < deadline_s:
+            for event in client.poll(_POLL_S):
+                match event:
+                    case ("frames", position, previous_term, commit, frames):
+                        yield Part(position, previous_term, frames), commit
+                        deadline_s = clock.monotonic() + self._timeout_s
+                    case ("subscription_ended", "not_permitted", _):
+                        text = (
+                            "This identity lacks the permission `read`. Ask the administrator of the cluster."
+                        )
+                        raise NotAuthorizedError(text, kind="not_permitted")
+                    case ("subscription_ended", reason, position):
+                        text = f"The log {self.place} was {reason} at {position} while it was being read. Try again."
+                        raise SubscriptionEndedError(text, reason=reason, position=position)
+                    case ("disconnected", _, address, kind, message):
+                        troubles.note(address, kind, message)
+                        if (refusal := troubles.lasting()) is not None:
+                            raise refusal
+                    case _:
+                        pass
+        raise UnavailableError(
+            f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {troubles.describe()}. `sequencer "
+            "doctor` looks for the reason; --log reads the disk of a node, and needs no leader.",
+            retry_after_s=1.0,
+        )

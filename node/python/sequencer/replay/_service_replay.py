@@ -1,0 +1,132 @@
+"""Replays a service whose code is named as on the command line, and chooses what the caller leaves open."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from sequencer.errors import ConfigError, FailedError
+from sequencer.replay._log_history import LogHistory
+from sequencer.replay._replayer import Replayer
+from sequencer.replay._report import ReplayReport
+from sequencer.replay._run import Watcher
+from sequencer.replay._start_point import SNAPSHOT_ADVICE, choose_snapshot, read_snapshots
+from sequencer.service import load_python_machines
+from sequencer.service.machine_loader import default_name
+from sequencer.service.previous_code import load_previous
+from sequencer.state_machine import BadInputPolicy, Kernel
+from sequencer.types import Position, parse_service
+
+
+@dataclass(frozen=True)
+class ServiceReplay:
+    """Result of `replay_service`.
+
+    Attributes:
+        name: Name of the service, or its id as text.
+        report: What was compared, and the first difference.
+        kernel: The state machines, with their state at the end of the replay.
+    """
+
+    name: str
+    report: ReplayReport
+    kernel: Kernel
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the replayed version answers at the end of the replay."""
+        return not self.report.epochs or self.report.epochs[-1].is_own
+
+    def check_compared(self) -> None:
+        """Raise a `FailedError` if nothing was compared, so that the absence of differences proves nothing."""
+        report = self.report
+        if report.is_equal and report.outputs == 0 and report.digests == 0 and report.shadow is None:
+            raise FailedError(
+                f"Nothing was compared: from {report.compared_from} to {report.end}, the log contains no outputs of "
+                f"version {report.version} of {self.name}. Select another version with --version, or compare with "
+                "other versions by --shadow."
+            )
+
+
+def replay_service(
+    log: LogHistory,
+    machines: Sequence[str],
+    *,
+    service: str | None = None,
+    version: int | None = None,
+    default_version: int = 1,
+    begin: int | None = None,
+    until: int | None = None,
+    state: Path | None = None,
+    snapshot_at_most: int | None = None,
+    bad_input: BadInputPolicy = BadInputPolicy.SKIP,
+    previous: Sequence[str] = (),
+    shadow: bool = False,
+    digests: bool = True,
+    on_progress: Watcher = lambda _step, _position: None,
+) -> ServiceReplay:
+    """Load state machines, run a log through them, and compare their outputs with it, as `sequencer replay` does.
+
+    Args:
+        machines: Classes as MODULE:CLASS, in the order of the service.
+        service: Name or id. The default is the only service in the log, or the one named after the first class.
+        version: Version whose outputs are compared. The default is that of the snapshot, or else `default_version`.
+        begin: First position to compare.
+        until: Position at which the replay ends; None for the end of the log.
+        state: State directory of a replica, whose snapshots may shorten the replay; see `choose_snapshot`.
+        snapshot_at_most: Latest position of such a snapshot; the default is `begin`.
+        previous: Code of earlier versions, as VERSION=DIRECTORY.
+        on_progress: Called with the step (`services`, `survey` or `replay`), and the position reached.
+        bad_input, shadow, digests: As for `Replayer`.
+
+    Raises:
+        ConfigError: A class cannot be loaded, or the service is not clear. Otherwise as `Replayer.run`.
+    """
+    classes = load_python_machines(list(machines))
+    end = None if until is None else Position(until)
+    if service is None:
+        number, name = _choose_service(log, end, default_name(classes), state, on_progress)
+    else:
+        number, name = parse_service(service), service
+    latest = begin if snapshot_at_most is None else snapshot_at_most
+    at_most = None if latest is None else Position(latest)
+    snapshot = None if state is None else choose_snapshot(state, log, service=number, at_most=at_most)
+    replayer = Replayer(
+        classes,
+        service=number,
+        version=version or (default_version if snapshot is None else snapshot.head.version),
+        name=name,
+        bad_input=bad_input,
+        digests=digests,
+        shadow=shadow,
+        previous=load_previous(previous, machines),
+    )
+    kernels: list[Kernel] = []
+    report = replayer.run(
+        log,
+        snapshot=None if snapshot is None else snapshot.kernel,
+        until=end,
+        compare_from=None if begin is None else Position(begin),
+        on_progress=on_progress,
+        on_end=kernels.append,
+    )
+    return ServiceReplay(name, report, kernels[0])
+
+
+def _choose_service(
+    log: LogHistory, until: Position | None, expected: str, state: Path | None, watch: Watcher
+) -> tuple[int, str]:
+    """Return id and name of the service to replay if the caller names none."""
+    if log.start > 0 and state is not None and (snapshots := read_snapshots(state)):
+        # The registration may have gone with the start of the log.
+        return snapshots[0].head.service, snapshots[0].head.name
+    log.earlier.require(Position(0), SNAPSHOT_ADVICE)
+    names = log.services(until=until, on_progress=lambda position: watch("services", position))
+    found = [item for item in names.items() if len(names) == 1 or item[1] == expected]
+    if len(found) == 1:
+        return found[0]
+    if names:
+        known = ", ".join(sorted(names.values()))
+        text = f"The log contains several services, but none is named {expected}. Select one with --service: {known}."
+    else:
+        text = f"The log {log.place} contains no service registration. Select the service with --service."
+    raise ConfigError(text, path="service")

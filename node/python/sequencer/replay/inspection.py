@@ -1,0 +1,121 @@
+"""Examines the state at the end of a replay: debugs its next input, saves it as a test, or compares it."""
+
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from types import FrameType
+
+import msgspec
+
+from sequencer.errors import FailedError
+from sequencer.service.diverged_state import read_diverged_state
+from sequencer.state_machine import Kernel, StoppedError
+from sequencer.state_machine.state_differences import state_differences
+
+_TEST = '''\
+"""The input at position {position} of the log, with the state of service {name} before it."""
+
+from pathlib import Path
+
+{imports}
+from sequencer.testing import Incident
+
+
+def test_the_input_at_{position}() -> None:
+    incident = Incident.load(Path(__file__).with_suffix(".incident"))
+    outputs = incident.run({classes})
+    # Replace this by the outputs that you expect.
+    {check}
+'''
+
+
+def compare_diverged(kernel: Kernel, path: Path) -> list[str]:
+    """Return a sentence for each difference between the file diverged-state-* of a replica and the kernel's state."""
+    return state_differences(read_diverged_state(path).parts, kernel.state_parts())
+
+
+def debug_input(kernel: Kernel, frame: bytes, on_halt: Callable[[StoppedError], None]) -> None:
+    """Apply the next frame, and start pdb in the first method of a state machine that sees it.
+
+    Args:
+        on_halt: Called if the handler fails, before pdb shows the place of the failure.
+
+    Raises:
+        FailedError: No method of a state machine runs for this frame.
+    """
+    # The import takes long, and changes how the terminal reads lines.
+    import bdb
+    import pdb
+
+    at, debugger = kernel.position, pdb.Pdb(skip=["sequencer.*"])
+    machines, entered = {id(machine) for machine in kernel.machines}, list[FrameType]()
+
+    def enter(called: FrameType, *_: object) -> None:
+        """Start the debugger in the first method of a state machine."""
+        if id(called.f_locals.get("self")) in machines:
+            entered.append(called)
+            sys.setprofile(None)
+            debugger.set_trace(called)
+
+    sys.setprofile(enter)
+    try:
+        try:
+            kernel.apply_frames(frame, at)
+        finally:
+            sys.setprofile(None)
+            sys.settrace(None)
+    except StoppedError as error:
+        if not isinstance(error.__cause__, bdb.BdbQuit):
+            on_halt(error)
+            if error.__cause__ is not None and error.__cause__.__traceback__ is not None:
+                pdb.post_mortem(error.__cause__.__traceback__)
+    if not entered:
+        raise FailedError(
+            f"No method of {kernel.name} runs at {at}. For an output, use the position of its cause."
+        )
+
+
+def write_failing_test(kernel: Kernel, frame: bytes) -> tuple[Path, Path]:
+    """Write a test that fails as long as the code answers the next frame as it does now.
+
+    Returns:
+        Two new files in the current directory: the test, and the whole state of the service before the frame.
+
+    Raises:
+        FailedError: One of the files exists, or cannot be written. Then neither was written.
+    """
+    from sequencer.testing import Incident
+
+    classes = [type(machine) for machine in kernel.machines]
+    incident = Incident(name=kernel.name, service=kernel.service, snapshot=kernel.snapshot(), frame=frame)
+    try:
+        check = f"assert repr(outputs) != {repr(incident.run(*classes))!r}"
+    except StoppedError:
+        check = "assert outputs"
+    text = _TEST.format(
+        position=kernel.position,
+        name=kernel.name,
+        imports="\n".join(f"from {one.__module__} import {one.__name__}" for one in classes),
+        classes=", ".join(one.__name__ for one in classes),
+        check=check,
+    )
+    test = Path(f"test_input_{kernel.position}.py")
+    data = test.with_suffix(".incident")
+    _create_all({test: text.encode(), data: msgspec.msgpack.encode(incident)})
+    return test, data
+
+
+def _create_all(files: dict[Path, bytes]) -> None:
+    """Create all of these files or none, and replace no file."""
+    with ExitStack() as undo:
+        for path, content in files.items():
+            try:
+                with path.open("xb") as file:
+                    undo.callback(path.unlink)
+                    file.write(content)
+            except FileExistsError as error:
+                raise FailedError(f"{path} exists. Rename or remove it, and repeat the command.") from error
+            except OSError as error:
+                raise FailedError(f"{path} cannot be written: {error.strerror}.") from error
+        undo.pop_all()
