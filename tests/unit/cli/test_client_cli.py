@@ -15,7 +15,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import PAYLOAD_BYTES_SHOWN, time_text, to_json, to_text
 from sequencer.cli.input_lines import READ_BYTES, read_lines
 from sequencer.cli.output import Output
-from sequencer.cli.publish import Teller
+from sequencer.cli.publish import PublishReport
 from sequencer.errors import FailedError
 from sequencer.types import FrameKind, Position, Term
 
@@ -117,10 +117,10 @@ def test_lines_are_read_as_editors_save_them(tmp_path: Path) -> None:
 
 
 def test_lines_that_are_not_utf_8_are_published_and_counted(capsys: pytest.CaptureFixture[str]) -> None:
-    teller = Teller(Output.TEXT)
+    report = PublishReport(Output.TEXT)
     batches = [["één".encode(), b"two"], [b"Z\xfcrich", b"four", b"\xff"]]
-    assert list(teller.watch_encoding(batches)) == batches
-    teller.finished()
+    assert list(report.watch_encoding(batches)) == batches
+    report.finished()
     assert "Not UTF-8: 2 messages, the first one in line 3." in capsys.readouterr().err
 
 
@@ -154,7 +154,6 @@ def test_a_secret_is_read_as_nodes_read_it(tmp_path: Path) -> None:
     "options",
     [
         ["--connect", "127.0.0.1:1"],
-        ["--cluster", CLUSTER],
         ["--connect", "127.0.0.1:1", "--cluster", CLUSTER, "--identity", "app"],
     ],
 )

@@ -5,10 +5,11 @@ service.
 """
 
 from prometheus_client import CollectorRegistry, generate_latest
+from sequencer.admin import ClusterStatus
 from sequencer.cli.top_view import headlines
 from sequencer.monitoring.exporter import ReportCollector
 from sequencer.monitoring.log_metrics import LogFigures
-from sequencer.monitoring.node_status import read_hosts
+from sequencer.monitoring.replica_metrics import read_hosts
 from sequencer.monitoring.report import Reporter
 from support.logs.builder import LogBuilder
 
@@ -36,7 +37,9 @@ def test_replicas_are_in_the_report_and_among_its_metrics() -> None:
     log, figures = LogBuilder(), LogFigures()
     log.registration(9, "echo")
     figures.take(0, 0, log.end, log.data, 1.0)
-    collector.report = report = Reporter(window_s=10).report(figures.look(2.0), [], hosts, [], 2.0)
+    collector.report = report = Reporter(window_s=10).report(
+        figures.look(2.0), ClusterStatus(()), hosts, [], 2.0
+    )
     assert any("echo skipped 3 messages that it could not decode" in line for line, _ in headlines(report))
     lines = generate_latest(registry).decode().splitlines()
     assert 'sequencer_log_bad_inputs{replica="2",service="echo"} 3.0' in lines

@@ -18,7 +18,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from sequencer._bodies import divergence_body, promote_body
 from sequencer.errors import CorruptionError, SubscriptionEndedError
 from sequencer.hosting.snapshots import SnapshotDirectory
-from sequencer.monitoring.node_status import read_hosts
+from sequencer.monitoring.replica_metrics import read_hosts
 from sequencer.service import ServiceSettings, echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host

@@ -9,8 +9,16 @@ import msgspec
 
 from sequencer._native import Frame
 from sequencer._printable import printable
-from sequencer.cli.output import Output
-from sequencer.types import FrameKind
+from sequencer.cli.output import Output, print_note
+from sequencer.monitoring.frame_filter import FrameFilter
+from sequencer.monitoring.frames import (
+    content_of,
+    heartbeat_text,
+    kind_name,
+    learn_names,
+    message_of,
+    service_name,
+)
 
 if TYPE_CHECKING:
     from sequencer.state_machine.message_types import MessageTypes
@@ -20,25 +28,31 @@ PAYLOAD_BYTES_SHOWN = 24
 
 HEADLINE = "    position  time (UTC)                   kind            source  sequence    size  payload"
 
-_NAMES = {kind.value: kind.name.lower() for kind in FrameKind}
-_OF_GATEWAYS = b"seqgw"
-_OF_SERVICES = frozenset(
-    {
-        FrameKind.OUTPUT,
-        FrameKind.OUTPUT_END,
-        FrameKind.PROGRESS,
-        FrameKind.SKIP,
-        FrameKind.DIVERGENCE_REPORT,
-        FrameKind.SNAPSHOT_MARKER,
-        FrameKind.SERVICE_REGISTRATION,
-        FrameKind.PROMOTE,
-        FrameKind.CANCEL,
-        FrameKind.ROLLBACK,
-    }
-)
-WITH_MESSAGES = frozenset({FrameKind.MESSAGE, FrameKind.OUTPUT, FrameKind.SEQUENCED_QUERY})
-KINDS = {name: FrameKind(number) for number, name in _NAMES.items()}
-"""Frame kinds by their names on the command line."""
+
+def print_headline(output: Output) -> None:
+    """Print the names of the columns, if a person reads them."""
+    if output is Output.TEXT and sys.stdout.isatty():
+        sys.stdout.write(f"{HEADLINE}\n")
+
+
+def print_selected(
+    batches: Iterable[list[Frame]],
+    wanted: FrameFilter,
+    count: int | None,
+    output: Output,
+    types: "MessageTypes | None",
+) -> None:
+    """Print the frames that pass a filter, and stop after `count` of them."""
+    print_headline(output)
+    left = count
+    for frames in batches:
+        learn_names(frames, types)
+        shown = list(filter(wanted.matches, frames))[:left]
+        print_frames(shown, output, types)
+        if left is not None and not (left := left - len(shown)):
+            return
+    for service in wanted.unseen_services():
+        print_note(f"This part of the log has no frame of service {service}. Check its name.")
 
 
 def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes | None" = None) -> None:
@@ -55,9 +69,11 @@ def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes |
 def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as a line of text."""
     content = heartbeat_text(frame) or (
-        payload_text(frame.payload) if types is None or not frame.schema_id else types.show(*_content(frame))
+        payload_text(frame.payload)
+        if types is None or not frame.schema_id
+        else types.show(*content_of(frame))
     )
-    source = _service_name(frame, types) or frame.source_id
+    source = service_name(frame, types) or frame.source_id
     return (
         printable(
             f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind_name(frame.kind):<14}  {source:>6}  "
@@ -92,58 +108,9 @@ def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
         from sequencer.state_machine.json_values import json_fields
 
         fields |= {"type": type(message).__qualname__, "message": json_fields(message)}
-    if name := _service_name(frame, types):
+    if name := service_name(frame, types):
         fields["service"] = name
     return printable(msgspec.json.encode(fields).decode()) + "\n"
-
-
-def message_of(frame: Frame, types: "MessageTypes | None") -> msgspec.Struct | None:
-    """Return the message in a frame; None if it has none, or no known class can read it."""
-    return None if types is None or frame.kind not in WITH_MESSAGES else types.decode(*_content(frame))
-
-
-def heartbeat_text(frame: Frame) -> str | None:
-    """Describe a heartbeat of a gateway, or the announcement that accompanies some; None for any other frame."""
-    if frame.schema_id or frame.kind != FrameKind.MESSAGE or not frame.payload.startswith(_OF_GATEWAYS):
-        return None
-    # Import the SDK only here, because it loads slowly.
-    from sequencer.gateway._role import read_announcement, read_sign
-
-    if (sign := read_sign(frame.payload)) is not None:
-        return f"heartbeat {sign.number} of a gateway"
-    if (announcement := read_announcement(frame.payload)) is not None:
-        return f"heartbeat of gateway {announcement.name!r}, which relays at {announcement.relay!r}"
-    return None
-
-
-def is_from_service(frame: Frame) -> bool:
-    """Return whether the source of a frame is a service."""
-    return frame.kind in _OF_SERVICES
-
-
-def learn_names(frames: Iterable[Frame], types: "MessageTypes | None") -> None:
-    """Record the names of the services that these frames register."""
-    if types is not None:
-        registrations = (frame for frame in frames if frame.kind == FrameKind.SERVICE_REGISTRATION)
-        types.services |= {frame.source_id: frame.payload[32:].decode() for frame in registrations}
-
-
-def _content(frame: Frame) -> tuple[int, int, bytes]:
-    # A sequenced query begins with the id of its service.
-    return (
-        frame.schema_id,
-        frame.schema_version,
-        frame.payload[8 * (frame.kind == FrameKind.SEQUENCED_QUERY) :],
-    )
-
-
-def _service_name(frame: Frame, types: "MessageTypes | None") -> str | None:
-    return types.services.get(frame.source_id) if types is not None and is_from_service(frame) else None
-
-
-def kind_name(kind: int) -> str:
-    """Return the name of a kind, or its number if a newer release has defined it."""
-    return _NAMES.get(kind, str(kind))
 
 
 def time_text(timestamp_ns: int) -> str:

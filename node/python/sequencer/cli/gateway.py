@@ -1,22 +1,16 @@
 """`sequencer gateway`: runs one gateway of a group."""
 
-import asyncio
-import signal
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from sequencer._stop_requests import stop_requests
-from sequencer.cli.connection import ClusterAccess
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
+from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import StdinOption
-from sequencer.cli.store_option import StoresOption, stores_of
 from sequencer.node.logs import LogLevel, start_logging
-
-if TYPE_CHECKING:
-    from sequencer.gateway import Gateway, GatewayHost, GatewaySettings
 
 _MIB = 1 << 20
 
@@ -29,7 +23,7 @@ def gateway(
         str, typer.Option("--group", help="Name of the group. One gateway of each group is active.")
     ],
     name: Annotated[str, typer.Option("--name", help="Name of this gateway in the group.")],
-    access: ClusterAccess,
+    options: ConnectionOptions,
     public: Annotated[
         str,
         typer.Option(
@@ -48,7 +42,8 @@ def gateway(
         float,
         typer.Option(
             "--linger",
-            help="Seconds between a stop request and the handover, in which new clients are routed elsewhere.",
+            metavar="SECONDS",
+            help="Time between a stop request and the handover, in which new clients are routed elsewhere.",
             envvar="SEQUENCER_LINGER_S",
             min=0,
         ),
@@ -66,14 +61,15 @@ def gateway(
     config: Annotated[
         Path | None, typer.Option("--config", help="TOML configuration file for the gateway class.")
     ] = None,
-    timeout: Annotated[
+    takeover_after: Annotated[
         float,
         typer.Option(
-            "--timeout",
-            help="Seconds after its last heartbeat until another gateway takes over; at least 4 "
-            "election timeouts.",
+            "--takeover-after",
+            metavar="SECONDS",
+            help="Time after its last heartbeat until another gateway takes over; at least 4 election timeouts.",
             min=0.1,
         ),
+        OldFlag("--timeout"),
     ] = 1.2,
     state: Annotated[
         Path | None,
@@ -82,7 +78,6 @@ def gateway(
     snapshot_mib: Annotated[
         float, typer.Option("--snapshot-mib", help="MiB of log between snapshots.", min=0.01)
     ] = 64.0,
-    stores: StoresOption = None,
     store_mib: Annotated[
         float,
         typer.Option(
@@ -116,28 +111,31 @@ def gateway(
     """Run one gateway until SIGTERM or SIGINT. It then transfers its role, saves a snapshot and exits.
 
     On SIGUSR1 it transfers its role and continues as a warm gateway.
+
+    Example: sequencer gateway desk:DeskGateway --group desk --name a --public 10.0.0.7:8080
     """
-    found, addresses = access.members()
+    found = options.admin().resolved()
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.gateway import GatewaySettings
-    from sequencer.gateway.event_loop import new_event_loop
     from sequencer.gateway.loader import load_gateway
+    from sequencer.gateway.process import run_gateway_process
 
     settings = GatewaySettings(
-        cluster=found,
-        addresses=tuple(addresses),
-        identity=access.identity,
-        secret=access.secret(),
+        cluster=found.cluster,
+        addresses=tuple(found.addresses),
+        identity=found.identity,
+        secret=found.secret,
+        tls=found.tls,
         group=group,
         name=name,
         public=public,
         relay_host=relay_host,
         linger_s=linger,
         lifeline=lifeline,
-        timeout_s=timeout,
-        state=state or access.directory / "gateways" / f"{group}-{name}",
+        timeout_s=takeover_after,
+        state=state or options.local_directory() / "gateways" / f"{group}-{name}",
         snapshot_bytes=round(snapshot_mib * _MIB),
-        stores=stores_of(stores, None if access.connect else access.directory),
+        stores=tuple(found.stores),
         store_bytes=round(store_mib * _MIB),
         read_at=read_at,
         check_code=check_code,
@@ -145,24 +143,6 @@ def gateway(
     settings.check()
     made = load_gateway(gateway, config)
     start_logging({"group": group, "name": name}, level=log_level)
-    with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        runner.run(_run(settings, made, metrics, stop_with_stdin=stop_with_stdin))
-
-
-async def _run(
-    settings: "GatewaySettings", made: "Gateway", metrics: str | None, *, stop_with_stdin: bool
-) -> None:
-    from sequencer.gateway import run_gateway
-    from sequencer.gateway.metrics import serve_metrics
-
-    loop = asyncio.get_running_loop()
-    stopping = asyncio.Event()
-
-    def on_start(host: "GatewayHost") -> None:
-        loop.add_signal_handler(signal.SIGUSR1, host.hand_over)
-        if metrics is not None:
-            serve_metrics(host, metrics)
-
-    stdin = sys.stdin.fileno() if stop_with_stdin else None
-    with stop_requests(lambda _: stopping.set(), stdin=stdin):
-        await run_gateway(settings, made, stopping, on_start=on_start)
+    run_gateway_process(
+        settings, made, metrics=metrics, stdin=sys.stdin.fileno() if stop_with_stdin else None
+    )

@@ -1,123 +1,133 @@
-"""`sequencer log`: reads the log in a node's data directory from its disk."""
+"""`sequencer log`: reads the log of a cluster, or that on the disk of a node."""
 
-import itertools
-import sys
-from collections import deque
-from dataclasses import replace
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColumn, TransferSpeedColumn
 
 from sequencer._native import Frame
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
-from sequencer.cli.frames import HEADLINE, learn_names, print_frames
+from sequencer.cli.frames import print_frames, print_headline, print_selected
 from sequencer.cli.log_export import export
-from sequencer.cli.log_options import FromOption, LogStoresOption
+from sequencer.cli.log_options import (
+    CountOption,
+    FilterOptions,
+    FromOption,
+    LogOption,
+    ToOption,
+    check_range,
+    disk_of,
+    open_frames,
+)
+from sequencer.cli.old_spellings import old_help
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
+from sequencer.cli.progress import byte_progress
 from sequencer.cli.store_option import stores_of
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
-from sequencer.errors import FailedError
-from sequencer.replay.log_directory import Health, LogDirectory, Verdict
+from sequencer.replay.log_directory import LogDirectory, Verdict
 from sequencer.types import Position
 
 app = Commands(
-    help="Read the log in a node's data directory, including uncommitted frames. The node may be running.",
+    help="Read the committed log of a cluster, or the log on a node's disk with its uncommitted frames.",
     no_args_is_help=True,
 )
 
 NOTE = "Read from one node's disk: other nodes may have more frames, and the last ones may be uncommitted."
 
-DirectoryArgument = Annotated[
-    Path, typer.Argument(metavar="DIRECTORY", help="Data directory of a node, such as .sequencer/node-1.")
+_OldDirectory = Annotated[
+    Path | None, typer.Argument(metavar="DIRECTORY", hidden=True, help=old_help("--log"))
 ]
 
 
 @app.command(epilog=EPILOG)
 def tail(
-    directory: DirectoryArgument,
+    options: ConnectionOptions,
+    old_log: _OldDirectory = None,
+    log: LogOption = None,
     from_position: FromOption = None,
     count: Annotated[int, typer.Option("--count", "-n", help="Number of frames.", min=1)] = 10,
     types: TypesOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Print the last frames on the disk."""
-    log = LogDirectory(directory)
-    lowest = Position(from_position) if from_position is not None else log.start
-    # Read backwards, one segment at a time, because the log may be large and only its end is needed.
-    last: list[Frame] = []
-    verdict: Verdict | None = None
-    for index in reversed(range(len(log.segments))):
-        segment = log.segments[index]
-        end = log.segments[index + 1].base if verdict is not None else None
-        walk = log.walk_segment(segment)
-        frames: deque[Frame] = deque(maxlen=count - len(last))
-        for read in walk:
-            frames.extend(frame for frame in read if frame.at >= lowest and (end is None or frame.at < end))
-            if end is not None and walk.position >= end:
-                break
-        if verdict is None:
-            verdict = log.judge(walk, segment.base)
-        elif end is not None and walk.position < end:
-            raise FailedError(
-                f"The log in {directory} is damaged at {walk.position}: {walk.stop or 'a segment is missing'}."
+    """Print the last frames of the log.
+
+    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+
+    Example: sequencer log tail --node 10.0.0.1:7401 -n 20
+    """
+    disk = _disk(old_log, log, options)
+    source, known = open_frames(disk, options), load_types(types)
+    for frames in source.last_frames(count, lowest=from_position or 0):
+        _print_source(disk, output)
+        print_headline(output)
+        print_frames(frames, output, known)
+        if len(frames) < count and (from_position or 0) < source.start:
+            print_note(
+                f"This {'disk' if disk else 'log'} begins at {source.start}. `sequencer log dump` reads earlier frames "
+                "from the stores."
             )
-        last = [*frames, *last]
-        if len(last) == count or segment.base <= lowest:
-            break
-    _begin(output)
-    print_frames(last, output, load_types(types))
-    if len(last) < count and (from_position or 0) < log.start:
-        print_note(
-            f"This disk begins at {log.start}. `sequencer log dump` reads earlier frames from the stores."
-        )
-    if verdict is not None:
-        log.check(verdict)
 
 
 @app.command(epilog=EPILOG)
 def dump(
-    directory: DirectoryArgument,
+    options: ConnectionOptions,
+    filters: FilterOptions,
+    old_log: _OldDirectory = None,
+    log: LogOption = None,
     from_position: FromOption = None,
-    count: Annotated[
-        int | None, typer.Option("--count", "-n", help="Stop after this many frames.", min=1)
-    ] = None,
+    to_position: ToOption = None,
+    count: CountOption = None,
     types: TypesOption = None,
-    stores: LogStoresOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Print the log from a position, or from its start.
 
     The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
+    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+
+    Example: sequencer log dump --log /var/lib/sequencer --from 81504 --to 90000
     """
-    log = LogDirectory(directory, stores_of(stores, None) or None)
-    left, known = count, load_types(types)
+    check_range(from_position, to_position)
+    disk = _disk(old_log, log, options)
+    source, known = open_frames(disk, options), load_types(types)
+    wanted = filters.filter(known)
     end_with_reader()
-    _begin(output)
-    for frames in log.frames_from(Position(from_position or 0)):
-        shown = frames[:left]
-        learn_names(shown, known)
-        print_frames(shown, output, known)
-        if left is not None:
-            left -= len(shown)
-            if not left:
-                return
+    _print_source(disk, output)
+    batches = source.frames_from(Position(from_position or 0))
+    print_selected(
+        batches if to_position is None else _up_to(batches, to_position), wanted, count, output, known
+    )
 
 
 @app.command(epilog=EPILOG)
 def verify(
-    directory: DirectoryArgument,
+    directory: Annotated[
+        Path, typer.Argument(metavar="DIRECTORY", help="Data directory of a node, such as .sequencer/node-1.")
+    ],
     from_position: FromOption = None,
-    stores: LogStoresOption = None,
+    stores: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--store",
+            metavar="URL",
+            help="Object store with the log from before a trim or a restore; may be repeated.",
+            envvar="SEQUENCER_STORE",
+            show_default="for a cluster of `sequencer dev`, its stores",
+        ),
+    ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Check every frame, from the segment that contains the position, or from the start of the log.
+    """Check every frame on a disk of this host, from the segment that contains the position, or from the start.
 
+    The command checks the files of one node, and connects to no cluster: run it where those files are.
     The log from before a trim or a restore is read from the stores. Without a store and without --from, the command
     checks only the disk, and says so. The exit code is 0 if every acknowledged frame is intact, and 1 otherwise.
+
+    Example: sequencer log verify /var/lib/sequencer
     """
     log = LogDirectory(directory, stores_of(stores, None) or None)
     begin = Position(from_position or 0)
@@ -126,45 +136,37 @@ def verify(
         print_note(
             f"The log before {begin} is not on this disk, and was not checked. Name its store with --store."
         )
-    stored = sum(map(len, log.stored_frames(begin)))
-    walk = log.walk_from_segment(begin)
-    start = walk.position
-    bases = {segment.base: segment.term_before for segment in log.segments}
-    wrong: str | None = None
-    console = make_console(stderr=True)
-    columns = (BarColumn(), TaskProgressColumn(), DownloadColumn(), TransferSpeedColumn())
-    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
-        bar = progress.add_task("", total=max(1, log.watermark.intent - start))
-        # The header of each segment must match the frames before it.
-        for _ in itertools.chain([None], log.skip_valid(walk), walk):
-            if walk.position in bases and bases[walk.position] != walk.term:
-                wrong = f"the header of the segment at {walk.position} is damaged, or does not match the previous frame"
-                break
-            progress.update(bar, completed=walk.position - start)
-    verdict = log.judge(walk, start)
-    if wrong is not None:
-        verdict = Verdict(Health.DAMAGED, start, walk.position, walk.frames, log.watermark, wrong)
-    if verdict.health is Health.CLEAN and verdict.end < begin:
-        raise FailedError(f"The log in {directory} ends at {verdict.end}, before {begin}.")
-    _tell(directory, log, replace(verdict, start=min(begin, start), frames=stored + verdict.frames), output)
+    with byte_progress(disk="verifying") as show:
+        verdict = log.verify(begin, lambda done, whole: show("disk", done, whole))
+    _print_verdict(directory, log, verdict, output)
     log.check(verdict)
 
 
 app.command(epilog=EPILOG)(export)
 
 
-def _begin(output: Output) -> None:
-    if output is Output.TEXT:
+def _disk(old_log: Path | None, log: Path | None, options: ConnectionOptions) -> Path | None:
+    if old_log is not None and log is not None:
+        raise typer.BadParameter(f"the argument {old_log} is the old spelling of --log. Use only --log.")
+    return disk_of(log or old_log, options)
+
+
+def _up_to(batches: Iterable[list[Frame]], end: int) -> Iterator[list[Frame]]:
+    """Return the frames that begin before a position."""
+    for frames in batches:
+        yield [frame for frame in frames if frame.at < end]
+        if frames[-1].end >= end:
+            return
+
+
+def _print_source(disk: Path | None, output: Output) -> None:
+    if disk is not None and output is Output.TEXT:
         print_note(NOTE)
-        if sys.stdout.isatty():
-            sys.stdout.write(f"{HEADLINE}\n")
 
 
-def _tell(directory: Path, log: LogDirectory, verdict: Verdict, output: Output) -> None:
+def _print_verdict(directory: Path, log: LogDirectory, verdict: Verdict, output: Output) -> None:
     known = verdict.watermark
-    segments = sum(
-        verdict.start <= segment.base < max(verdict.end, verdict.start + 1) for segment in log.segments
-    )
+    segments = log.segments_of(verdict)
     if output is Output.JSON:
         facts = {
             "directory": str(directory),

@@ -5,40 +5,43 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.log_options import FromOption, LogStoresOption
-from sequencer.cli.output import print_text
-from sequencer.cli.store_option import stores_of
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.log_options import FromOption, LogOption, ToOption, check_range, disk_of, open_history
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.errors import FailedError
 from sequencer.hosting.garbage_collection import collect_rarely
-from sequencer.local.cluster import DEFAULT_DIRECTORY, data_path
-
-DEV_LOG = data_path(DEFAULT_DIRECTORY, 1)
 
 
 def export(
     file: Annotated[Path, typer.Argument(help="Parquet file to write; only an earlier export is replaced.")],
-    log: Annotated[Path, typer.Option("--log", help="Data directory of a node.")] = DEV_LOG,
+    options: ConnectionOptions,
+    log: LogOption = None,
     from_position: FromOption = None,
+    to_position: ToOption = None,
     types: TypesOption = None,
-    stores: LogStoresOption = None,
+    output: OutputOption = Output.TEXT,
 ) -> None:
     """Write the committed messages and outputs of some classes to a Parquet file, one row each. Needs pyarrow.
 
     With one class, each field is a column. With several, each class is a column, and `type` names the filled one.
     The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
-    """
-    from sequencer.replay import RecordedLog
+    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
 
+    Example: sequencer log export booked.parquet --types ledger:Booked
+    """
+    check_range(from_position, to_position)
     known = load_types(types)
     if known is None or not known.classes:
         raise typer.BadParameter("name a module with message classes: --types MODULE.")
     collect_rarely()
-    recorded, begin = RecordedLog(log, stores=stores_of(stores, None) or None), from_position or 0
+    history, begin = open_history(disk_of(log, options), options), from_position or 0
     try:
-        rows = recorded.to_parquet(file, *known.classes.values(), begin=begin)
+        rows = history.to_parquet(file, *known.classes.values(), begin=begin, until=to_position)
     except OSError as error:
         raise FailedError(f"{file} cannot be written: {error.strerror or error}.") from error
-    print_text(
-        f"Wrote {rows:,} messages to {file}, from position {begin} to {max(begin, recorded.committed)}."
-    )
+    end = max(begin, history.committed) if to_position is None else to_position
+    if output is Output.JSON:
+        print_json({"file": str(file), "messages": rows, "start": begin, "end": end})
+    else:
+        print_text(f"Wrote {rows:,} messages to {file}, from position {begin} to {end}.")

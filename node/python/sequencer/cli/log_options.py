@@ -1,25 +1,113 @@
-"""Options of the commands that read the log."""
+"""Options of the commands that read the log, and the log that they select."""
 
-from typing import Annotated
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.errors import ConfigError
+from sequencer.monitoring.frame_filter import HEARTBEAT, FrameFilter, Kind
+
+if TYPE_CHECKING:
+    from sequencer.replay import ClusterLog, LogHistory
+    from sequencer.replay.log_directory import LogDirectory
+    from sequencer.state_machine.message_types import MessageTypes
+
+LogOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--log",
+        metavar="DIRECTORY",
+        help="Read the data directory of a node, or a copy of it, instead of a cluster. The node need not run.",
+    ),
+]
 FromOption = Annotated[
     int | None,
-    typer.Option(
-        "--from",
-        metavar="POSITION",
-        help="First position; default: start of the log.",
-        min=0,
-    ),
+    typer.Option("--from", metavar="POSITION", help="First position; default: start of the log.", min=0),
 ]
-LogStoresOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--store",
-        metavar="URL",
-        help="Object store with the log from before a trim or a restore; may be repeated.",
-        envvar="SEQUENCER_STORE",
-        show_default="for a cluster of `sequencer dev`, its stores",
-    ),
+ToOption = Annotated[
+    int | None,
+    typer.Option("--to", metavar="POSITION", help="Position to stop at; default: end of the log.", min=0),
 ]
+CountOption = Annotated[int | None, typer.Option("--count", "-n", help="Stop after this many frames.", min=1)]
+
+
+@dataclass(frozen=True)
+class FilterOptions:
+    """Options that select frames."""
+
+    kind: Annotated[
+        list[Kind] | None,
+        typer.Option(
+            "--kind",
+            metavar="KIND",
+            help="Print only frames of this kind, such as `message`; may be repeated. The heartbeats of gateways count "
+            f"as `{HEARTBEAT}`.",
+        ),
+    ] = None
+    classes: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--class",
+            metavar="CLASS|SCHEMA",
+            help="Print only messages of this class of --types, or with this schema id; may be repeated.",
+        ),
+    ] = None
+    services: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--service", metavar="NAME|ID", help="Print only frames of this service; may be repeated."
+        ),
+    ] = None
+
+    def filter(self, types: "MessageTypes | None") -> FrameFilter:
+        """Return the filter, or raise `typer.BadParameter` for an unknown class."""
+        try:
+            return FrameFilter(self.kind or (), self.classes or (), self.services or (), types)
+        except ConfigError as error:
+            raise typer.BadParameter(str(error)) from error
+
+
+def check_range(from_position: int | None, to_position: int | None) -> None:
+    """Raise `typer.BadParameter` if a range ends before it begins."""
+    if from_position is not None and to_position is not None and from_position > to_position:
+        raise typer.BadParameter(f"--from {from_position} lies after the end at {to_position}.")
+
+
+def disk_of(log: Path | None, options: ConnectionOptions) -> Path | None:
+    """Return the data directory to read; None to read from the cluster.
+
+    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+    """
+    if log is not None:
+        return log
+    # The package loads slowly, and `subscribe` does not need it.
+    from sequencer.local.cluster import data_path
+
+    directory = options.selection.settings.directory
+    return data_path(Path(directory), 1) if directory else None
+
+
+def open_frames(disk: Path | None, options: ConnectionOptions) -> "LogDirectory | ClusterLog":
+    """Return the log in a data directory, or else that of the cluster, for reading frames."""
+    # Import the SDK only here: it loads slowly, and `subscribe` does not need it.
+    from sequencer.replay import ClusterLog
+    from sequencer.replay.log_directory import LogDirectory
+
+    return ClusterLog(options.connection()) if disk is None else LogDirectory(disk, _named_stores(options))
+
+
+def open_history(disk: Path | None, options: ConnectionOptions) -> "LogHistory":
+    """Return the log in a data directory, or else that of the cluster, for a replay or a table."""
+    from sequencer.replay import ClusterLog, RecordedLog
+
+    return (
+        ClusterLog(options.connection()) if disk is None else RecordedLog(disk, stores=_named_stores(options))
+    )
+
+
+def _named_stores(options: ConnectionOptions) -> tuple[str, ...] | None:
+    """Return the stores that the user has named; None lets a disk find those of its own cluster."""
+    return options.stores() if options.selection.settings.stores else None

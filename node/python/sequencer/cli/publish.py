@@ -3,14 +3,12 @@
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated
-from uuid import uuid4
 
 import msgspec
 import typer
 
-from sequencer._native import PAYLOAD_BYTES_MAX, certified_name
-from sequencer._tls import own_directory
-from sequencer.cli.connection import ClusterAccess
+from sequencer._native import PAYLOAD_BYTES_MAX
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import decoded
 from sequencer.cli.input_lines import join_objects, read_lines
@@ -18,6 +16,7 @@ from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, OutputOption, print_json, print_note
 from sequencer.cli.typed_messages import load_message_class
 from sequencer.client.blocking import Positions, Session
+from sequencer.client.session_names import unique_session_name
 from sequencer.errors import FailedError, SequencerError, SessionClosedError
 
 
@@ -29,7 +28,7 @@ def publish(
             help="Messages to publish; a single `-` reads one message per line from standard input.",
         ),
     ],
-    access: ClusterAccess,
+    options: ConnectionOptions,
     session: Annotated[
         str | None,
         typer.Option(
@@ -57,13 +56,13 @@ def publish(
     """Publish messages and print the position of each, once it is committed.
 
     Everything else goes to standard error.
+
+    Example: sequencer publish --type ledger:Deposit '{"account": "ann", "cents": 100}'
     """
     if message_type is not None and schema:
         raise typer.BadParameter("--type and --schema cannot be combined: the class declares its schema.")
     struct = None if message_type is None else load_message_class(message_type)
-    prefix = f"{certified_name(own_directory())[0]}/" if own_directory() else ""
-    name = session or f"{prefix}publish-{uuid4().hex[:12]}"
-    teller = Teller(output)
+    report = PublishReport(output)
     given = None if texts == ["-"] else [text.encode("utf-8", "surrogateescape") for text in texts]
     if given is None and sys.__stdin__ is None:
         raise FailedError("Standard input is closed. Pass the messages as arguments, or a file with `<`.")
@@ -74,27 +73,29 @@ def publish(
         batches = [given]
     else:
         lines = read_lines(sys.stdin.fileno(), PAYLOAD_BYTES_MAX)
-        batches = lines if schema else teller.watch_encoding(lines)
+        batches = lines if schema else report.watch_encoding(lines)
     try:
         with (
-            access.client() as client,
-            client.open_session(name) as opened,
+            options.client() as client,
+            client.open_session(
+                session or unique_session_name("publish", options.connection().tls)
+            ) as opened,
         ):
             for batch in batches:
-                _publish(opened, batch, (schema, schema_version if schema else None), teller)
+                _publish(opened, batch, (schema, schema_version if schema else None), report)
     except KeyboardInterrupt:
-        teller.stopped("Interrupted")
+        report.stopped("Interrupted")
         raise typer.Exit(ExitCode.FAILED) from None
     except (SessionClosedError, typer.BadParameter):
-        teller.stopped("Failed")
+        report.stopped("Failed")
         raise
     except SequencerError:
-        teller.refused()
+        report.refused()
         raise
-    teller.finished()
+    report.finished()
 
 
-class Teller:
+class PublishReport:
     """Prints the positions of messages, and their number at the end."""
 
     def __init__(self, output: Output) -> None:
@@ -184,14 +185,14 @@ def _publish(
     session: Session,
     messages: Sequence[bytes | msgspec.Struct],
     schema: tuple[int, int | None],
-    teller: Teller,
+    report: PublishReport,
 ) -> None:
     positions = Positions()
-    teller.begins(len(messages))
+    report.begins(len(messages))
     try:
         session.publish_many(messages, into=positions, schema_id=schema[0], schema_version=schema[1])
     finally:
-        teller.published(positions)
+        report.published(positions)
 
 
 def _count(messages: int) -> str:

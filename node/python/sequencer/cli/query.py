@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from sequencer.cli.connection import ClusterAccess
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.typed_messages import import_types, load_message_class
@@ -20,7 +20,7 @@ def query(
     fields: Annotated[
         str, typer.Argument(metavar="JSON", help="Fields of the query, as a JSON object.", show_default=True)
     ] = "{}",
-    access: ClusterAccess,
+    options: ConnectionOptions,
     at_least: Annotated[
         int | None,
         typer.Option(
@@ -35,20 +35,24 @@ def query(
             show_default="--latest, without --at-least",
         ),
     ] = None,
-    timeout: Annotated[float, typer.Option("--timeout", help="Timeout in seconds.", min=0.001)] = 10.0,
+    timeout: Annotated[
+        float, typer.Option("--timeout", metavar="SECONDS", help="Longest wait for the answer.", min=0.001)
+    ] = 10.0,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Query the state of a service and print the answer as JSON. The query leaves no trace in the log.
 
     Modules are also searched in the current directory, as by `sequencer service`. The output has field names if the
     class of the answer is in the same module.
+
+    Example: sequencer query ledger ledger:GetBalance '{"account": "ann"}'
     """
     request = parse_message(load_message_class(message), fields)
     from sequencer.client.messages import encode_message
     from sequencer.state_machine.json_values import json_fields, json_value
 
     encoded = encode_message(request)
-    with access.client() as client:
+    with options.client() as client:
         answer = client.query_raw(
             int(service) if re.fullmatch("[0-9]{1,20}", service) else service,
             encoded,

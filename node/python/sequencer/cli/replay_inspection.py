@@ -1,7 +1,5 @@
 """Options of `sequencer replay` that examine the state at one position, instead of comparing the whole log."""
 
-import sys
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -16,24 +14,8 @@ from sequencer.cli.typed_messages import load_message_class, machine_types
 from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
-    from sequencer.replay import RecordedLog
+    from sequencer.replay import LogHistory
     from sequencer.state_machine import Kernel
-
-_TEST = '''\
-"""The input at position {position} of the log, with the state of service {name} before it."""
-
-from pathlib import Path
-
-{imports}
-from sequencer.testing import Incident
-
-
-def test_the_input_at_{position}() -> None:
-    incident = Incident.load(Path(__file__).with_suffix(".incident"))
-    outputs = incident.run({classes})
-    # Replace this by the outputs that you expect.
-    {check}
-'''
 
 
 @dataclass(frozen=True)
@@ -87,16 +69,19 @@ class Inspection:
             raise typer.BadParameter("use only one of --to, --break-at, --test-at and --diverged.")
         return next(iter(named), None)
 
-    def run(self, kernel: "Kernel", log: "RecordedLog", output: Output) -> None:
+    def run(self, kernel: "Kernel", log: "LogHistory", output: Output) -> None:
         """Examine the kernel at the end of the replay."""
+        from sequencer.replay.inspection import debug_input, write_failing_test
+
         if kernel.stopped is not None:
             raise FailedError(f"The replay ends early: {kernel.stopped}.")
         if self.ask is not None:
             _ask(kernel, *self.ask, output)
         if self.break_at is not None:
-            _debug(kernel, log.frame_at(kernel.position))
+            debug_input(kernel, log.frame_at(kernel.position), lambda error: print_text(f"{error}."))
         if self.test_at is not None:
-            _write_test(kernel, log.frame_at(kernel.position))
+            test, data = write_failing_test(kernel, log.frame_at(kernel.position))
+            print_text(f"Wrote {test} and {data}, which contains the whole state of the service.")
         if self.diverged is not None:
             _compare(kernel, self.diverged, output)
 
@@ -118,84 +103,10 @@ def _ask(kernel: "Kernel", message: str, fields: str, output: Output) -> None:
         print_note(f"State before position {position}, as of {to_datetime(kernel.time_ns).isoformat()}.")
 
 
-def _debug(kernel: "Kernel", frame: bytes) -> None:
-    import bdb
-    import pdb
-    from types import FrameType
-
-    from sequencer.state_machine import StoppedError
-
-    at, debugger = kernel.position, pdb.Pdb(skip=["sequencer.*"])
-    machines, entered = {id(machine) for machine in kernel.machines}, list[FrameType]()
-
-    def enter(called: FrameType, *_: object) -> None:
-        """Start the debugger in the first method of a state machine."""
-        if id(called.f_locals.get("self")) in machines:
-            entered.append(called)
-            sys.setprofile(None)
-            debugger.set_trace(called)
-
-    sys.setprofile(enter)
-    try:
-        try:
-            kernel.apply_frames(frame, at)
-        finally:
-            sys.setprofile(None)
-            sys.settrace(None)
-    except StoppedError as error:
-        if not isinstance(error.__cause__, bdb.BdbQuit):
-            print_text(f"{error}.")
-            if error.__cause__ is not None and error.__cause__.__traceback__ is not None:
-                pdb.post_mortem(error.__cause__.__traceback__)
-    if not entered:
-        raise FailedError(
-            f"No method of {kernel.name} runs at {at}. For an output, use the position of its cause."
-        )
-
-
-def _write_test(kernel: "Kernel", frame: bytes) -> None:
-    from sequencer.state_machine import StoppedError
-    from sequencer.testing import Incident
-
-    classes = [type(machine) for machine in kernel.machines]
-    incident = Incident(name=kernel.name, service=kernel.service, snapshot=kernel.snapshot(), frame=frame)
-    try:
-        check = f"assert repr(outputs) != {repr(incident.run(*classes))!r}"
-    except StoppedError:
-        check = "assert outputs"
-    text = _TEST.format(
-        position=kernel.position,
-        name=kernel.name,
-        imports="\n".join(f"from {one.__module__} import {one.__name__}" for one in classes),
-        classes=", ".join(one.__name__ for one in classes),
-        check=check,
-    )
-    test = Path(f"test_input_{kernel.position}.py")
-    data = test.with_suffix(".incident")
-    _create_all({test: text.encode(), data: msgspec.msgpack.encode(incident)})
-    print_text(f"Wrote {test} and {data}, which contains the whole state of the service.")
-
-
-def _create_all(files: dict[Path, bytes]) -> None:
-    """Create all of these files or none, and replace no file."""
-    with ExitStack() as undo:
-        for path, content in files.items():
-            try:
-                with path.open("xb") as file:
-                    undo.callback(path.unlink)
-                    file.write(content)
-            except FileExistsError as error:
-                raise FailedError(f"{path} exists. Rename or remove it, and repeat the command.") from error
-            except OSError as error:
-                raise FailedError(f"{path} cannot be written: {error.strerror}.") from error
-        undo.pop_all()
-
-
 def _compare(kernel: "Kernel", path: Path, output: Output) -> None:
-    from sequencer.service.diverged_state import read_diverged_state
-    from sequencer.state_machine.state_differences import state_differences
+    from sequencer.replay.inspection import compare_diverged
 
-    found = state_differences(read_diverged_state(path).parts, kernel.state_parts())
+    found = compare_diverged(kernel, path)
     if output is Output.JSON:
         print_json({"position": kernel.position, "differences": found})
     else:

@@ -3,13 +3,26 @@
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+import typer
 
-from sequencer.cli.output import make_table, print_table, print_text
+from sequencer.cli.exits import ExitCode
+from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
 
 if TYPE_CHECKING:
-    from sequencer.replay import Answer, Difference, ReplayReport
+    from sequencer.replay import Answer, Difference, ReplayReport, ServiceReplay
 
 _SHADOW_SHOWN = 3
+
+
+def print_replay(found: "ServiceReplay", output: Output) -> None:
+    """Print the result of a replay, and fail if it found a difference or compared nothing."""
+    if output is Output.JSON:
+        print_json(report_facts(found.report, found.name))
+    else:
+        print_report(found.report, found.name)
+    if not found.report.is_equal:
+        raise typer.Exit(ExitCode.DIFFERENT)
+    found.check_compared()
 
 
 def report_facts(report: "ReplayReport", service: str) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 import contextlib
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +11,7 @@ import typer
 from rich.console import Group
 from rich.table import Table
 
+from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer.cli.output import (
     Output,
     OutputOption,
@@ -23,19 +23,8 @@ from sequencer.cli.output import (
     print_updates,
 )
 from sequencer.cli.streams import end_with_reader
-from sequencer.counters import COUNTERS_FILE, Counters, is_counting, read_counters
-from sequencer.errors import FailedError
-from sequencer.local.cluster import CLUSTER_FILE, DEFAULT_DIRECTORY, data_path, read_cluster
-
-
-@dataclass(frozen=True)
-class Reading:
-    """Counters of one node at one time."""
-
-    name: str
-    directory: Path
-    at_s: float
-    counters: Counters
+from sequencer.counters import Counters, is_counting
+from sequencer.monitoring import CounterReading, read_local_counters
 
 
 def stat(
@@ -46,87 +35,50 @@ def stat(
         ),
     ] = DEFAULT_DIRECTORY,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Repeat until Ctrl-C, with rates.")] = False,
-    every_s: Annotated[float, typer.Option("--every", help="Seconds between updates.", min=0.05)] = 1.0,
+    every_s: Annotated[
+        float, typer.Option("--every", metavar="SECONDS", help="Time between updates.", min=0.05)
+    ] = 1.0,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Print the counters of nodes on this host, including nodes that have exited."""
-    places = list(find_places(directory))
+    """Print the counters of nodes on this host, including nodes that have exited.
+
+    The command reads files, and connects to no cluster. For nodes on other hosts, use `sequencer top`.
+
+    Example: sequencer stat /var/lib/sequencer --watch
+    """
+    readings = read_local_counters(directory)
     if not watch:
-        show(places, output)
+        if output is Output.JSON:
+            print_json(to_json(readings))
+        else:
+            print_text(*headlines(readings))
+            print_table(to_table(readings, None))
         return
     end_with_reader()
+    updates = _updates(readings, every_s)
     # Ctrl-C ends the display, and is not an error.
     with contextlib.suppress(KeyboardInterrupt):
         if output is Output.JSON:
-            watch_json(places, every_s)
+            for now, _ in updates:
+                print_json(to_json(now))
         else:
-            print_updates(_looks(places, every_s))
+            print_updates(
+                Group(*map(make_line, headlines(now)), to_table(now, before)) for now, before in updates
+            )
 
 
-def show(places: list[Path], output: Output) -> None:
-    """Print the counters once."""
-    readings = [read(place) for place in places]
-    if output is Output.JSON:
-        print_json(to_json(readings))
-        return
-    for line in headlines(readings):
-        print_text(line)
-    print_table(to_table(readings, None))
-
-
-def watch_json(places: list[Path], every_s: float) -> None:
-    """Print one line of JSON for each update."""
-    while True:
-        print_json(to_json([read(place) for place in places]))
-        time.sleep(every_s)
-
-
-def _looks(places: list[Path], every_s: float) -> Iterator[Group]:
-    """Return updates without an end. From the second one on, the table contains rates."""
+def _updates(
+    readings: list[CounterReading], every_s: float
+) -> Iterator[tuple[list[CounterReading], list[CounterReading] | None]]:
+    """Return the readings of these nodes without an end, each time with the previous ones."""
     before = None
     while True:
-        readings = [read(place) for place in places]
-        yield Group(*map(make_line, headlines(readings)), to_table(readings, before))
-        before = readings
+        yield readings, before
         time.sleep(every_s)
+        before, readings = readings, [new for old in readings for new in read_local_counters(old.directory)]
 
 
-def find_places(directory: Path) -> Iterator[Path]:
-    """Return the data directories: the directory itself, or those of a local cluster.
-
-    Raises:
-        FailedError: The directory contains neither counters nor a cluster.
-    """
-    if (directory / COUNTERS_FILE).exists():
-        yield directory
-        return
-    if not (directory / CLUSTER_FILE).exists():
-        raise FailedError(
-            f"{directory} contains neither counters nor a cluster. Pass the data directory of a node that has run, or "
-            "a directory of `sequencer dev`."
-        )
-    found = [data_path(directory, node.id) for node in read_cluster(directory).nodes]
-    run = [place for place in found if (place / COUNTERS_FILE).exists()]
-    if not run:
-        raise FailedError(f"No node in {directory} has run yet.")
-    yield from run
-
-
-def read(directory: Path) -> Reading:
-    """Read one node's counters.
-
-    Raises:
-        CountersError: The counters cannot be read.
-    """
-    return Reading(
-        name=directory.absolute().name,
-        directory=directory,
-        at_s=time.monotonic(),
-        counters=read_counters(directory),
-    )
-
-
-def to_json(readings: list[Reading]) -> list[dict[str, object]]:
+def to_json(readings: list[CounterReading]) -> list[dict[str, object]]:
     """Convert readings for JSON output."""
     return [
         {
@@ -140,7 +92,7 @@ def to_json(readings: list[Reading]) -> list[dict[str, object]]:
     ]
 
 
-def headlines(readings: list[Reading]) -> list[str]:
+def headlines(readings: list[CounterReading]) -> list[str]:
     """Return a line for each node that says whether it runs."""
     return [
         f"{reading.name}: process {reading.counters.pid} "
@@ -149,7 +101,7 @@ def headlines(readings: list[Reading]) -> list[str]:
     ]
 
 
-def to_table(readings: list[Reading], before: list[Reading] | None) -> Table:
+def to_table(readings: list[CounterReading], before: list[CounterReading] | None) -> Table:
     """Return a table with a row for each counter. With `before`, it also contains the change per second."""
     columns = ["counter"]
     for reading in readings:
@@ -162,17 +114,10 @@ def to_table(readings: list[Reading], before: list[Reading] | None) -> Table:
             value = reading.counters.values.get(name)
             row.append("" if value is None else value)
             if before is not None:
-                row.append(_rate(name, before[index], reading))
+                rate = reading.rate_since(before[index], name)
+                row.append(f"{rate:+.0f}" if rate else "")
         rows.append(row)
     return make_table(columns, rows, right=columns[1:])
-
-
-def _rate(name: str, before: Reading, after: Reading) -> str:
-    old, new = before.counters.values.get(name), after.counters.values.get(name)
-    is_same_life = before.counters.start_ns == after.counters.start_ns
-    if old is None or new is None or old == new or not is_same_life:
-        return ""
-    return f"{(new - old) / (after.at_s - before.at_s):+.0f}"
 
 
 def _time(counters: Counters) -> str:

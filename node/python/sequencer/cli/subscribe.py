@@ -1,91 +1,68 @@
 """`sequencer subscribe`: prints the committed log, frame by frame."""
 
-import sys
+import contextlib
 from typing import Annotated
 
 import typer
 
-from sequencer.cli.connection import ClusterAccess
-from sequencer.cli.frame_filter import HEARTBEAT, FrameFilter, Kind
-from sequencer.cli.frames import HEADLINE, learn_names, print_frames
-from sequencer.cli.output import Output, OutputOption
+from sequencer.admin import Connection
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.frames import print_selected
+from sequencer.cli.log_options import CountOption, FilterOptions, FromOption
+from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.errors import FailedError
+from sequencer.monitoring import service_names
+from sequencer.monitoring.frame_filter import FrameFilter
 
 
 def subscribe(
-    access: ClusterAccess,
-    from_position: Annotated[
-        int | None,
-        typer.Option(
-            "--from",
-            metavar="POSITION",
-            help="Position of the first frame.",
-            show_default="0",
-            min=0,
-        ),
-    ] = None,
+    options: ConnectionOptions,
+    filters: FilterOptions,
+    from_position: FromOption = None,
     from_end: Annotated[
         bool, typer.Option("--from-end", help="Start at the end of the log: print new frames only.")
     ] = False,
-    count: Annotated[
-        int | None, typer.Option("--count", "-n", help="Stop after this many frames.", min=1)
-    ] = None,
+    count: CountOption = None,
     follow: Annotated[
         bool,
         typer.Option(
             "--follow/--no-follow", help="Wait for new frames at the end of the log, or stop there."
         ),
     ] = True,
-    kind: Annotated[
-        list[Kind] | None,
-        typer.Option(
-            "--kind",
-            metavar="KIND",
-            help="Print only frames of this kind, such as `message`; may be repeated. The heartbeats of gateways count "
-            f"as `{HEARTBEAT}`.",
-        ),
-    ] = None,
-    classes: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--class",
-            metavar="CLASS|SCHEMA",
-            help="Print only messages of this class of --types, or with this schema id; may be repeated.",
-        ),
-    ] = None,
-    services: Annotated[
-        list[str] | None,
-        typer.Option("--service", metavar="NAME", help="Print only frames of this service; may be repeated."),
-    ] = None,
     types: TypesOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Print the committed log, in order and without gaps, until Ctrl-C.
 
     Printed frames never change, even if nodes fail later.
+
+    Example: sequencer subscribe --from-end --service ledger --types ledger
     """
     if from_end and from_position is not None:
         raise typer.BadParameter("--from and --from-end cannot be combined.")
-    start = None if from_end else from_position or 0
-    left, known = count, load_types(types)
-    wanted = FrameFilter(kind or (), classes or (), services or (), known)
+    known = load_types(types)
+    wanted = filters.filter(known)
     end_with_reader()
-    if output is Output.TEXT and sys.stdout.isatty():
-        sys.stdout.write(f"{HEADLINE}\n")
-    try:
-        with (
-            access.client() as client,
-            client.subscribe_batches(start, live=follow) as batches,
-        ):
-            for batch in batches:
-                learn_names(frames := batch.frames(), known)
-                frames = list(filter(wanted.matches, frames))[:left]
-                print_frames(frames, output, known)
-                if left is not None:
-                    left -= len(frames)
-                    if not left:
-                        break
-    except KeyboardInterrupt:
-        # Ctrl-C is the normal end of this command.
-        return
+    # Ctrl-C is the normal end of this command.
+    with contextlib.suppress(KeyboardInterrupt), options.client() as client:
+        if filters.services:
+            _check_services(wanted, options.connection(), follow=follow)
+        with client.subscribe_batches(None if from_end else from_position or 0, live=follow) as batches:
+            print_selected((batch.frames() for batch in batches), wanted, count, output, known)
+
+
+def _check_services(wanted: FrameFilter, connection: Connection, *, follow: bool) -> None:
+    """Refuse an unknown service. While the command follows the log, it only warns: the service may start later."""
+    names = service_names(connection)
+    if names is None:
+        if follow:
+            print_note(
+                "The names of --service were not checked, because no admin endpoint (--node) tells them."
+            )
+    elif unknown := wanted.services_outside(names):
+        text = f"There is no service {', '.join(unknown)}. Services: {', '.join(sorted(names.values())) or 'none'}."
+        if not follow:
+            raise FailedError(text)
+        print_note(f"{text} Its frames appear if it starts later.")

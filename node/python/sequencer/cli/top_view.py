@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from rich.console import Group, RenderableType
 from rich.table import Table
 
+from sequencer._units import size_text
 from sequencer.cli.output import make_line, make_table
 from sequencer.monitoring.report import Report, ServicePart
 
@@ -51,11 +52,11 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
     leader = "leader unknown" if report.leader is None else f"node {report.leader} leads"
     yield (
         f"{count(log.messages_per_s)} messages/s, {count(log.outputs_per_s)} outputs/s, "
-        f"{size(log.bytes_per_s)}/s; position {log.position}; {leader}",
+        f"{size_text(log.bytes_per_s)}/s; position {log.position}; {leader}",
         "bold",
     )
     if log.behind_bytes > 0:
-        yield f"This command lags {size(log.behind_bytes)} behind the committed log.", ""
+        yield f"This command lags {size_text(log.behind_bytes)} behind the committed log.", ""
     if log.looked_at_one_batch_of > 1:
         yield f"Latencies are sampled from one of {log.looked_at_one_batch_of} batches. Counts are exact.", ""
     for health in report.health:
@@ -113,7 +114,7 @@ def _service_row(service: ServicePart) -> tuple[object, ...]:
         count(service.outputs_per_s),
         *(duration(time) if trip.count else "" for time in times),
         count(trip.count),
-        "" if service.lag_bytes is None else size(service.lag_bytes),
+        "" if service.lag_bytes is None else size_text(service.lag_bytes),
         "" if service.lag_s is None else f"{service.lag_s:.3f}",
         trend(service.lag_bytes_per_s),
     )
@@ -129,7 +130,7 @@ def _replicas(report: Report) -> Table:
             count(one.repeated),
             count(one.refused),
             f"{one.last_epoch}:{one.last_k}" if one.last_k else "",
-            "" if one.host is None else size(one.host.lag_bytes),
+            "" if one.host is None else size_text(one.host.lag_bytes),
             _state(one.host.is_stopped, one.host.has_diverged, one.host.is_in_charge) if one.host else "",
         )
         for service in report.services
@@ -176,8 +177,8 @@ def _nodes(report: Report) -> Table:
             "" if node.term is None else node.term,
             "" if node.commit is None else node.commit,
             "" if node.durable is None else node.durable,
-            "" if node.lag_bytes is None else size(node.lag_bytes),
-            "" if node.disk_free_bytes is None else size(node.disk_free_bytes),
+            "" if node.lag_bytes is None else size_text(node.lag_bytes),
+            "" if node.disk_free_bytes is None else size_text(node.disk_free_bytes),
             node.admin,
         )
         for node in report.nodes
@@ -190,14 +191,7 @@ def count(number: float) -> str:
     return f"{number:,.0f}"
 
 
-def size(number: float) -> str:
-    """Format a size in bytes with three or four digits."""
-    value = float(number)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if abs(value) < 1024:
-            return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
-        value /= 1024
-    return f"{value:.1f} TiB"
+size = size_text
 
 
 def duration(us: float) -> str:
@@ -214,4 +208,4 @@ def trend(bytes_per_s: float | None) -> str:
     if abs(bytes_per_s) < _STEADY_BYTES_PER_S:
         return "steady"
     word = "grows" if bytes_per_s > 0 else "shrinks"
-    return f"{word} {size(abs(bytes_per_s))}/s"
+    return f"{word} {size_text(abs(bytes_per_s))}/s"

@@ -1,8 +1,45 @@
-"""Metrics and causal traces computed from the log, for `sequencer top` and `sequencer trace`.
+"""Observes a cluster without changing it: its health, its throughput and latency, and the path of one message.
 
-`log_metrics` and `tree` compute them from frames, without a cluster or a terminal. `node_status`, `log_reader` and
-`sources` read from nodes and disks; `report_view` and `tree_view` format the output. The command-line options are in
-`sequencer.cli.top` and `sequencer.cli.trace`.
+`diagnose` is `sequencer doctor`, `Monitor` is `sequencer top`, `make_trace` is `sequencer trace`, and
+`read_local_counters` is `sequencer stat`. Results are typed values, and nothing here prints.
 """
 
-__all__: list[str] = []
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from sequencer.monitoring._local_counters import CounterReading, read_local_counters
+    from sequencer.monitoring._monitor import Monitor
+    from sequencer.monitoring._service_names import service_names
+    from sequencer.monitoring.report import Report
+    from sequencer.monitoring.trace import make_trace
+    from sequencer.monitoring.tree import Hop, Trace
+
+__all__ = [
+    "CounterReading",
+    "Hop",
+    "Monitor",
+    "Report",
+    "Trace",
+    "make_trace",
+    "read_local_counters",
+    "service_names",
+]
+
+_MODULES = {
+    "_local_counters": ("CounterReading", "read_local_counters"),
+    "_monitor": ("Monitor",),
+    "_service_names": ("service_names",),
+    "report": ("Report",),
+    "trace": ("make_trace",),
+    "tree": ("Hop", "Trace"),
+}
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Import a name on its first use. Each command needs one part, and all together would double its start-up."""
+        for module, names in _MODULES.items():
+            if name in names:
+                return getattr(import_module(f"{__name__}.{module}"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

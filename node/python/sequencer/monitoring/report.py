@@ -4,11 +4,10 @@ from collections import deque
 
 import msgspec
 
-from sequencer.cli.service.status import ServiceHealth, health_of
-from sequencer.cli.target import AdminAccess, Asked, leader_of
+from sequencer.admin import ClusterStatus, NodeReport, ServiceHealth, judge_services
 from sequencer.monitoring.durations import Percentiles
 from sequencer.monitoring.log_metrics import LogLook
-from sequencer.monitoring.node_status import HostLook
+from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.service_metrics import DivergenceSeen
 from sequencer.monitoring.waits import Waited, WaitWindow
 from sequencer.node.status import ServiceStatus
@@ -97,7 +96,18 @@ class NodePart(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
-    """See the module's description. `-o json` prints this struct."""
+    """One update of `sequencer top`, as `-o json` prints it.
+
+    Attributes:
+        window_s: Length of the window for latencies, shares and trends.
+        leader: Id of the leader; None if it is unknown.
+        log: Positions and throughput of the log.
+        services: Throughput, latency, lag and replicas of each service.
+        nodes: Role, positions and disk of each node.
+        errors: Reasons why the metrics of replicas are missing.
+        waits: Where messages have waited on the leader.
+        health: Whether each service answers.
+    """
 
     window_s: float
     leader: int | None
@@ -117,29 +127,29 @@ class Reporter:
 
     Args:
         window_s: Length of the window for shares, in seconds.
+        command_options: Text to append to advised commands.
     """
 
-    def __init__(self, *, window_s: float, admin: AdminAccess | None = None) -> None:
-        self._admin = admin or AdminAccess()
+    def __init__(self, *, window_s: float, command_options: str = "") -> None:
+        self._command_options = command_options
         self._window_s = window_s
         self._totals: deque[tuple[float, _Totals]] = deque()
         self._waits = WaitWindow(window_s)
 
     def report(
-        self, log: LogLook, asked: list[Asked], hosts: list[HostLook], errors: list[str], now_s: float
+        self, log: LogLook, cluster: ClusterStatus, hosts: list[HostLook], errors: list[str], now_s: float
     ) -> Report:
         """Create a report from data of the same time."""
-        leader = leader_of(asked)
-        status = leader.status if leader is not None else None
+        status = cluster.leader
         known = {} if status is None else {service.id: service for service in status.services}
-        replicas = _replicas(asked)
+        replicas = _replicas(cluster)
         shares = self._shares(
             {(service, one.replica): one.admitted for service, found in replicas.items() for one in found},
             now_s,
         )
         looks = {look.id: look for look in log.services}
         # Before the first frame arrives, only the nodes know the end of the log.
-        commit = max([log.commit, *(one.status.positions.commit for one in asked if one.status is not None)])
+        commit = max([log.commit, *(one.positions.commit for one in cluster.statuses)])
         services = []
         for number in sorted(known.keys() | looks.keys()):
             at_node, look = known.get(number), looks.get(number)
@@ -168,10 +178,10 @@ class Reporter:
             leader=status.node if status is not None else None,
             log=_log_part(log, commit),
             services=tuple(services),
-            nodes=tuple(_node(one, commit) for one in asked),
+            nodes=tuple(_node(one, commit) for one in cluster.nodes),
             errors=tuple(errors),
             waits=self._waits.look(status),
-            health=tuple(health_of(status, self._admin)),
+            health=tuple(judge_services(status, self._command_options)),
         )
 
     def _shares(self, totals: _Totals, now_s: float) -> dict[tuple[int, int], float]:
@@ -198,11 +208,11 @@ class Reporter:
 _NONE = Percentiles(count=0, p50_us=0.0, p99_us=0.0, p999_us=0.0, max_us=0.0)
 
 
-def _replicas(asked: list[Asked]) -> dict[int, list[ReplicaPart]]:
+def _replicas(cluster: ClusterStatus) -> dict[int, list[ReplicaPart]]:
     """Return the replicas of each service, with the summed counts of all nodes, which may each have led for a time."""
     found: dict[int, dict[int, ReplicaPart]] = {}
-    for one in asked:
-        for service in one.status.services if one.status is not None else ():
+    for one in cluster.statuses:
+        for service in one.services:
             of_service = found.setdefault(service.id, {})
             for share in service.replicas:
                 before = of_service.get(share.replica, ReplicaPart(replica=share.replica))
@@ -261,13 +271,13 @@ def _log_part(log: LogLook, commit: int) -> LogPart:
     )
 
 
-def _node(one: Asked, commit: int) -> NodePart:
+def _node(one: NodeReport, commit: int) -> NodePart:
     found = one.status
     if found is None:
-        return NodePart(admin=one.client.url, error=one.error)
+        return NodePart(admin=one.endpoint, error=one.error)
     positions = found.positions
     return NodePart(
-        admin=one.client.url,
+        admin=one.endpoint,
         node=found.node,
         role=found.role.value,
         term=found.term,

@@ -1,11 +1,13 @@
 """Creates a trace: reads the causes of a frame backwards, one by one, and then its effects forwards."""
 
 import struct
+from collections.abc import Iterator, Mapping
 from itertools import chain
+from types import MappingProxyType
+from typing import Protocol
 
 from sequencer._native import Frame
 from sequencer.errors import FailedError
-from sequencer.monitoring.sources import FrameSource
 from sequencer.monitoring.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position
@@ -15,28 +17,40 @@ CAUSES_MAX = 32
 _REGISTRATION = struct.Struct("<QQQHHI")
 
 
+class FrameSource(Protocol):
+    """A log that can be read from any position on, such as `sequencer.replay.ClusterLog`."""
+
+    def frames_from(self, position: Position) -> Iterator[list[Frame]]:
+        """Return the frames in order from a position to the end of the log.
+
+        Raises:
+            FailedError: No frame begins at this position, or it was trimmed.
+        """
+
+
 def make_trace(
     source: FrameSource,
     position: Position,
-    types: MessageTypes,
-    names: dict[int, str],
+    types: MessageTypes | None = None,
+    names: Mapping[int, str] = MappingProxyType({}),
     *,
-    within_ns: int,
-    effects_max: int,
+    within_ns: int = 10**10,
+    effects_max: int = 1000,
 ) -> Trace:
-    """Trace one frame.
+    """Find the causes and effects of one frame, as `sequencer trace` does.
 
     Args:
-        source: Source of the frames.
+        source: The log, such as `sequencer.replay.ClusterLog(connection)`.
         position: Position of the frame.
         types: Message classes for decoding.
-        names: Known names of services by id. Names from registrations in the log are added.
+        names: Known names of services by id; see `service_names`. Names from registrations in the log are added.
         within_ns: Log time after the frame in which effects are searched.
         effects_max: Limit for the number of effects.
 
     Raises:
         FailedError: No frame begins at this position.
     """
+    types = types or MessageTypes()
     pieces = source.frames_from(position)
     first = next(pieces, None)
     if not first:

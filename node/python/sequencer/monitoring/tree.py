@@ -11,7 +11,7 @@ from enum import StrEnum
 import msgspec
 
 from sequencer._native import Frame
-from sequencer.cli.frames import heartbeat_text, is_from_service, kind_name, message_of
+from sequencer.monitoring.frames import heartbeat_text, is_from_service, kind_name, message_of
 from sequencer.state_machine.json_values import json_fields
 from sequencer.state_machine.message_types import MessageTypes
 from sequencer.types import FrameKind, Position

@@ -1,18 +1,12 @@
-"""Requests the status of nodes and the metrics of service processes in parallel, so that none delays another."""
-
-import http.client
-import urllib.request
-from concurrent.futures import ThreadPoolExecutor
+"""Reads the metrics of service processes."""
 
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
-from sequencer._tls import Tls, own_directory
-from sequencer.admin.endpoint import AdminClient
-from sequencer.cli.target import Asked, ask_all
-from sequencer.errors import FailedError
+from sequencer.environment import Transport
+from sequencer.errors import FailedError, SequencerError
 
-METRICS_TIMEOUT_S = 1.0
+METRICS_TIMEOUT_S = 2.0
 _METRICS_BYTES_MAX = 8 << 20
 _PREFIX = "sequencer_service_"
 
@@ -53,46 +47,15 @@ class HostLook(msgspec.Struct, frozen=True, kw_only=True):
     processing: tuple[Processing, ...]
 
 
-class Inquiry:
-    """Nodes and service processes to query.
-
-    Args:
-        clients: Admin endpoints of nodes.
-        metrics: Addresses or URLs of the metrics of service processes.
-
-    Raises:
-        FailedError: A metrics address is invalid.
-    """
-
-    def __init__(self, clients: list[AdminClient], metrics: list[str]) -> None:
-        self._clients = clients
-        self._urls = [metrics_url(one) for one in metrics]
-        self._pool = ThreadPoolExecutor(max_workers=max(1, len(clients) + len(metrics)))
-
-    def ask(self) -> tuple[list[Asked], list[HostLook], list[str]]:
-        """Query all of them. Return the responses of nodes, the metrics of replicas, and the errors of processes."""
-        nodes = self._pool.map(ask_all, [[client] for client in self._clients])
-        hosts: list[HostLook] = []
-        errors: list[str] = []
-        for answer in self._pool.map(_ask_host, self._urls):
-            if isinstance(answer, str):
-                errors.append(answer)
-            else:
-                hosts += answer
-        return [one for answers in nodes for one in answers], hosts, errors
-
-    def close(self) -> None:
-        """Cancel pending requests."""
-        self._pool.shutdown(wait=False, cancel_futures=True)
-
-
 def metrics_url(place: str) -> str:
     """Return the URL of a metrics address, which is host:port or a URL.
 
     Raises:
         FailedError: The address is invalid.
     """
-    url = place if "://" in place else f"http://{place}/metrics"
+    url = place if "://" in place else f"http://{place}"
+    if "/" not in url.partition("://")[2]:
+        url += "/metrics"
     if not url.startswith(("http://", "https://")):
         raise FailedError(f"{place!r} is not a metrics address. Write host:port or http://host:port/metrics.")
     return url
@@ -124,15 +87,17 @@ def read_hosts(url: str, text: str) -> list[HostLook]:
     return [_host(url, key, found, buckets.get(key, {})) for key, found in values.items()]
 
 
-def _ask_host(url: str) -> list[HostLook] | str:
-    context = Tls(own_directory(), is_server=False).context if own_directory() else None
+def fetch_hosts(transport: Transport, url: str, tls: str) -> list[HostLook] | str:
+    """Return the metrics of the replicas at one URL, or the reason why there are none."""
     try:
-        # The URL's scheme was checked at the start of the command.
-        with urllib.request.urlopen(url, timeout=METRICS_TIMEOUT_S, context=context) as answer:  # noqa: S310
-            text = answer.read(_METRICS_BYTES_MAX).decode()
-        found = read_hosts(url, text)
-    except (OSError, http.client.HTTPException, ValueError) as error:
-        return f"Metrics cannot be read from {url}: {error}."
+        answer = transport.request(
+            "GET", url, tls=tls, timeout_s=METRICS_TIMEOUT_S, bytes_max=_METRICS_BYTES_MAX
+        )
+        if answer.status != 200:
+            return f"Metrics cannot be read from {url}: HTTP status {answer.status} {answer.reason}."
+        found = read_hosts(url, answer.body.decode())
+    except (SequencerError, ValueError) as error:
+        return f"Metrics cannot be read from {url}: {str(error).rstrip('.')}."
     return found or f"{url} has no metrics of a replica. Use the --metrics address of `sequencer service`."
 
 

@@ -1,14 +1,13 @@
-"""Selects the frames that `sequencer subscribe` prints."""
+"""Selects the frames that `sequencer subscribe` and `sequencer log dump` print."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-import typer
-
 from sequencer._native import Frame
-from sequencer.cli.frames import KINDS, WITH_MESSAGES, heartbeat_text, is_from_service, kind_name
-from sequencer.types import service_id
+from sequencer.errors import ConfigError
+from sequencer.monitoring.frames import KINDS, WITH_MESSAGES, heartbeat_text, is_from_service, kind_name
+from sequencer.types import parse_service
 
 if TYPE_CHECKING:
     from sequencer.state_machine.message_types import MessageTypes
@@ -23,10 +22,10 @@ class FrameFilter:
 
     Args:
         classes: Names of classes in `types`, or schema ids.
-        services: Names of services.
+        services: Names or ids of services.
 
     Raises:
-        typer.BadParameter: A class is unknown.
+        ConfigError: A class is unknown.
     """
 
     def __init__(
@@ -38,17 +37,28 @@ class FrameFilter:
     ) -> None:
         self._kinds = frozenset(kinds)
         self._schemas = {schema for name in classes for schema in _schemas_of(name, types)}
-        self._services = frozenset(map(service_id, services))
+        self._services = {parse_service(one): one for one in services}
+        self._seen: set[int] = set()
 
     def matches(self, frame: Frame) -> bool:
-        """Return whether to print a frame."""
+        """Return whether a frame passes the filter."""
+        if self._services:
+            if not (is_from_service(frame) and frame.source_id in self._services):
+                return False
+            self._seen.add(frame.source_id)
         if self._schemas and not (frame.kind in WITH_MESSAGES and frame.schema_id in self._schemas):
-            return False
-        if self._services and not (is_from_service(frame) and frame.source_id in self._services):
             return False
         return (
             not self._kinds or (HEARTBEAT if heartbeat_text(frame) else kind_name(frame.kind)) in self._kinds
         )
+
+    def services_outside(self, known: Collection[int]) -> list[str]:
+        """Return the selected services, as they were given, whose ids are not among the known ones."""
+        return [given for number, given in self._services.items() if number not in known]
+
+    def unseen_services(self) -> list[str]:
+        """Return the selected services of which `matches` has seen no frame."""
+        return self.services_outside(self._seen)
 
 
 def _schemas_of(name: str, types: "MessageTypes | None") -> list[int]:
@@ -56,8 +66,9 @@ def _schemas_of(name: str, types: "MessageTypes | None") -> list[int]:
         return [int(name)]
     known = {} if types is None else {schema: one.__name__ for schema, one in types.classes.items()}
     if name not in known.values():
-        raise typer.BadParameter(
+        raise ConfigError(
             f"{name!r} is neither a schema id nor a known class. Name its module with --types. Known classes: "
-            f"{', '.join(sorted(known.values())) or 'none'}."
+            f"{', '.join(sorted(known.values())) or 'none'}.",
+            path="class",
         )
     return [schema for schema, one in known.items() if one == name]

@@ -1,0 +1,35 @@
+"""Runs one gateway as the work of a whole process: with its own event loop, signal handlers and metrics."""
+
+import asyncio
+import signal
+
+from sequencer._stop_requests import stop_requests
+from sequencer.gateway._gateway import Gateway
+from sequencer.gateway._host import GatewayHost, run_gateway
+from sequencer.gateway._settings import GatewaySettings
+from sequencer.gateway.event_loop import new_event_loop
+from sequencer.gateway.metrics import serve_metrics
+
+
+def run_gateway_process(
+    settings: GatewaySettings, gateway: Gateway, *, metrics: str | None = None, stdin: int | None = None
+) -> None:
+    """Run a gateway until SIGTERM or SIGINT. On SIGUSR1 it transfers its role. Must be called in the main thread.
+
+    Args:
+        metrics: Address for metrics and probes, as host:port.
+        stdin: File descriptor whose end has the same effect as SIGTERM.
+    """
+
+    def on_start(host: GatewayHost) -> None:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, host.hand_over)
+        if metrics is not None:
+            serve_metrics(host, metrics)
+
+    async def run() -> None:
+        stopping = asyncio.Event()
+        with stop_requests(lambda _: stopping.set(), stdin=stdin):
+            await run_gateway(settings, gateway, stopping, on_start=on_start)
+
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
+        runner.run(run())

@@ -1,0 +1,83 @@
+"""What a frame is, for programs that show or select frames: its kind, its source and its message."""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from sequencer._native import Frame
+from sequencer.types import FrameKind
+
+if TYPE_CHECKING:
+    from sequencer.state_machine.message_types import MessageTypes
+
+_NAMES = {kind.value: kind.name.lower() for kind in FrameKind}
+_OF_GATEWAYS = b"seqgw"
+_OF_SERVICES = frozenset(
+    {
+        FrameKind.OUTPUT,
+        FrameKind.OUTPUT_END,
+        FrameKind.PROGRESS,
+        FrameKind.SKIP,
+        FrameKind.DIVERGENCE_REPORT,
+        FrameKind.SNAPSHOT_MARKER,
+        FrameKind.SERVICE_REGISTRATION,
+        FrameKind.PROMOTE,
+        FrameKind.CANCEL,
+        FrameKind.ROLLBACK,
+    }
+)
+WITH_MESSAGES = frozenset({FrameKind.MESSAGE, FrameKind.OUTPUT, FrameKind.SEQUENCED_QUERY})
+KINDS = {name: FrameKind(number) for number, name in _NAMES.items()}
+"""Frame kinds by their names on the command line."""
+
+
+def message_of(frame: Frame, types: "MessageTypes | None") -> msgspec.Struct | None:
+    """Return the message in a frame; None if it has none, or no known class can read it."""
+    return None if types is None or frame.kind not in WITH_MESSAGES else types.decode(*content_of(frame))
+
+
+def heartbeat_text(frame: Frame) -> str | None:
+    """Describe a heartbeat of a gateway, or the announcement that accompanies some; None for any other frame."""
+    if frame.schema_id or frame.kind != FrameKind.MESSAGE or not frame.payload.startswith(_OF_GATEWAYS):
+        return None
+    # Import the SDK only here, because it loads slowly.
+    from sequencer.gateway._role import read_announcement, read_sign
+
+    if (sign := read_sign(frame.payload)) is not None:
+        return f"heartbeat {sign.number} of a gateway"
+    if (announcement := read_announcement(frame.payload)) is not None:
+        return f"heartbeat of gateway {announcement.name!r}, which relays at {announcement.relay!r}"
+    return None
+
+
+def is_from_service(frame: Frame) -> bool:
+    """Return whether the source of a frame is a service."""
+    return frame.kind in _OF_SERVICES
+
+
+def learn_names(frames: Iterable[Frame], types: "MessageTypes | None") -> None:
+    """Record the names of the services that these frames register."""
+    if types is not None:
+        registrations = (frame for frame in frames if frame.kind == FrameKind.SERVICE_REGISTRATION)
+        types.services |= {frame.source_id: frame.payload[32:].decode() for frame in registrations}
+
+
+def content_of(frame: Frame) -> tuple[int, int, bytes]:
+    """Return schema id, schema version and payload of the message in a frame."""
+    # A sequenced query begins with the id of its service.
+    return (
+        frame.schema_id,
+        frame.schema_version,
+        frame.payload[8 * (frame.kind == FrameKind.SEQUENCED_QUERY) :],
+    )
+
+
+def service_name(frame: Frame, types: "MessageTypes | None") -> str | None:
+    """Return the name of the service that has sent a frame; None if it is unknown, or no service."""
+    return types.services.get(frame.source_id) if types is not None and is_from_service(frame) else None
+
+
+def kind_name(kind: int) -> str:
+    """Return the name of a kind, or its number if a newer release has defined it."""
+    return _NAMES.get(kind, str(kind))
