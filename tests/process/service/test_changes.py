@@ -1,17 +1,17 @@
 """Commands that change a service, off the straight path, with real nodes, replicas and commands.
 
-Input: rollbacks, take-overs, skips and promotions that cannot work. Checked: each is refused or reports its failure,
+Input: rewinds, take-overs, skips and promotions that cannot work. Checked: each is refused or reports its failure,
 `service status` does not say "up" meanwhile, and the step that it advises makes the service answer with its state.
 """
 
 import contextlib
 import json
+from functools import partial
 
 import pytest
 from sequencer._bodies import ABANDON, continue_body, promote_body
+from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
-from sequencer.cli.output import Output
-from sequencer.cli.service.target import ServiceAccess
 from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
@@ -50,7 +50,8 @@ def remedies(cluster, state):
 
 def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(cluster, monkeypatch):
     monkeypatch.chdir(TESTS)
-    asker, target = Asker(cluster, "till"), ServiceAccess(cluster.directory).target("till")
+    asker = Asker(cluster, "till")
+    send = partial(Admin(Connection.from_directory(cluster.directory)).log.send, source_id=asker.service)
 
     def answers():
         asker.ask(1)
@@ -64,9 +65,9 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
 
         old, new = start(1), start(2, "--version", "2", *PREVIOUS)
         asker.begin()
-        target.send(FrameKind.PROMOTE, continue_body(version=2, at=0, seen=1), Output.TEXT)
+        send(FrameKind.PROMOTE, continue_body(version=2, at=0, seen=1))
         answers()
-        assert "service canary rollback till" in run(cluster, ExitCode.FAILED, "rollback", "till")
+        assert "service canary rollback till" in run(cluster, ExitCode.FAILED, "rewind", "till")
         assert "No message begins" in run(cluster, ExitCode.FAILED, "skip", "till", "8")
         answers()
         assert not asker.of(FrameKind.ROLLBACK) + asker.of(FrameKind.SKIP)
@@ -75,9 +76,7 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         old.kill()
         new.wait_until_ready()
         assert new.stop() == ExitCode.OK
-        target.send(
-            FrameKind.PROMOTE, continue_body(version=LogVersion(1, 2).number, at=0, seen=2), Output.TEXT
-        )
+        send(FrameKind.PROMOTE, continue_body(version=LogVersion(1, 2).number, at=0, seen=2))
         assert "start them instead" in run(cluster, ExitCode.REFUSED, "take-over", "till")
         assert "take-over" not in remedies(cluster, "down")
         lacking = start(2, "--version", "2")
@@ -87,11 +86,11 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         new.again()
         answers()
 
-        # A version without replicas is promoted. It has not run, so the rollback is harmless.
-        said = run(cluster, ExitCode.UNAVAILABLE, "promote", "till", "--version", "7", "--wait", "2")
+        # A version without replicas is promoted. It has not run, so the rewind is harmless.
+        said = run(cluster, ExitCode.UNAVAILABLE, "force-promote", "till", "--version", "7", "--wait", "2")
         asker.until(lambda: len(asker.of(FrameKind.OUTPUT_END)) == 3, "the end of the third epoch")
         assert "The switch is in the log, but" in said
-        run(cluster, ExitCode.OK, "rollback", "till", "--wait", "0")
+        run(cluster, ExitCode.OK, "rewind", "till", "--wait", "0")
         assert "take-over till" in remedies(cluster, "down")
         run(cluster, ExitCode.OK, "take-over", "till")
         answers()
@@ -99,8 +98,8 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
 
         # After a take-over, connected replicas of the replaced version no longer count.
         new.pause()
-        target.send(FrameKind.PROMOTE, promote_body(version=8, at=0), Output.TEXT)
-        target.send(FrameKind.OUTPUT_END, b"", Output.TEXT, sequence=ABANDON)
+        send(FrameKind.PROMOTE, promote_body(version=8, at=0))
+        send(FrameKind.OUTPUT_END, b"", sequence=ABANDON)
         new.resume()
         assert "--version 8 --replica 3" in remedies(cluster, "down")
         start(3, "--version", "8")

@@ -218,9 +218,9 @@ def test_a_promotion_that_fails_prints_no_success_and_its_advice_works(service):
     service.until_ready(2)
     said = fail_at_13(service, "promote")
     assert (
-        f"`sequencer service rollback {service.name} --wait 0`, and then `sequencer service take-over" in said
+        f"`sequencer service rewind {service.name} --wait 0`, and then `sequencer service take-over" in said
     )
-    assert service.command("rollback", "--wait=0")[0] == service.command("take-over")[0] == ExitCode.OK
+    assert service.command("rewind", "--wait=0")[0] == service.command("take-over")[0] == ExitCode.OK
     assert service.deposit(1) == 14
 
 
@@ -265,11 +265,11 @@ def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a
     wait_for(lambda: read_report(path).position >= position or None, "a report behind the cancellation")
     service.promote(2)
     assert service.deposit(100) == 99
-    assert "sequencer service canary rollback" in service.refusal("promote", "--version=1")
+    assert "sequencer service canary rollback" in service.refusal("force-promote", "--version=1")
     plan_and_cancel("rollback", 4)
     service.rollback(1)
     assert service.deposit(100) == 199
-    assert f"`sequencer service promote {service.name} --version 2`" in service.refusal("rollback")
+    assert f"`sequencer service force-promote {service.name} --version 2`" in service.refusal("rewind")
     assert service.deposit(100) == 299
-    assert service.command("promote", "--version=2")[0] == ExitCode.OK
+    assert service.command("force-promote", "--version=2")[0] == ExitCode.OK
     assert service.deposit(100) == 398

@@ -1,19 +1,20 @@
-"""What `service status` and `service rollback` conclude: from a leader's status, and from the switches in a log."""
+"""What `service status` and `service rewind` conclude: from a leader's status, and from the switches in a log."""
 
 import msgspec
 import pytest
 from sequencer._bodies import NOBODY, divergence_body, promote_body, rollback_body
-from sequencer.admin._rollback_check import find_promotion_harm, find_rollback_harm
+from sequencer.admin._canary_reports import Found, Reports, Unread
+from sequencer.admin._rewind_check import find_promotion_harm, find_rewind_harm, read_history
 from sequencer.admin._service_health import judge_service
 from sequencer.canary import CanaryReport, CanaryState
-from sequencer.canary.report_file import REPORT
-from sequencer.errors import SubscriptionEndedError
+from sequencer.errors import FailedError, SubscriptionEndedError
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.state_machine.versions import LogVersion
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, service_id
 from support.logs.builder import LogBuilder
 
 RETURNED = LogVersion(1, 2).number
+NO_REPORTS = Reports("till", [])
 WORKING = ConnectedReplica(replica=1, is_active=True)
 POISONED = ConnectedReplica(replica=1, is_active=True, halted_at=80, reason="it failed")
 UNABLE = ConnectedReplica(replica=1, is_active=True, halted_at=80, reason="a skip does not help: it failed")
@@ -36,14 +37,19 @@ RUN = "run MODULE:CLASS --name till --version"
         (
             {"connected": (UNABLE,), "k": 0},
             "halted",
-            [f"{RUN} 2 --replica 1", "rollback till --wait 0", "take-over till"],
+            [f"{RUN} 2 --replica 1", "rewind till --wait 0", "take-over till"],
         ),
         ({"version": 1, "run_by": 2}, "down", [f"{RUN} 2 --replica 0 --previous 1=DIRECTORY"]),
-        ({"version": 1, "run_by": 2, "diverged": (1,)}, "diverged", [f"promote till --version {RETURNED}"]),
+        (
+            {"version": 1, "run_by": 2, "diverged": (1,)},
+            "diverged",
+            ["force-promote till --version 1 --run-by 2"],
+        ),
+        ({"connected": (POISONED,), "id": 9}, "halted", ["skip till 80 --service-id 9"]),
     ],
 )
 def test_the_status_advises_only_commands_that_help(facts, state, commands):
-    service = ServiceStatus(id=9, name="till", epoch=2, version=2, k=5, connected=())
+    service = ServiceStatus(id=service_id("till"), name="till", epoch=2, version=2, k=5, connected=())
     health = judge_service(msgspec.structs.replace(service, **facts), "")
     assert health.state == state
     assert [one.removeprefix("sequencer service ") for one in health.remedies.values()] == commands
@@ -71,13 +77,13 @@ def write(story):
     return log
 
 
-def harm(log, directory, start=0, find=find_rollback_harm, **more):
+def history(log, start=0, reports=NO_REPORTS):
     def read_log(position):
         if position < start:
             raise SubscriptionEndedError("trimmed", reason="trimmed", position=start)
         return [(frame.at, log.data[frame.at : frame.end]) for frame in log.frames(position)]
 
-    return find(read_log, name="till", service=9, registered_at=0, directory=directory, **more)
+    return read_history(read_log, name="till", service=9, registered_at=0, read_reports=lambda: reports)
 
 
 @pytest.mark.parametrize(
@@ -97,11 +103,11 @@ def harm(log, directory, start=0, find=find_rollback_harm, **more):
         ("+2 output 3 cancel", "continues the state"),
         (f"+2 output +{RETURNED} output +3 output", "continues the state"),
         ("2 take-over output", "has taken over"),
-        ("+2 rollback take-over output", "already rolled back"),
+        ("+2 rollback take-over output", "already rewound"),
     ],
 )
-def test_a_rollback_is_refused_only_if_it_would_lose_state(tmp_path, story, words):
-    found = harm(write(story), tmp_path)
+def test_a_rewind_is_refused_only_if_it_would_lose_state(story, words):
+    found = find_rewind_harm(history(write(story)))
     assert found is None if words is None else words in found
 
 
@@ -119,25 +125,30 @@ def test_a_rollback_is_refused_only_if_it_would_lose_state(tmp_path, story, word
         ("+2 rollback take-over output", []),
     ],
 )
-def test_a_lower_version_is_promoted_only_if_its_replicas_have_the_state(tmp_path, story, refused):
+def test_a_lower_version_is_promoted_only_if_its_replicas_have_the_state(story, refused):
     log = write(story)
-    assert [one for one in (1, 2, 3) if harm(log, tmp_path, find=find_promotion_harm, runner=one)] == refused
+    assert [one for one in (1, 2, 3) if find_promotion_harm(history(log), one)] == refused
 
 
-def test_a_rollback_is_refused_if_a_local_canary_was_promoted_without_saying_so(tmp_path):
+def test_the_replicas_decide_a_rewind_if_the_promotion_of_their_canary_was_forced():
     numbers = dict.fromkeys(("replica", "position", "lag_bytes", "since", "seconds", "starts"), 0)
     report = CanaryReport(
         service="till", version=2, state=CanaryState.ACTIVE, continues=1, epoch=2, **numbers
     )
-    state = tmp_path / "services" / "till-2-0"
-    state.mkdir(parents=True)
-    (state / REPORT).write_bytes(msgspec.json.encode(report))
-    assert "continues the state" in harm(write("2 output"), tmp_path)
-    assert harm(write("2 output 3 output"), tmp_path) is None
+
+    def harm(story, *found, **evidence):
+        return find_rewind_harm(history(write(story), reports=Reports("till", list(found), **evidence)))
+
+    assert "continues the state" in harm("2 output", Found(report, "host:9464", 0.0))
+    assert harm("2 output 3 output", Found(report, "host:9464", 0.0)) is None
+    assert "cannot be asked. It is silent." in harm("2 output", unread=[Unread(2, "It is silent.")])
+    assert "cannot be asked. No leader." in harm("2 output", leader_error=FailedError("No leader."))
+    assert harm("2 output", unread=[Unread(1, "It is silent.")]) is None
+    assert harm("2", unread=[Unread(2, "It is silent.")]) is None
 
 
-def test_a_rollback_is_refused_if_the_promotion_was_trimmed(tmp_path):
+def test_a_rewind_is_refused_if_the_promotion_was_trimmed():
     log = write("2 output")
     promotion, output = log.frames()[-2:]
-    assert harm(log, tmp_path, start=promotion.at) is None
-    assert "was trimmed" in harm(log, tmp_path, start=output.at)
+    assert find_rewind_harm(history(log, start=promotion.at)) is None
+    assert "was trimmed" in find_rewind_harm(history(log, start=output.at))

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
+from sequencer.types import service_id
 
 State = Literal["up", "halted", "diverged", "down", "unknown"]
 
@@ -64,6 +65,8 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     active = [one for one in service.connected or () if one.is_active and one.replica not in service.diverged]
     working = sorted(one.replica for one in active if one.halted_at is None and not service.is_taken_over)
     is_up = len(working) >= service.agree
+    if service.id != service_id(service.name):
+        options = f" --service-id {service.id}{options}"
     state, why, remedies = _find_trouble(service, active, len(working))
     if remedies and not is_up and _is_followed(service) and not service.is_taken_over:
         remedies["Or let the promoted version answer"] = f"take-over {shlex.quote(service.name)}"
@@ -79,9 +82,8 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
 
 
 def _find_trouble(service: ServiceStatus, active: list[ConnectedReplica], working: int) -> _Trouble:
-    # These modules load the SDK, which is slow; most users of `sequencer.admin` do not need it.
+    # This module loads the SDK, which is slow; most users of `sequencer.admin` do not need it.
     from sequencer._bodies import SUCCESSOR
-    from sequencer.state_machine.versions import LogVersion
 
     if service.connected is None:
         return _Trouble("unknown", "the leader's release does not report replicas.", {})
@@ -100,10 +102,9 @@ def _find_trouble(service: ServiceStatus, active: list[ConnectedReplica], workin
         return _Trouble("down", why, {"Start one with this number": _run(service, version, SUCCESSOR | free)})
     if service.diverged:
         why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
-        # After a rollback, the number of the replicas' own version would bring back the withdrawn code.
-        command = (
-            f"promote {shlex.quote(service.name)} --version {LogVersion(service.version, runner).number}"
-        )
+        command = f"force-promote {shlex.quote(service.name)} --version {service.version}"
+        # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
+        command += f" --run-by {runner}" if service.run_by else ""
         return _Trouble("diverged", why, {"If a replay confirms the log, restart them after": command})
     if working < service.agree:
         why = f"{working} replicas of version {runner} are connected and have caught up; it needs {service.agree}."
@@ -120,7 +121,7 @@ def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_u
     version = (service.next_run_by if service.is_taken_over else None) or _runner(service)
     remedies = {"Correct its code or options, and restart it": _run(service, version, halted.replica)}
     if not is_up and service.epoch > 1 and (service.k, service.until, service.run_by) == (0, None, None):
-        remedies["Or, if the promotion has failed, return"] = f"rollback {name} --wait 0"
+        remedies["Or, if the promotion has failed, return"] = f"rewind {name} --wait 0"
         remedies["and then"] = f"take-over {name}"
     return remedies
 

@@ -1,25 +1,27 @@
 """`sequencer service status`: which services are down, since when, why, and the commands that repair them."""
 
-import shlex
 from typing import Annotated
 
 import typer
 
-from sequencer.admin._service_health import ServiceHealth, judge_services
+from sequencer.admin import ServiceHealth, judge_services
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
-from sequencer.cli.target import AdminAccess, find_leader
 from sequencer.errors import FailedError
-from sequencer.local.cluster import DEFAULT_DIRECTORY
 from sequencer.node.status import NodeStatus
 
 
 def status(
-    admin: AdminAccess,
+    options: ConnectionOptions,
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", help="Service name; default: all.")] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Print which services are down, since when and why, with the commands that repair them."""
-    known = health_of(find_leader(admin.clients()).status, admin)
+    """Print which services are down, since when and why, with the commands that repair them.
+
+    Example: sequencer service status ledger
+    """
+    leader = options.admin().leader()
+    known = judge_services(leader, advice_flags(options, leader))
     found = [one for one in known if name in (None, one.name)]
     if name is not None and not found:
         raise FailedError(
@@ -33,6 +35,12 @@ def status(
         print_text("No service is registered.")
 
 
+def advice_flags(options: ConnectionOptions, leader: NodeStatus) -> str:
+    """Return the flags for an advised command. It writes to the log, so it may need other credentials than a status."""
+    has_credentials = leader.insecure or options.connection().tls or options.connection().identity
+    return options.flags() + ("" if has_credentials else " --identity NAME --secret-file FILE")
+
+
 def print_health(services: list[ServiceHealth]) -> None:
     """Print a table of the services, and then their troubles."""
     rows = [
@@ -43,13 +51,6 @@ def print_health(services: list[ServiceHealth]) -> None:
         print_text(line)
 
 
-def health_of(leader: NodeStatus | None, admin: AdminAccess) -> list[ServiceHealth]:
-    """Judge all services by the leader's status. Commands select the cluster as `admin` does."""
-    if leader is None:
-        return []
-    options = "" if admin.directory == DEFAULT_DIRECTORY else f" --dir {shlex.quote(str(admin.directory))}"
-    if admin.node:
-        addresses = ",".join(member.address for member in leader.members if member.address)
-        options = f" --connect {shlex.quote(addresses)} --cluster {leader.cluster}"
-        options += "" if leader.insecure or leader.tls else " --identity NAME --secret-file FILE"
-    return judge_services(leader, options)
+def health_of(leader: NodeStatus | None, _: object) -> list[ServiceHealth]:
+    """Return `judge_services`, for callers that have not moved to it yet."""
+    return judge_services(leader)

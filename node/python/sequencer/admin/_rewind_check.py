@@ -1,20 +1,20 @@
-"""Decides from the log whether a return to the replicas of a lower version would rewrite the state of a service.
+"""Decides whether a return to the replicas of a lower version would rewrite the state of a service.
 
-`service rollback`, and `service promote` of such a version, return to the state that these replicas have computed. This
-is the intent if both versions compute their own state from the log. But a version that continues the state of the
-previous one holds the only state that agrees with the outputs in the log, once it has run.
+A rewind, and a forced promotion of a lower version, return to the state that these replicas have computed. That is the
+intent if both versions compute their own state from the log. But once a version that continues the state of the
+previous one has run, it holds the only state that agrees with the outputs in the log.
+
+The log says whether a version continues the state, unless its promotion was forced. Then only its replicas know.
 """
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
-from pathlib import Path
 
-from sequencer._bodies import CONTINUES, NOBODY, read_promotion
-from sequencer.canary.report_file import REPORT, read_report
+from sequencer._bodies import CONTINUES, NOBODY, read_divergence, read_promotion
+from sequencer.admin._canary_reports import Reports
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
-from sequencer.service._divergence import read_report as read_divergence_report
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import EPOCH, KIND, PAYLOAD, SEQUENCE
 from sequencer.state_machine.versions import LogVersion
@@ -35,106 +35,107 @@ class _Epoch:
     is_taken_over: bool = False
 
 
-def find_rollback_harm(
+@dataclass(frozen=True)
+class History:
+    """The epochs of a service, as far as the log shows them.
+
+    Attributes:
+        epochs: The epochs that were not cancelled, oldest first.
+        is_trimmed: Whether the log begins behind the registration of the service.
+        read_reports: Asks the replicas; called only if the log leaves the answer open.
+    """
+
+    name: str
+    epochs: list[_Epoch]
+    is_trimmed: bool
+    read_reports: Callable[[], Reports]
+
+
+def read_history(
     read_log: Callable[[int], Iterable[tuple[Position, bytes]]],
     *,
     name: str,
     service: int,
     registered_at: int,
-    directory: Path,
-) -> str | None:
-    """Return why a rollback is refused, and what to do instead; None if it is harmless.
+    read_reports: Callable[[], Reports],
+) -> History:
+    """Read the epochs of a service from the log.
 
     Args:
         read_log: Returns the parts of the log from a position to its end, each with its position.
-        directory: Directory of a local cluster, whose canaries say whether they continue a state.
     """
-    epochs, is_trimmed = _read_history(read_log, service, registered_at)
-    if len(epochs) == 1 and is_trimmed:
+    try:
+        epochs, is_trimmed = _read_epochs(read_log(registered_at), service), False
+    except SubscriptionEndedError as error:
+        if error.reason != "trimmed":
+            raise
+        epochs, is_trimmed = _read_epochs(read_log(error.position), service), True
+    return History(name, epochs, is_trimmed, read_reports)
+
+
+def find_rewind_harm(history: History) -> str | None:
+    """Return why a rewind is refused, and what to do instead; None if it is harmless."""
+    if len(history.epochs) == 1 and history.is_trimmed:
         return (
             "The log was trimmed, and does not show whether the active version continues the state of the previous "
-            f"one. If it does, use `sequencer service canary rollback {name}`."
+            f"one. If it does, use `sequencer service canary rollback {history.name}`."
         )
-    if len(epochs) == 1:
+    if len(history.epochs) == 1:
         return None
-    before, newest = epochs[-2:]
+    before, newest = history.epochs[-2:]
     code, runner = newest.version
     if code != runner and newest.version != before.version:
         return (
-            f"The service has already returned to version {code}. Another rollback would bring back the withdrawn "
-            f"version {runner}. If you want that, run `sequencer service promote {name} --version {runner}`."
+            f"The service has already rolled back to version {code}. A rewind would bring back the withdrawn version "
+            f"{runner}. If you want that, run `sequencer service force-promote {history.name} --version {runner}`."
         )
     if runner == before.version.runner:
         # The same replicas continue, with their state.
         return None
     if before.is_continued and runner < before.version.runner:
         return (
-            f"The service has already rolled back from {before.version}, whose replicas have no state behind that. "
+            f"The service was already rewound from {before.version}, whose replicas have no state behind that. "
             "Promote a new version instead."
         )
-    return _find_loss(before, newest, name, directory)
+    return _find_loss(history, before, newest)
 
 
-def find_promotion_harm(
-    read_log: Callable[[int], Iterable[tuple[Position, bytes]]],
-    *,
-    runner: int,
-    name: str,
-    service: int,
-    registered_at: int,
-    directory: Path,
-) -> str | None:
-    """Return why the replicas of a version must not be promoted; None if the log shows no reason.
+def find_promotion_harm(history: History, runner: int) -> str | None:
+    """Return why the replicas of version `runner` must not be promoted; None if there is no reason.
 
     They have no part in the state of the epochs that higher versions have run since their last one.
-
-    Args:
-        runner: Version of the replicas. The other arguments are those of `find_rollback_harm`.
     """
-    epochs, _ = _read_history(read_log, service, registered_at)
-    for before, epoch in reversed(list(pairwise(epochs))):
+    for before, epoch in reversed(list(pairwise(history.epochs))):
         if epoch.version.runner <= runner:
             break
-        if (loss := _find_loss(before, epoch, name, directory)) is not None:
+        if (loss := _find_loss(history, before, epoch)) is not None:
             return loss
     return None
 
 
-def _find_loss(before: _Epoch, newest: _Epoch, name: str, directory: Path) -> str | None:
+def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
     """Return why a return to the previous epoch would lose state; None if its replicas still have the right state."""
-    who = f"Version {newest.version.runner}" if newest.version.runner else "The active version"
-    if newest.has_run and (newest.is_continued or _is_local_canary(name, directory, newest.number)):
+    if not newest.has_run:
+        return None
+    runner = newest.version.runner
+    who = f"Version {runner}" if runner else "The active version"
+    reports = Reports(history.name, []) if newest.is_continued else history.read_reports()
+    if newest.is_continued or any(
+        one.report.epoch == newest.number and one.report.continues for one in reports.found
+    ):
         return (
             f"{who} continues the state of the previous version, whose own replicas lack the changes since "
             f"then. Return to the previous code, and keep the state, with `sequencer service canary rollback "
-            f"{name}`. If it has halted, skip the message, or promote a corrected version."
+            f"{history.name}`. If it has halted, skip the message, or promote a corrected version."
         )
-    if newest.has_run and before.is_taken_over:
+    if before.is_taken_over:
         return (
             f"{who} has taken over from the previous version, whose own state may contradict the outputs "
             "since then. Promote a corrected version instead."
         )
+    if errors := reports.errors(runner or None):
+        return f"{who} may continue the state of the previous version, and its replicas cannot be asked. {errors[0]}"
     return None
-
-
-def _is_local_canary(name: str, directory: Path, epoch: int) -> bool:
-    """Return whether a local replica continues a state in this epoch; `service promote` does not record that."""
-    reports = (read_report(path) for path in (directory / "services").glob(f"*/{REPORT}"))
-    return any(
-        one is not None and (one.service, one.epoch) == (name, epoch) and one.continues for one in reports
-    )
-
-
-def _read_history(
-    read_log: Callable[[int], Iterable[tuple[Position, bytes]]], service: int, registered_at: int
-) -> tuple[list[_Epoch], bool]:
-    """Return the epochs in the log, and whether it was trimmed behind the registration."""
-    try:
-        return _read_epochs(read_log(registered_at), service), False
-    except SubscriptionEndedError as error:
-        if error.reason != "trimmed":
-            raise
-        return _read_epochs(read_log(error.position), service), True
 
 
 def _read_epochs(parts: Iterable[tuple[Position, bytes]], service: int) -> list[_Epoch]:
@@ -164,5 +165,5 @@ def _note(epochs: list[_Epoch], item: Input) -> None:
         epoch = next((one for one in reversed(epochs) if one.number == number), epochs[0])
         if kind != FrameKind.DIVERGENCE_REPORT:
             epoch.has_run = True
-        elif read_divergence_report(item).replica == NOBODY:
+        elif read_divergence(item[PAYLOAD])[0] == NOBODY:
             epoch.is_taken_over = True

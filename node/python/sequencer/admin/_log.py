@@ -1,0 +1,213 @@
+"""Appends an administrator's frames to the log, and reads the log back.
+
+Each call opens a client of its own with the role `operator`, and measures its timeout by the environment's clock.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from sequencer import _native
+from sequencer.client.refusals import ConnectionErrors, refusal_error
+from sequencer.errors import SubscriptionEndedError, UnavailableError
+from sequencer.types import FrameKind, Position, Term
+
+if TYPE_CHECKING:
+    from sequencer._native import _Event as NativeEvent
+    from sequencer.admin._admin import Admin
+
+WAIT_S = 10.0
+"""Longest wait for the leader's reply, and for a frame that the cluster has reported as committed."""
+
+
+class Appended(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The leader's reply to a frame that an administrator has proposed.
+
+    Attributes:
+        outcome: `admitted`, or `already_admitted` if the log had the change, so that no frame was appended.
+        position: Position of the new frame; None if none was appended.
+        timestamp_ns: Timestamp of the new frame; None if none was appended.
+        last: With `already_admitted`, the newest value that the log has for this kind of change; otherwise None.
+    """
+
+    outcome: str
+    position: Position | None = None
+    timestamp_ns: int | None = None
+    last: int | None = None
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the fields that the leader has sent."""
+        fields: dict[str, Any] = msgspec.to_builtins(self)
+        return fields
+
+
+class LogAccess:
+    """Access to the log of a cluster with the role `operator`; `Admin.log` returns it.
+
+    It checks nothing beyond the leader's own rules. Use `Admin.service` to change services.
+
+    Each method raises `RejectedError` if all nodes refuse the connection.
+    """
+
+    def __init__(self, admin: "Admin") -> None:
+        self._admin = admin
+
+    def send(
+        self,
+        kind: FrameKind,
+        body: bytes,
+        *,
+        source_id: int = 0,
+        cause: int = 0,
+        epoch: int = 0,
+        sequence: int = 0,
+        timeout_s: float = WAIT_S,
+    ) -> Appended:
+        """Propose a frame, and wait until it is committed. docs/reference/wire.md describes the fields.
+
+        Raises:
+            RejectedError: The cluster refuses the frame.
+            RetryableError: The cluster refuses the frame for now.
+            UnavailableError: No reply arrived in time; the frame may or may not be in the log.
+        """
+        link = _Link(self._admin, timeout_s)
+        tag = link.client.command(
+            kind, body, source_id=source_id, cause=cause, epoch=epoch, sequence=sequence
+        )
+        for event in link.events():
+            match event:
+                case ("answer", found, answer) if found == tag:
+                    return _read_reply(answer)
+                case ("answer_lost", found) if found == tag:
+                    raise UnavailableError(
+                        "The connection to the leader was lost before it replied. The command may or may not be in "
+                        "the log.",
+                        retry_after_s=1.0,
+                    )
+                case _:
+                    pass
+        raise UnavailableError(
+            f"No leader answered within {timeout_s:g} s: {link.errors.describe()}.", retry_after_s=1.0
+        )
+
+    def find(
+        self,
+        position: int,
+        is_wanted: Callable[[_native.Frame], bool],
+        *,
+        what: str = "The frame",
+        timeout_s: float = WAIT_S,
+    ) -> _native.Frame:
+        """Read the log from a position on, and return the first frame that `is_wanted` accepts.
+
+        Args:
+            what: Name of the frame in errors, as the subject of a sentence.
+
+        Raises:
+            UnavailableError: The frame did not arrive in time.
+            SubscriptionEndedError: The log does not contain that position.
+        """
+        link, read_to = _Link(self._admin, timeout_s), position
+        for at, term, _, frames in link.parts(position, at="any"):
+            read_to = at + len(frames)
+            for frame in _native.decode_frames(frames, at=at, previous_term=term):
+                if is_wanted(frame):
+                    return frame
+        why = f": {link.errors.describe()}" if read_to == position else ""
+        raise UnavailableError(
+            f"{what} did not appear in the log within {timeout_s:g} s; the log was read from {position} to "
+            f"{read_to}{why}.",
+            retry_after_s=1.0,
+        )
+
+    def read_to_end(self, position: int, *, timeout_s: float = WAIT_S) -> Iterator[tuple[Position, bytes]]:
+        """Yield the leader's log from a position to the commit position, in parts of whole frames with their positions.
+
+        Raises:
+            UnavailableError: No part arrived for `timeout_s`.
+            SubscriptionEndedError: The log does not contain that position.
+        """
+        link = _Link(self._admin, timeout_s)
+        for at, _, commit, frames in link.parts(position, at="leader"):
+            yield at, frames
+            if at + len(frames) >= commit:
+                return
+            link.set_timeout(timeout_s)
+        raise UnavailableError(
+            f"The log cannot be read to its end: {link.errors.describe()}.", retry_after_s=1.0
+        )
+
+    def probe(self, service: int, *, timeout_s: float) -> str | None:
+        """Wait until a replica of a service's active version has applied the whole log.
+
+        This sends a query without a schema. Only such a replica gets far enough to reply that it does not know the
+        schema.
+
+        Returns:
+            None if a replica has replied in time; otherwise the reason.
+        """
+        # The query has a timeout of its own, whose event says more than ours.
+        link = _Link(self._admin, timeout_s + WAIT_S)
+        link.client.query_service(service, b"", timeout_s=timeout_s, latest=True)
+        for event in link.events():
+            match event:
+                case ("query_answered", *_) | ("query_refused", _, ("unknown_query", *_)):
+                    return None
+                case ("query_refused" | "query_timed_out", _, why):
+                    return "no replica has replied" if why is None else why[1]
+                case _:
+                    pass
+        return "no replica has replied"
+
+
+class _Link:
+    """A client of the log, with a deadline and the errors of its connections."""
+
+    def __init__(self, admin: "Admin", timeout_s: float) -> None:
+        self.client = admin.log_client(role="operator")
+        self.errors = ConnectionErrors(admin.resolved().addresses)
+        self._clock = admin.environment.clock
+        self.set_timeout(timeout_s)
+
+    def set_timeout(self, timeout_s: float) -> None:
+        """Move the deadline to this long after now."""
+        self._deadline_s = self._clock.monotonic() + timeout_s
+
+    def events(self) -> Iterator["NativeEvent"]:
+        """Yield the client's events until the deadline, except for those about connections."""
+        while (left_s := self._deadline_s - self._clock.monotonic()) > 0:
+            for event in self.client.poll(left_s):
+                match event:
+                    case ("connected", _, _, address):
+                        self.errors.connected(address)
+                    case ("disconnected", _, address, reason, message):
+                        self.errors.note(address, reason, message)
+                        if (lasting := self.errors.lasting()) is not None:
+                            raise lasting
+                    case _:
+                        yield event
+
+    def parts(self, position: int, *, at: str) -> Iterator[tuple[Position, Term, Position, bytes]]:
+        """Subscribe, and yield position, previous term, commit position and frames of each part until the deadline."""
+        self.client.subscribe(Position(position), at=at)
+        for event in self.events():
+            match event:
+                case ("frames", start, term, commit, frames):
+                    yield start, term, commit, frames
+                case ("subscription_ended", reason, first):
+                    raise SubscriptionEndedError(
+                        f"The log cannot be read from {position} ({reason}). Read it from {first} instead.",
+                        reason=reason,
+                        position=first,
+                    )
+                case _:
+                    pass
+
+
+def _read_reply(answer: bytes) -> Appended:
+    reply = msgspec.json.decode(answer, type=dict[str, Any])
+    if "refusal" in reply:
+        facts = msgspec.json.encode(reply.get("facts", {}))
+        raise refusal_error((reply["refusal"], reply["message"], reply["is_retryable"], facts))
+    return msgspec.convert(reply, Appended)

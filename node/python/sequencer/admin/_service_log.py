@@ -1,0 +1,110 @@
+"""The log and the leader's status, narrowed to one service. The operations on services are built from these steps."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from sequencer._native import Frame
+from sequencer.admin._log import WAIT_S, Appended
+from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, RejectedError, UnavailableError
+from sequencer.node.status import NodeStatus, ServiceStatus
+from sequencer.types import FrameKind, with_service_name
+
+if TYPE_CHECKING:
+    from sequencer.admin._admin import Admin
+
+
+@dataclass(frozen=True)
+class ServiceLog:
+    """Sends and finds the frames of one service."""
+
+    admin: "Admin"
+    name: str
+    id: int
+
+    def send(
+        self,
+        kind: FrameKind,
+        body: bytes = b"",
+        *,
+        cause: int = 0,
+        epoch: int = 0,
+        sequence: int = 0,
+        hints: Mapping[str, str] | None = None,
+    ) -> Appended:
+        """Append a frame of the service to the log.
+
+        Args:
+            hints: Messages by kind of refusal, which replace those of the cluster.
+
+        Raises:
+            RefusedError: The cluster refuses the frame.
+            RetryableError: The cluster refuses it for now, or no node answers.
+        """
+        try:
+            return self.admin.log.send(
+                kind, body, source_id=self.id, cause=cause, epoch=epoch, sequence=sequence
+            )
+        except NotAuthorizedError:
+            raise
+        except RejectedError as error:
+            refusal = {
+                "kind": error.kind,
+                "message": str(error),
+                "is_retryable": False,
+                "facts": dict(error.facts),
+            }
+            raise RefusedError((hints or {}).get(error.kind) or self._explain(error), body=refusal) from error
+
+    def read_back(self, appended: Appended, what: str) -> Frame:
+        """Return the frame that `send` has appended; the leader fills in some of its fields.
+
+        Args:
+            what: Name of the frame in errors, as the subject of a sentence.
+        """
+        position = appended.position
+        if position is None:
+            raise FailedError(f"{what} was not appended: the leader has replied `{appended.outcome}`.")
+        return self.find(position, lambda frame: frame.at == position, what)
+
+    def find(
+        self,
+        position: int,
+        is_wanted: Callable[[Frame], bool],
+        what: str,
+        *,
+        wait_s: float = WAIT_S,
+        advice: str = "",
+    ) -> Frame:
+        """Read the log from a position on, and return the first frame of the service that `is_wanted` accepts.
+
+        Raises:
+            UnavailableError: The frame did not arrive in time. The message ends with `advice`.
+        """
+        try:
+            return self.admin.log.find(
+                position,
+                lambda frame: frame.source_id == self.id and is_wanted(frame),
+                what=what,
+                timeout_s=wait_s,
+            )
+        except UnavailableError as error:
+            raise UnavailableError(f"{error} {advice}".strip(), retry_after_s=error.retry_after_s) from error
+
+    def status_in(self, leader: NodeStatus) -> ServiceStatus | None:
+        """Return the service's part of the leader's status; None if it is not registered."""
+        return next((one for one in leader.services if one.id == self.id), None)
+
+    def unknown(self) -> str:
+        """Return the message for a service that the cluster does not know."""
+        return (
+            f"Service {self.name} (id {self.id}) is not registered. Check the name. The first replica that starts "
+            "registers the service."
+        )
+
+    def _explain(self, error: RejectedError) -> str:
+        if error.kind == "unknown_service":
+            return self.unknown()
+        if error.kind == "reserved_kind":
+            return "These credentials cannot change services. Use credentials with the role `operator`."
+        return with_service_name(str(error), self.id, self.name)

@@ -1,0 +1,292 @@
+"""`sequencer service run`: runs one replica of a service."""
+
+import logging
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from sequencer.cli.log_level import LogLevelOption
+from sequencer.cli.option_groups import StdinOption
+from sequencer.cli.service.options import PreviousOption, ServiceOptions, name_of, policy_of
+from sequencer.errors import ConfigError
+from sequencer.node.config import Idle
+from sequencer.node.logs import LogLevel, start_logging
+from sequencer.types import service_id
+
+_LOG = logging.getLogger(__name__)
+_MIB = 1 << 20
+
+
+def _option(panel: str, flag: str, text: str, **settings: Any) -> Any:  # noqa: ANN401  # as `typer.Option`
+    return typer.Option(flag, help=text, rich_help_panel=panel, **settings)
+
+
+@dataclass(frozen=True)
+class _Replica:
+    replica: Annotated[
+        int, _option("Replica", "--replica", "Number of this replica, unique across all versions.", min=0)
+    ] = 0
+    replicas: Annotated[
+        int,
+        _option(
+            "Replica",
+            "--replicas",
+            "Number of replicas of this version; 0 if unknown. It determines which ones halt after a divergence, and "
+            "how many reports a canary needs.",
+            min=0,
+        ),
+    ] = 0
+    metrics: Annotated[
+        str | None,
+        _option(
+            "Replica",
+            "--metrics",
+            "Address for metrics, probes, and the report of a canary, which commands on other hosts read there.",
+            metavar="HOST:PORT",
+        ),
+    ] = None
+    read_at: Annotated[
+        str,
+        _option(
+            "Replica",
+            "--read-at",
+            "Node to read the log from; `near` prefers the node on this or the named host, else the nearest.",
+            metavar="near|any|leader|near:HOST|ADDRESS",
+        ),
+    ] = "near"
+    idle: Annotated[
+        Idle, _option("Replica", "--idle", "How the replica waits for work: sleep, yield the CPU, or spin.")
+    ] = Idle.WAIT
+    role: Annotated[
+        str,
+        _option(
+            "Connection", "--role", "Role of the credentials; `client` cannot register services and schemas."
+        ),
+    ] = "operator"
+
+
+@dataclass(frozen=True)
+class _Versions:
+    version: Annotated[int, _option("Versions", "--version", "Version of the code.", min=1)] = 1
+    previous: PreviousOption = None
+    recompute: Annotated[
+        bool,
+        _option(
+            "Versions",
+            "--recompute",
+            "Compute the state from the start of the log with the new rules, instead of continuing it, and count the "
+            "past messages that would have got other answers.",
+        ),
+    ] = False
+    expected: Annotated[
+        list[str] | None,
+        _option(
+            "Versions",
+            "--expect",
+            "Intended difference between the outputs of the two versions; may be repeated.",
+            metavar="MESSAGE[.FIELD]=REASON",
+        ),
+    ] = None
+    gates: Annotated[
+        list[str] | None,
+        _option(
+            "Versions",
+            "--gate",
+            "Other system that must allow the promotion: an HTTP server, or Prometheus with an expression that must "
+            "return nothing; may be repeated.",
+            metavar="NAME=URL [EXPRESSION]",
+        ),
+    ] = None
+    check_code: Annotated[
+        bool,
+        _option(
+            "Versions",
+            "--check-code",
+            "After a change of the code, compute a part of the log again, and send nothing if it differs.",
+            envvar="SEQUENCER_CHECK_CODE",
+        ),
+    ] = False
+
+
+@dataclass(frozen=True)
+class _Messages:
+    from_clients: Annotated[
+        bool,
+        _option(
+            "Messages",
+            "--from-clients",
+            "Register every handled message that has no owner yet as a client message. Not for messages that another "
+            "service is going to emit.",
+        ),
+    ] = False
+    client_schemas: Annotated[
+        list[int] | None,
+        _option("Messages", "--client-schema", "Schema id of a client message to register; may be repeated."),
+    ] = None
+    client_class: Annotated[
+        int, _option("Messages", "--client-class", "Session class that owns these schemas.", min=0, max=65535)
+    ] = 0
+    bad_input: Annotated[
+        str,
+        _option(
+            "Messages",
+            "--bad-input",
+            "Skip messages that cannot be decoded, or halt at them.",
+            metavar="skip|stop",
+        ),
+    ] = "skip"
+    agree: Annotated[
+        int,
+        _option(
+            "Messages",
+            "--agree",
+            "Number of equal outputs from different replicas before one enters the log. Takes effect at the "
+            "registration.",
+            min=1,
+            max=9,
+        ),
+    ] = 1
+    tick: Annotated[
+        float,
+        _option(
+            "Messages",
+            "--tick",
+            "Longest delay of timers while the log is idle. Takes effect at the registration.",
+            metavar="SECONDS",
+            min=0.0,
+        ),
+    ] = 0.1
+
+
+@dataclass(frozen=True)
+class _Snapshots:
+    state: Annotated[
+        Path | None,
+        _option(
+            "Snapshots",
+            "--state",
+            "Directory for snapshots of this replica.",
+            show_default="below --dir or .sequencer",
+        ),
+    ] = None
+    snapshot_mib: Annotated[
+        float, _option("Snapshots", "--snapshot-mib", "MiB of log between snapshots.", min=0.01)
+    ] = 64.0
+    store_mib: Annotated[
+        float,
+        _option(
+            "Snapshots",
+            "--store-mib",
+            "MiB of log between two snapshots in the object stores; 0 stores them only on request.",
+            envvar="SEQUENCER_STORE_MIB",
+            min=0,
+        ),
+    ] = 1024.0
+    progress_mib: Annotated[
+        float, _option("Snapshots", "--progress-mib", "MiB of log between progress reports.", min=0.01)
+    ] = 16.0
+    hold_mib: Annotated[
+        float,
+        _option(
+            "Snapshots",
+            "--hold-mib",
+            "Above 0, the cluster keeps the log from the registration on, until `sequencer service delete`; with "
+            "--store, only until it is stored. 0 allows trims of log that this service may need.",
+            min=0,
+        ),
+    ] = 1024.0
+
+
+def run(
+    *,
+    machines: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="MODULE:CLASS...",
+            help="State machine classes, in the order in which they process each input; or one class in Rust.",
+        ),
+    ],
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--name",
+            help="Service name, which determines its id. Default: name of the first class in lower case.",
+        ),
+    ] = None,
+    this: _Replica,
+    versions: _Versions,
+    messages: _Messages,
+    snapshots: _Snapshots,
+    options: ServiceOptions,
+    log_level: LogLevelOption = LogLevel.INFO,
+    stop_with_stdin: StdinOption = False,
+) -> None:
+    """Run one replica until SIGTERM or SIGINT. It then saves a snapshot and exits.
+
+    The first replica registers the service with the cluster. A restarted replica continues from its newest snapshot.
+
+    Example: sequencer service run ledger:Ledger --from-clients --replica 1 --replicas 2
+    """
+    for machine in machines:
+        if ":" not in machine:
+            raise ConfigError(
+                f"{machine!r} is neither a command of `sequencer service` nor a state machine. Write module:Class.",
+                path="machines",
+            )
+    connection = options.admin().resolved()
+    # Import the SDK only here: it loads slowly, and other commands do not need it.
+    from sequencer.canary import read_expectation, read_outside_gate
+    from sequencer.service import ServiceSettings
+    from sequencer.service.machine_loader import client_schemas_of, default_name
+    from sequencer.service.program import ReplicaCode, run_until_signal
+
+    code = ReplicaCode.load(machines, previous=versions.previous or (), recomputes=versions.recompute)
+    expectations = [read_expectation(text) for text in versions.expected or ()]
+    outside = [read_outside_gate(text) for text in versions.gates or ()]
+    is_named = name is not None or options.service_id is not None
+    name = name_of(name, options.service_id) if is_named else default_name(code.machines)
+    default_state = options.local_directory() / "services" / f"{name}-{versions.version}-{this.replica}"
+    handled = client_schemas_of(code.machines) if messages.from_clients else ()
+    settings = ServiceSettings(
+        cluster=connection.cluster,
+        addresses=tuple(connection.addresses),
+        identity=connection.identity,
+        secret=connection.secret,
+        tls=connection.tls,
+        stores=tuple(connection.stores),
+        name=name,
+        service=options.service_id or service_id(name),
+        replica=this.replica,
+        replicas=this.replicas,
+        read_at=this.read_at,
+        idle=this.idle.value,
+        role=this.role,
+        version=versions.version,
+        check_code=versions.check_code,
+        client_schemas=(*(messages.client_schemas or ()), *handled),
+        client_class=messages.client_class,
+        bad_input=policy_of(messages.bad_input),
+        agree=messages.agree,
+        tick_s=messages.tick,
+        state=snapshots.state or default_state,
+        snapshot_bytes=round(snapshots.snapshot_mib * _MIB),
+        store_bytes=round(snapshots.store_mib * _MIB),
+        progress_bytes=round(snapshots.progress_mib * _MIB),
+        hold_bytes=round(snapshots.hold_mib * _MIB),
+    )
+    settings.check()
+    start_logging(
+        {"service": name, "version": settings.version, "replica": settings.replica}, level=log_level
+    )
+    if not is_named:
+        _LOG.info("the service is named after its first state machine; change the name with --name")
+    run_until_signal(
+        settings,
+        code,
+        expectations=expectations,
+        outside=outside,
+        metrics=this.metrics,
+        stop_with_stdin=stop_with_stdin,
+    )

@@ -1,0 +1,99 @@
+"""A replica as a program of its own: loads the code that it is told by name, and runs until a signal arrives."""
+
+import signal
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from sequencer._stop_requests import Stopping
+from sequencer.canary import Expectation, OutsideGate
+from sequencer.errors import ConfigError
+from sequencer.hosting.garbage_collection import collect_rarely
+from sequencer.service._host import Host
+from sequencer.service._run import run_service
+from sequencer.service._settings import ServiceSettings
+from sequencer.service.machine_loader import Machines, Previous, load_machines, native_of
+from sequencer.service.previous_code import load_previous
+
+
+@dataclass(frozen=True)
+class ReplicaCode:
+    """The state machines of a replica, and how a new version of them gets its state.
+
+    Attributes:
+        machines: State machines of the replica's version, in the order in which they handle each input.
+        previous: State machines of the previous versions whose state this one continues, by version.
+        recomputes: Whether this version computes its state from the start of the log, and reports other answers.
+
+    Raises:
+        ConfigError: The version both continues and recomputes the state, or is in Rust and does either.
+    """
+
+    machines: Machines
+    previous: Previous
+    recomputes: bool = False
+
+    def __post_init__(self) -> None:
+        is_native = native_of(self.machines) is not None
+        if self.previous and is_native:
+            raise ConfigError(
+                "A state machine in Rust cannot continue the state of another version. Start it without --previous, "
+                "and promote it with `sequencer service force-promote`.",
+                path="previous",
+            )
+        if self.recomputes and (self.previous or is_native):
+            raise ConfigError(
+                "--recompute is for state machines in Python, and without --previous: a new version either continues "
+                "the state, or computes it again.",
+                path="recompute",
+            )
+
+    @classmethod
+    def load(cls, names: Sequence[str], *, previous: Sequence[str] = (), recomputes: bool = False) -> Self:
+        """Import the code.
+
+        Args:
+            names: State machines, each as `module:Class`.
+            previous: Previous versions, each as `VERSION=DIRECTORY` or `VERSION=module:Class`.
+
+        Raises:
+            ConfigError: A name is invalid, or its code cannot be imported.
+        """
+        return cls(load_machines(names), load_previous(previous, names), recomputes)
+
+
+def run_until_signal(
+    settings: ServiceSettings,
+    code: ReplicaCode,
+    *,
+    expectations: Sequence[Expectation] = (),
+    outside: Sequence[OutsideGate] = (),
+    metrics: str | None = None,
+    stop_with_stdin: bool = False,
+) -> None:
+    """Run one replica in the main thread until SIGTERM or SIGINT. `run_service` describes other arguments and errors.
+
+    Args:
+        metrics: Address for metrics, probes and the canary's report, as host:port; None for none.
+        stop_with_stdin: Whether the end of standard input stops the replica too.
+    """
+    # The import takes long, and programs that embed a replica do not need it.
+    from sequencer.service.metrics import serve_metrics
+
+    def on_start(host: Host) -> None:
+        # The snapshot is already restored.
+        collect_rarely()
+        if metrics is not None:
+            serve_metrics(host, metrics)
+
+    with Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
+        run_service(
+            settings,
+            code.machines,
+            is_stopping=stopping.is_set,
+            previous=code.previous,
+            expectations=expectations,
+            outside=outside,
+            recomputes=code.recomputes,
+            on_start=on_start,
+        )
