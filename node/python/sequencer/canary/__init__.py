@@ -4,8 +4,8 @@ A replica of the new version runs a copy of the active version's code, whose sta
 Beside it, a trial runs the new code from a copy of that state, and compares its outputs with those in the log. So each
 difference shows what the new version would have answered at that moment. `docs/guides/canary.md` tells the story.
 
-This package is pure, except for the clock that its caller passes. `sequencer.service` feeds it, and the operator and
-`sequencer service canary` read its reports.
+The trial is pure, except for the clock that its caller passes. `sequencer.service` feeds it, and the operator and
+`sequencer.admin` read its reports.
 """
 
 from sequencer.canary._expectations import Expectation, read_expectation
