@@ -144,6 +144,9 @@ def test_the_replicas_decide_a_rewind_if_the_promotion_of_their_canary_was_force
     assert "cannot be asked. It is silent." in harm("2 output", unread=[Unread(2, "It is silent.")])
     assert "cannot be asked. No leader." in harm("2 output", leader_error=FailedError("No leader."))
     assert harm("2 output", unread=[Unread(1, "It is silent.")]) is None
+    connected = [ConnectedReplica(replica=4, is_active=True, version=2)]
+    assert "address of replica 4 is unknown" in harm("2 output", connected=connected)
+    assert harm("2 output", connected=connected, directories=["till-2-4"]) is None
     assert harm("2", unread=[Unread(2, "It is silent.")]) is None
 
 

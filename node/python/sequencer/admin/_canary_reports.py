@@ -113,6 +113,21 @@ class Reports:
         pages = [one.why for one in self.unread if version is None or one.version in (None, version)]
         return pages if self.leader_error is None else [str(self.leader_error), *pages]
 
+    def unasked(self, version: int) -> list[int]:
+        """Return the connected replicas of a version that have neither a known page nor a known state directory.
+
+        Unlike in `missing`, a replica may be known and have no report, because it is no canary.
+        """
+        reported = {one.report.replica for one in self.found if one.report.version == version}
+        return sorted(
+            one.replica
+            for one in (() if self.is_listed else self.connected or ())
+            if _runner(one) == version
+            and not one.metrics_port
+            and one.replica not in reported
+            and f"{self.name}-{version}-{one.replica}" not in self.directories
+        )
+
     def missing(self, version: int, *, is_active: bool, allow_unseen: bool) -> list[str]:
         """Return a sentence without a full stop for each sign that a replica of a version has no current report.
 

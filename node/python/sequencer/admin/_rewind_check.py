@@ -133,7 +133,11 @@ def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
             f"{who} has taken over from the previous version, whose own state may contradict the outputs "
             "since then. Promote a corrected version instead."
         )
-    if errors := reports.errors(runner or None):
+    errors = reports.errors(runner or None) + [
+        f"The address of replica {number} is unknown: restart it with --metrics, or name all with --replica-address."
+        for number in reports.unasked(runner)
+    ]
+    if errors:
         return f"{who} may continue the state of the previous version, and its replicas cannot be asked. {errors[0]}"
     return None
 

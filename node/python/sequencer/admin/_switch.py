@@ -68,7 +68,7 @@ class Switch:
     is_answering: bool = False
 
 
-_Change = TypeVar("_Change", Switch, TakeOver)
+_Change = TypeVar("_Change", bound=Switch | TakeOver)
 
 
 def ignore(_: object) -> None:
