@@ -16,8 +16,8 @@ from typing import Any, Final
 
 import msgspec
 
+from sequencer._nearest_node import resolve_near
 from sequencer.client import Batch, Client
-from sequencer.client.nearest_node import resolve_near
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage

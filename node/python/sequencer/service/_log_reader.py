@@ -7,8 +7,8 @@ Invariant: the replica gets every frame from the registration on, once and in or
 """
 
 from sequencer import _native
+from sequencer._nearest_node import resolve_near
 from sequencer.backup import ArchivedLog, LogPiece
-from sequencer.client.nearest_node import resolve_near
 from sequencer.errors import CorruptionError, SubscriptionEndedError
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._missing_log import lost_beginning_error
