@@ -6,12 +6,16 @@ code step by step, with a clock that it controls.
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import Executor
 from dataclasses import dataclass, field
 
 from sequencer import _native
+from sequencer._threads import DaemonThreads
 
 __all__ = ["SYSTEM", "Clock", "Environment", "Response", "Transport"]
+
+# The guard of state machines replaces `time.monotonic` by a slower function, and a replica calls it in each turn.
+_monotonic = time.monotonic
 
 
 class Clock:
@@ -19,7 +23,7 @@ class Clock:
 
     def monotonic(self) -> float:
         """Return the seconds since an arbitrary start; they never decrease."""
-        return time.monotonic()
+        return _monotonic()
 
     def time(self) -> float:
         """Return the seconds since 1970, by the wall clock."""
@@ -106,9 +110,16 @@ class Transport:
             is_outside=is_outside,
         )
 
+    def nearest(self, read_at: str, addresses: Sequence[str]) -> str:
+        """Return the node to read the log from, as `subscribe` takes it. This may take some seconds.
 
-def _threads(name: str, count: int) -> Executor:
-    return ThreadPoolExecutor(count, thread_name_prefix=name)
+        Args:
+            read_at: The user's choice. `near`, and `near:HOST` for a host without a node, are replaced by the node
+                with the shortest round trip; every other choice is returned as it is.
+        """
+        from sequencer._nearest_node import resolve_near
+
+        return resolve_near(read_at, addresses)
 
 
 @dataclass(frozen=True)
@@ -117,11 +128,16 @@ class Environment:
 
     Attributes:
         executor: Returns an executor for background work, given its name and the most tasks that may run at once.
+            Tasks are finite: retries and pauses are decided outside of them, by the clock. Callers wait for a task only
+            with `result` of its future, or with `shutdown`. The default one does not delay the end of the process.
+        forks: Whether a replica may fork, to encode a large state in a copy of its process. Otherwise it encodes the
+            state itself, and answers nobody meanwhile.
     """
 
     clock: Clock = field(default_factory=Clock)
     transport: Transport = field(default_factory=Transport)
-    executor: Callable[[str, int], Executor] = _threads
+    executor: Callable[[str, int], Executor] = DaemonThreads
+    forks: bool = True
 
 
 SYSTEM = Environment()
