@@ -14,7 +14,7 @@ from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
 from sequencer.service._native_kernel import NativeMachine
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.machine_loader import Previous
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.types import FrameKind

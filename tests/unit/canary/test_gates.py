@@ -6,16 +6,16 @@ allows a promotion, what the servers are told, and that everything else prevents
 
 import http.server
 import json
-import queue
 import threading
 import urllib.parse
 from collections.abc import Iterator
 
 import pytest
 from sequencer.canary import OutsideGate, ask_outside, read_outside_gate
+from sequencer.environment import Response, Transport
 from sequencer.errors import ConfigError
 from sequencer.service._outside_gates import OutsideGates
-from support.processes.dev_cluster import wait_for
+from support.environment import ManualClock, immediate
 
 CANARY = {"service": "accounts", "version": 2}
 UP = {"metric": {"__name__": "up", "job": "self"}, "value": [1798004530.690, "1"]}
@@ -107,33 +107,30 @@ def test_other_forms_are_refused(text: str) -> None:
         read_outside_gate(text)
 
 
-def test_everything_is_closed_until_it_was_asked_and_nobody_is_asked_without_a_canary() -> None:
-    asked, answers = threading.Event(), {"one": "", "two": "closed"}
-    canary: dict[str, object] | None = None
+class Servers(Transport):
+    """Answers with the status that the test has set for a URL, or raises an error that nobody expects."""
 
-    def ask(gate: OutsideGate, about: dict[str, object]) -> str:
-        assert about == CANARY
-        if gate.name == "two":
-            asked.set()
-        return answers[gate.name]
+    def __init__(self, **statuses):
+        self.statuses, self.asked = statuses, 0
 
-    looked = threading.Event()
+    def request(self, method, url, *, body, **_):
+        assert json.loads(body) == CANARY
+        self.asked += 1
+        return Response(self.statuses[url], b"closed")
 
-    def describe() -> dict[str, object] | None:
-        looked.set()
-        return canary
 
+def test_everything_is_closed_until_it_was_asked_and_rounds_have_a_pause() -> None:
+    clock, servers = ManualClock(), Servers(one=200, two=403)
     gates = OutsideGates(
-        [OutsideGate(name=name, url="http://127.0.0.1") for name in answers], describe, ask=ask, pause_s=0.001
+        [OutsideGate(name=name, url=name) for name in ("one", "two")], immediate(clock, servers)
     )
-    assert looked.wait(10)
     assert set(gates.closed) == {"one", "two"}
-    assert not asked.is_set()
-    canary = CANARY
-    assert asked.wait(10)
-    gates.close()
-    gates._thread.join(10)
-    assert gates.closed == {"two": "closed"}
+    for _ in range(5):
+        gates.turn(CANARY)
+        clock.sleep(1)
+    assert (gates.closed, servers.asked) == ({"two": "closed (status 403)"}, 2)
+    gates.turn(CANARY)
+    assert servers.asked == 4
 
 
 @pytest.mark.parametrize("path", RAW)
@@ -143,23 +140,19 @@ def test_a_redirect_or_a_broken_answer_closes_the_gate(url: str, path: str) -> N
 
 
 def test_an_open_gate_closes_after_an_exception_and_when_its_answer_is_old() -> None:
-    answers: queue.Queue[str | None] = queue.Queue()
-    now_s = 0.0
-
-    def ask(gate: OutsideGate, _: dict[str, object]) -> str:
-        if gate.url == "open":
-            return ""
-        if (answer := answers.get()) is None:
-            raise LookupError
-        return answer
-
+    clock, servers = ManualClock(), Servers()
     # The second gate has the same name, and must not hide the first.
-    both = [OutsideGate(name="a", url=url) for url in ("asked", "open")]
-    gates = OutsideGates(both, lambda: CANARY, ask=ask, pause_s=0.001, clock=lambda: now_s)
-    for answer, closed in (("", {}), (None, {"a": "it could not be asked: LookupError()"}), ("", {})):
-        answers.put(answer)
-        wait_for(lambda closed=closed: gates.closed == closed or None, f"the verdict {closed}")
-    now_s = 31.0
+    gates = OutsideGates(
+        [OutsideGate(name="a", url=url) for url in ("one", "two")], immediate(clock, servers)
+    )
+    both = {"one": 200, "two": 200}
+    for servers.statuses, closed in (
+        (both, {}),
+        ({"two": 200}, {"a": "it could not be asked: KeyError('one')"}),
+        (both, {}),
+    ):
+        clock.sleep(5)
+        gates.turn(CANARY)
+        assert gates.closed == closed
+    clock.sleep(31)
     assert gates.closed == {"a": "its last answer is more than 30 s old"}
-    gates.close()
-    answers.put("")

@@ -60,14 +60,14 @@ class Stage(Bank):
             if has_marker:
                 self.log.add(FrameKind.SNAPSHOT_MARKER, wanted_body(), source=SERVICE)
                 self.turn(active, 2)
-                active.keeper.finish()
+                active.snapshots.finish()
             epoch, applied, k, digest = active.kernel.measure()
         body = progress_body(digest)
         self.log.add(FrameKind.PROGRESS, body, source=SERVICE, epoch=epoch, sequence=k, cause=applied)
         if beside is not None:
             self.leader.leap(beside.kernel.position)
             self.turn(beside, 100)
-            while has_marker and beside.keeper.marked is None:
+            while has_marker and beside.snapshots.marked is None:
                 beside.turn()
             self.turn(beside, 100)
 
@@ -166,7 +166,9 @@ def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
         assert "not tried" in rollback()["unmet"][0]
         while host.canary.report.way_back is None:
             host.turn()
-        assert rollback() == {"to": 1, "epoch": 2, "unmet": [], "lost": []}
+        found = rollback()
+        assert found.pop("asked_at") > host.canary.report.way_back.copied_at
+        assert found == {"to": 1, "epoch": 2, "unmet": [], "lost": []}
         host.canary.reported_at -= 60
         assert rollback()["unmet"] == ["its report is more than 5 s old"]
         assert "its report is more than 5 s old" in json.loads(canary_page(host.canary, ""))["unmet"]

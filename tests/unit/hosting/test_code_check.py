@@ -11,6 +11,7 @@ import pytest
 from sequencer._bodies import progress_body, wanted_body
 from sequencer.hosting.code_check import CodeCheck
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
+from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Bank, FragileTill, Till, WrongTill
@@ -31,7 +32,7 @@ def answered(path: Path) -> Bank:
             bank.deposit(cents)
             bank.turn(host, 2)
             # No snapshot begins while the previous one is written.
-            host.keeper.finish()
+            host.snapshots.finish()
         bank.turn(host)
     return bank
 
@@ -94,12 +95,11 @@ def test_if_the_log_no_longer_reaches_back_the_newest_snapshot_is_used(tmp_path:
     bank = answered(tmp_path)
     (tmp_path / "1" / "code").write_text("another one")
     with bank.replica(Till, 1, version=1, checks_code=True) as host:
-        keeper = host.keeper
-        newest = keeper.position
+        newest = host.snapshots.position
         assert host.kernel.position < newest
-        assert keeper.code.is_new
-        assert keeper.recover(newest)
-        assert keeper.begin({}, frozenset()).position == newest
+        assert host.mode is Mode.CHECKING
+        assert host.snapshots.recover(newest)
+        assert host.snapshots.begin().position == newest
 
 
 def test_a_snapshot_far_enough_before_the_last_one_is_retained(tmp_path: Path) -> None:
@@ -132,15 +132,15 @@ def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_
     with bank.replica(FragileTill, 1, version=1) as host:
         bank.turn(host, 20)
         bank.log.add(FrameKind.SNAPSHOT_MARKER, wanted_body(), source=SERVICE)
-        turn_until(host, lambda: host.keeper.marked is not None)
-        epoch, applied, k, digest = host.keeper.marked
+        turn_until(host, lambda: host.snapshots.marked is not None)
+        epoch, applied, k, digest = host.snapshots.marked
     body = progress_body(digest)
     bank.log.add(FrameKind.PROGRESS, body, source=SERVICE, epoch=epoch, sequence=k, cause=applied)
     with (
         pytest.raises(DivergenceError, match="has changed, and differs from the log in the state"),
         bank.replica(Till, 2, version=1, checks_code=True) as host,
     ):
-        turn_until(host, lambda: not host.keeper.code.is_new)
+        turn_until(host, lambda: host.mode is Mode.RUNNING)
     assert bank.balances() == [10]
     with bank.replica(FragileTill, 2, version=1, checks_code=True) as host:
         bank.deposit(1)

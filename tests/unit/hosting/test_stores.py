@@ -3,31 +3,24 @@
 Input: progress frames, snapshot files, and stores in directories; clocks are numbers.
 """
 
+import os
 from pathlib import Path
 
 from sequencer._bodies import progress_body
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.hosting.downloads import Downloads
 from sequencer.hosting.snapshots import SnapshotDirectory
-from sequencer.hosting.uploads import PATIENCE_S, Uploads
+from sequencer.hosting.uploads import PATIENCE_S, RETRY_S_MAX, Uploads
 from sequencer.object_store import ObjectStore
 from sequencer.service._marker_schedule import MarkerSchedule
+from sequencer.service._marker_uploads import MarkerUploads
 from sequencer.state_machine import Progress
 from sequencer.types import FrameKind, Position
+from support.environment import ManualClock, immediate, outage
 from support.logs.builder import LogBuilder
-from support.processes.dev_cluster import wait_for
 
 SERVICE = 7
-AT = Position(4096)
-
-
-class Clock:
-    """Clock that a test sets."""
-
-    now_s = 100.0
-
-    def __call__(self) -> float:
-        return self.now_s
+AT, LATER = Position(4096), Position(8192)
 
 
 def stores_in(directory: Path, *names: str) -> list[SnapshotStore]:
@@ -43,86 +36,109 @@ def digest_in_log(position: Position, digest: int) -> tuple[bytes, Position]:
     return log.data[at:], at
 
 
-def marked(uploads: Uploads, directory: Path, position: Position, digest: int = 9) -> None:
-    """Take a snapshot at a marker, and read its digest from the log."""
-    path = directory / f"snapshot-{position:020d}-marker"
-    uploads.mark(Progress(1, position, 3, digest), 1, path)
-    path.write_bytes(b"state at %d" % position)
-    frames, at = digest_in_log(position, 9)
-    uploads.read(frames, at, service=SERVICE)
+class Replica:
+    """The uploads of one replica. Its background work runs at once."""
+
+    def __init__(self, directory, stores):
+        self.directory, self.clock = directory, ManualClock()
+        self.uploads = Uploads(directory, stores, name="books", replica=2, environment=immediate(self.clock))
+        self.markers = MarkerUploads(self.uploads, service=SERVICE, version=1)
+
+    def mark(self, position, digest=9):
+        """Take a snapshot at a marker, and read its digest from the log."""
+        path = self.directory / f"snapshot-{position:020d}-marker"
+        self.markers.mark(Progress(1, position, 3, digest), path)
+        path.write_bytes(b"state at %d" % position)
+        self.markers.read(*digest_in_log(position, 9))
+        return path
+
+    def turn(self, after_s=0.0, reported_at=0):
+        self.clock.sleep(after_s)
+        for _ in range(2):
+            self.markers.turn(reported_at=reported_at, is_writing=False)
+
+    def links(self):
+        return list(self.directory.glob("upload-*"))
 
 
-def until_stored(uploads: Uploads, store: SnapshotStore, position: Position) -> None:
-    """Let the uploads work until a store has a snapshot."""
-
-    def look() -> bool | None:
-        uploads.turn(reported_at=Position(0))
-        return store.has(position) or None
-
-    wait_for(look, f"a snapshot of {position}")
-
-
-def test_the_replica_that_wrote_the_digest_stores_the_snapshot_in_every_store(tmp_path: Path) -> None:
+def test_the_replica_that_wrote_the_digest_stores_the_snapshot_in_every_store(tmp_path):
     stores = stores_in(tmp_path, "one", "two")
-    uploads = Uploads(tmp_path, stores, name="books", replica=1, clock=Clock())
-    marked(uploads, tmp_path, AT)
-
-    def look() -> bool | None:
-        uploads.turn(reported_at=AT)
-        return set(uploads.positions.values()) == {AT} or None
-
-    wait_for(look, "both stores")
+    replica = Replica(tmp_path, stores)
+    replica.mark(AT)
+    replica.turn(reported_at=AT)
     assert [next(store.newest()).position for store in stores] == [AT, AT]
-    assert not list(tmp_path.glob("upload-*"))
+    assert (set(replica.uploads.positions.values()), replica.links()) == ({AT}, [])
 
 
-def test_another_replica_waits_and_then_stores_what_is_missing(tmp_path: Path) -> None:
-    (store,), clock = stores_in(tmp_path, "one"), Clock()
-    uploads = Uploads(tmp_path, [store], name="books", replica=2, clock=clock)
-    marked(uploads, tmp_path, AT)
-    for _ in range(3):
-        uploads.turn(reported_at=Position(0))
-    clock.now_s += PATIENCE_S - 1
-    uploads.turn(reported_at=Position(0))
-    assert not store.has(AT)
-    clock.now_s += 2
-    until_stored(uploads, store, AT)
-
-
-def test_state_that_differs_from_the_log_is_not_stored(tmp_path: Path) -> None:
-    (store,), clock = stores_in(tmp_path, "one"), Clock()
-    uploads = Uploads(tmp_path, [store], name="books", replica=2, clock=clock)
-    marked(uploads, tmp_path, AT, digest=8)
-    clock.now_s += 10 * PATIENCE_S
-    uploads.turn(reported_at=AT)
-    assert not list(tmp_path.glob("upload-*"))
-    # The next one is stored again.
-    marked(uploads, tmp_path, Position(8192))
-    uploads.turn(reported_at=Position(0))
-    clock.now_s += 2 * PATIENCE_S
-    until_stored(uploads, store, Position(8192))
-    assert not store.has(AT)
-
-
-def test_a_restarted_replica_continues_with_its_newest_snapshot(tmp_path: Path) -> None:
+def test_another_replica_waits_and_then_stores_what_is_missing(tmp_path):
     (store,) = stores_in(tmp_path, "one")
-    uploads = Uploads(tmp_path, [store], name="books", replica=2, clock=Clock())
-    for position in (AT, Position(8192)):
-        marked(uploads, tmp_path, position)
-        uploads.turn(reported_at=Position(0))
-    assert len(list(tmp_path.glob("upload-*"))) == 1
-    again = Uploads(tmp_path, [store], name="books", replica=2, clock=Clock())
-    until_stored(again, store, Position(8192))
+    replica = Replica(tmp_path, [store])
+    path = replica.mark(AT)
+    replica.turn()
+    path.unlink()
+    replica.turn(PATIENCE_S - 1)
+    assert not store.has(AT)
+    replica.turn(2)
+    assert store.has(AT)
 
 
-def test_a_marker_that_is_read_again_does_not_disturb_its_upload(tmp_path: Path) -> None:
-    (store,), clock = stores_in(tmp_path, "one"), Clock()
-    uploads = Uploads(tmp_path, [store], name="books", replica=2, clock=clock)
+def test_state_that_differs_from_the_log_is_not_stored(tmp_path):
+    (store,) = stores_in(tmp_path, "one")
+    replica = Replica(tmp_path, [store])
+    replica.mark(AT, digest=8)
+    replica.turn(10 * PATIENCE_S, reported_at=AT)
+    assert replica.links() == []
+    replica.mark(LATER)
+    replica.turn(reported_at=LATER)
+    assert (store.has(AT), store.has(LATER)) == (False, True)
+
+
+def test_a_restarted_replica_continues_with_its_newest_snapshot(tmp_path):
+    (store,) = stores_in(tmp_path, "one")
+    replica = Replica(tmp_path, [store])
+    for position in (AT, LATER):
+        replica.mark(position)
+        replica.turn()
+    assert len(replica.links()) == 1
+    Replica(tmp_path, [store]).turn()
+    assert (store.has(AT), store.has(LATER)) == (False, True)
+
+
+def test_a_marker_that_is_read_again_does_not_disturb_its_upload(tmp_path):
+    (store,) = stores_in(tmp_path, "one")
+    replica = Replica(tmp_path, [store])
     for _ in range(2):
-        marked(uploads, tmp_path, AT)
-        uploads.turn(reported_at=Position(0))
-    clock.now_s += 2 * PATIENCE_S
-    until_stored(uploads, store, AT)
+        replica.mark(AT)
+        replica.turn()
+    replica.turn(2 * PATIENCE_S)
+    assert store.has(AT)
+
+
+def test_a_store_that_is_down_is_asked_less_and_less_often_and_delays_no_other(tmp_path, caplog):
+    down, up = stores_in(tmp_path, "down", "up")
+    replica = Replica(tmp_path, [down, up])
+    with outage(tmp_path / "down"):
+        replica.mark(AT)
+        for _ in range(200):
+            replica.turn(1, reported_at=AT)
+        assert list(replica.uploads.positions.values()) == [0, AT]
+        assert 5 < caplog.messages.count("a snapshot could not be stored") < 12
+    replica.turn(RETRY_S_MAX)
+    assert (down.has(AT), replica.links()) == (True, [])
+
+
+def test_a_snapshot_is_stored_from_a_file_system_without_hard_links(tmp_path, monkeypatch):
+    def refuse(source, target, link=os.link):
+        if Path(target).parent == tmp_path:
+            raise PermissionError
+        link(source, target)
+
+    (store,) = stores_in(tmp_path, "one")
+    replica = Replica(tmp_path, [store])
+    path = replica.mark(AT)
+    monkeypatch.setattr("os.link", refuse)
+    replica.turn(reported_at=AT)
+    assert store.has(AT) and path.exists()
 
 
 def test_a_replica_fetches_the_newest_snapshot_of_its_version(tmp_path: Path) -> None:
@@ -142,16 +158,17 @@ def test_a_replica_fetches_the_newest_snapshot_of_its_version(tmp_path: Path) ->
 
 
 def test_a_marker_is_requested_once_after_enough_log() -> None:
-    schedule = MarkerSchedule(1000, Position(500), choose=lambda: 0.5)
+    schedule = MarkerSchedule(1000, Position(500), replica=1)
     assert not schedule.is_due(Position(1499), 0.0)
     assert not schedule.is_due(Position(1500), 0.0)
-    assert schedule.is_due(Position(1500), 1.0)
+    assert not schedule.is_due(Position(1500), 1.0)
+    assert schedule.is_due(Position(1500), 1.5)
     assert not schedule.is_due(Position(1600), 2.0)
     # The request may have been lost.
     assert schedule.is_due(Position(1600), 60.0)
     schedule.passed(Position(1700))
     assert not schedule.is_due(Position(2699), 100.0)
-    assert not MarkerSchedule(0, Position(0)).is_due(Position(2**40), 100.0)
+    assert not MarkerSchedule(0, Position(0), replica=0).is_due(Position(2**40), 100.0)
 
 
 def test_of_many_snapshots_the_newest_and_a_spread_of_older_ones_stay(tmp_path: Path) -> None:

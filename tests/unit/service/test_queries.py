@@ -7,6 +7,7 @@ test sets the time.
 from typing import Any, cast
 
 from sequencer.errors import RejectedError
+from sequencer.service import Mode
 from sequencer.service._queries import ANSWER_BYTES_MAX, TURN_S, WAITING_MAX, QueryQueue
 from sequencer.types import Position
 
@@ -19,14 +20,12 @@ class FakeKernel:
     Attributes:
         position: Everything before it is applied.
         stopped: Error that has stopped it.
-        divergence: Its difference from the log.
         size: Size of an answer in bytes; 0 refuses the query.
     """
 
     def __init__(self, position: int) -> None:
         self.position = position
         self.stopped: Exception | None = None
-        self.divergence: object | None = None
         self.is_in_charge = True
         self.size = 8
 
@@ -90,14 +89,14 @@ def test_each_is_answered_once_the_frame_that_holds_its_position_is_applied() ->
     queries, kernel, native = make(200)
     for query_id, at_least in enumerate([300, 100, 199, 200, 260]):
         ask(queries, query_id, at_least)
-    assert queries.is_due()
-    queries.turn(0.1)
+    assert queries.is_due(Mode.RUNNING)
+    queries.turn(0.1, Mode.RUNNING)
     # The start of the last frame is not known yet, so the answers contain a position inside of it.
     assert native.said == [(1, (192, 200)), (2, (192, 200))]
-    assert not queries.is_due()
+    assert not queries.is_due(Mode.RUNNING)
     kernel.position = 264
     queries.applied(Position(200))
-    queries.turn(0.2)
+    queries.turn(0.2, Mode.RUNNING)
     assert native.said[2:] == [(3, (200, 264)), (4, (200, 264))]
     assert (len(queries), queries.outcomes) == (1, {"answered": 4})
 
@@ -108,13 +107,13 @@ def test_what_came_too_late_is_dropped_and_makes_room() -> None:
         ask(queries, query_id, 300)
     ask(queries, 1000, 100)
     assert native.said == [(1000, "replica_busy")]
-    queries.turn(0.9)
+    queries.turn(0.9, Mode.RUNNING)
     assert len(queries) == WAITING_MAX
-    queries.turn(1.0)
+    queries.turn(1.0, Mode.RUNNING)
     assert len(queries) == 0
     ask(queries, 1001, 300, now_s=1.0)
     kernel.position = 400
-    queries.turn(2.0)
+    queries.turn(2.0, Mode.RUNNING)
     assert native.said == [(1000, "replica_busy")]
     assert queries.outcomes["late"] == 1
 
@@ -123,23 +122,23 @@ def test_a_turn_is_short_and_the_rest_follows() -> None:
     queries, _, native = make(200, step_s=TURN_S / 2)
     for query_id in range(5):
         ask(queries, query_id, 100)
-    queries.turn(0.0)
+    queries.turn(0.0, Mode.RUNNING)
     assert [query_id for query_id, _ in native.said] == [0, 1]
-    assert queries.is_due()
+    assert queries.is_due(Mode.RUNNING)
     for _ in range(2):
-        queries.turn(0.0)
+        queries.turn(0.0, Mode.RUNNING)
     assert [query_id for query_id, _ in native.said] == [0, 1, 2, 3, 4]
-    assert not queries.is_due()
+    assert not queries.is_due(Mode.RUNNING)
 
 
 def test_what_has_no_answer_is_refused() -> None:
     queries, kernel, native = make(200)
     kernel.size = 0
     ask(queries, 1, 100)
-    queries.turn(0.0)
+    queries.turn(0.0, Mode.RUNNING)
     kernel.size = ANSWER_BYTES_MAX + 1
     ask(queries, 2, 100)
-    queries.turn(0.0)
+    queries.turn(0.0, Mode.RUNNING)
     assert native.said == [(1, "query_failed"), (2, "answer_too_large")]
 
 
@@ -147,13 +146,13 @@ def test_a_replica_that_has_stopped_or_differs_says_so_at_once() -> None:
     queries, kernel, native = make(200)
     ask(queries, 1, 1000)
     kernel.stopped = RuntimeError("in front of an input")
-    assert queries.is_due()
-    queries.turn(0.0)
-    kernel.stopped, kernel.divergence = None, object()
+    assert queries.is_due(Mode.STOPPED)
+    queries.turn(0.0, Mode.STOPPED)
+    kernel.stopped = None
     ask(queries, 2, 0)
-    queries.turn(0.0)
+    queries.turn(0.0, Mode.DIVERGED)
     assert native.said == [(1, "service_stopped"), (2, "replica_busy")]
     restored = FakeKernel(0)
     queries.replace(cast(Any, restored))
     ask(queries, 3, 0)
-    assert not queries.is_due(), "nothing is applied"
+    assert not queries.is_due(Mode.RUNNING), "nothing is applied"

@@ -21,7 +21,7 @@ from sequencer.local.setup import free_ports
 from sequencer.service import ServiceSettings
 from sequencer.service._host import Host
 from sequencer.service._readiness import Observation, Readiness, ReadyState
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import BadInputPolicy
 from sequencer.types import FrameKind
 from support.fakes.leader import FakeLeader

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service import ServiceSettings
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Context, Input, Kernel, StateMachine, handles, message
 from sequencer.testing import MemoryLog
 from sequencer.types import Position
@@ -48,12 +48,12 @@ def test_a_replica_goes_on_without_a_snapshot_that_is_refused_and_says_why(
         SnapshotDirectory(tmp_path) as snapshots,
         contextlib.closing(ReplicaSnapshots(settings, [Shares], snapshots)) as keeper,
     ):
-        kernel = keeper.begin({}, frozenset())
+        kernel = keeper.begin()
         assert isinstance(kernel, Kernel)
         positions = []
         for item in inputs:
             kernel.apply([item], Position(item[1]))
-            keeper.save(kernel, {})
+            keeper.save()
             keeper.finish()
             positions.append(keeper.position)
         # Snapshots stop before the first share of three, and resume after the last one.

@@ -65,7 +65,7 @@ def test_a_canary_passes_an_earlier_take_over_without_advice_and_takes_snapshots
     with start(bank, 3) as host:
         bank.turn(host, 20)
         host.save()
-        assert host.keeper.position == bank.log.end
+        assert host.snapshots.position == bank.log.end
     assert "service skip" not in caplog.text
 
 

@@ -6,13 +6,12 @@ the others of its group continue.
 """
 
 import logging
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
 from sequencer.errors import SequencerError
 from sequencer.gateway._gateway import Gateway
-from sequencer.hosting.code_check import CodeCheck
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -22,50 +21,19 @@ class ChangedStateError(SequencerError):
     """Changed code of a gateway computes another state from the same log."""
 
 
-class Expected(NamedTuple):
-    """State that the code before has computed at a position."""
+def check_same_state(gateway: Gateway, expected: bytes, position: Position) -> None:
+    """Compare the state of a gateway with the one that the code before has saved at the same position.
 
-    position: Position
-    state: bytes
-
-
-class StateCheck:
-    """Comparison of a gateway's state with the one that earlier code has saved.
-
-    Args:
-        code: Record of the code in the state directory.
-
-    Attributes:
-        expected: State that the gateway must have at a position ahead; None if there is nothing to compare.
+    Raises:
+        ChangedStateError: They differ.
     """
-
-    def __init__(self, code: CodeCheck) -> None:
-        self.code = code
-        self.expected: Expected | None = None
-
-    def compare(self, gateway: Gateway) -> None:
-        """Compare the states at the expected position.
-
-        Raises:
-            ChangedStateError: They differ.
-        """
-        if (expected := self.expected) is None:
-            return
-        if _settled(gateway.snapshot() or b"") != _settled(expected.state):
-            raise ChangedStateError(
-                f"The code of this gateway has changed, and computes another state from the log up to "
-                f"{expected.position}. It has not taken the role. Return to the previous code, or raise "
-                f"`{type(gateway).__name__}.state_version` if the change is intended."
-            )
-        _LOG.info(
-            "the changed code computes the same state", extra={"facts": {"position": expected.position}}
+    if _settled(gateway.snapshot() or b"") != _settled(expected):
+        raise ChangedStateError(
+            f"The code of this gateway has changed, and computes another state from the log up to {position}. It "
+            f"has not taken the role. Return to the previous code, or raise `{type(gateway).__name__}.state_version` "
+            "if the change is intended."
         )
-        self.accept()
-
-    def accept(self) -> None:
-        """Record the running code as checked."""
-        self.expected = None
-        self.code.accept()
+    _LOG.info("the changed code computes the same state", extra={"facts": {"position": position}})
 
 
 def _settled(state: bytes) -> object:

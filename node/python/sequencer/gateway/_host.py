@@ -16,8 +16,8 @@ from typing import Any, Final
 
 import msgspec
 
-from sequencer._nearest_node import resolve_near
 from sequencer.client import Batch, Client
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage
@@ -26,9 +26,9 @@ from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
 from sequencer.gateway._relay import Relay
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
-from sequencer.gateway._snapshots import GatewaySnapshots, open_snapshots
+from sequencer.gateway._snapshots import GatewaySnapshots
 from sequencer.gateway._states import GatewayState
-from sequencer.gateway._stored_state import StoredState
+from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
@@ -52,6 +52,7 @@ class GatewayHost:
 
     Args:
         settings: Checked settings.
+        keeper: Snapshots of the gateway.
 
     Attributes:
         member: Membership in the group.
@@ -69,7 +70,7 @@ class GatewayHost:
     ) -> None:
         self.settings = settings
         self.gateway = gateway
-        self._keeper = keeper
+        self._snapshots = keeper
         self._decoder = Decoder(gateway.messages)
         self._role = RoleView(group_id(settings.group))
         self._turned_s = now_s()
@@ -182,7 +183,7 @@ class GatewayHost:
             StorageError: A snapshot cannot be written.
         """
         self.gateway.link = self
-        self.position = self._keeper.begin(self._role)
+        self.position = self._snapshots.begin(self._role)
         try:
             await self.gateway.on_start()
         except OSError as error:
@@ -194,6 +195,7 @@ class GatewayHost:
                 self.spawn(self._follow()),
                 self.spawn(self._keep_time()),
                 self.spawn(self._lifeline.keep()),
+                self.spawn(self._snapshots.keep_uploading()),
             ]
             stop = self.spawn(self._await_stop(stopping))
             await self._ended
@@ -204,7 +206,8 @@ class GatewayHost:
             self._lifeline.tell(*self.member.session)
             for task in work:
                 task.cancel()
-            await self._keeper.save(self.position, self._role)
+            await self._snapshots.save(self.position, self._role)
+            await self._snapshots.finish()
         finally:
             self.member.cease()
             for task in tuple(self._tasks):
@@ -232,9 +235,9 @@ class GatewayHost:
         try:
             await self._catch_up()
         except SubscriptionEndedError:
-            if self._keeper.check.expected is None:
+            if self._snapshots.expected is None:
                 raise
-            self.position = self._keeper.begin_unchecked(self._role)
+            self.position = self._snapshots.begin_unchecked(self._role)
             await self._catch_up()
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
         self.member.stand_in_line()
@@ -262,10 +265,10 @@ class GatewayHost:
     def _on_batch(self, batch: Batch) -> None:
         self.commit = max(self.commit, batch.commit)
         role, message, on_message = self._role, self._decoder.message, self.gateway.on_log_message
-        expected = self._keeper.check.expected
+        expected = self._snapshots.expected
         for found in self._decoder.inputs(batch):
             if expected is not None and found[AT] >= expected.position:
-                self._keeper.check.compare(self.gateway)
+                self._snapshots.compare()
                 expected = None
             kind = found[KIND]
             if kind == _MESSAGE and found[SCHEMA_ID] == 0:
@@ -283,9 +286,9 @@ class GatewayHost:
                 on_message(wanted)
         self.position = batch.end
         if expected is not None and batch.end >= expected.position:
-            self._keeper.check.compare(self.gateway)
-        if self._keeper.is_due(batch.end, is_busy=self.state is GatewayState.ACTIVE):
-            self.spawn(self._keeper.save(batch.end, self._role))
+            self._snapshots.compare()
+        if self._snapshots.is_due(batch.end, is_busy=self.state is GatewayState.ACTIVE):
+            self.spawn(self._snapshots.save(batch.end, self._role))
         self.member.look()
         self.relay.look()
 
@@ -313,11 +316,14 @@ async def run_gateway(
     stopping: asyncio.Event,
     *,
     on_start: Callable[[GatewayHost], None] = lambda _: None,
+    environment: Environment = SYSTEM,
 ) -> None:
     """Run a gateway until a stop request.
 
     Args:
         on_start: Called with the host before it starts, to monitor it.
+        environment: Clock and executor for snapshots and uploads, and the choice of the nearest node. Sessions and
+            leases always use the event loop and the clock of the operating system.
 
     Raises:
         ConfigError: A setting is out of bounds, or the state directory belongs to another group.
@@ -326,14 +332,12 @@ async def run_gateway(
     """
     settings.check()
     check_declared([type(gateway)])
-    read_at = await asyncio.to_thread(resolve_near, settings.read_at, settings.addresses)
+    read_at = await asyncio.to_thread(environment.transport.nearest, settings.read_at, settings.addresses)
     settings = msgspec.structs.replace(settings, read_at=read_at)
-    with contextlib.ExitStack() as stack:
-        snapshots = open_snapshots(settings.state)
-        if snapshots is not None:
-            stack.enter_context(snapshots)
-        host = GatewayHost(
-            settings, gateway, GatewaySnapshots(settings, gateway, snapshots, StoredState(settings))
-        )
+    with (
+        contextlib.nullcontext() if settings.state is None else SnapshotDirectory(settings.state) as directory
+    ):
+        snapshots = GatewaySnapshots(settings, gateway, directory, environment=environment)
+        host = GatewayHost(settings, gateway, snapshots)
         on_start(host)
         await host.run(stopping)

@@ -38,19 +38,23 @@ class CodeCheck:
     """Record of the code that has computed the state in a directory.
 
     Args:
-        directory: State directory of the replica.
+        directory: State directory of the replica or gateway.
         identity: Identity of the running code; empty if changed code is not checked.
 
     Attributes:
-        is_checked: Whether changed code is checked.
         is_new: Whether the code has changed, and was not accepted yet.
     """
 
     def __init__(self, directory: Path, identity: str) -> None:
         self._path = directory / _FILE
         self._identity = identity
-        self.is_checked = bool(identity)
-        self.is_new = self.is_checked and self._read() != identity
+        self._recorded = self._read()
+        self.is_new = bool(identity) and self._recorded != identity
+
+    @property
+    def names_other_code(self) -> bool:
+        """Whether the record names other code, which would start from the newest snapshot without a check."""
+        return self.is_new and bool(self._recorded)
 
     def accept(self) -> None:
         """Record the code, once it has computed the whole log without a difference.

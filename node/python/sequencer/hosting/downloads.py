@@ -1,4 +1,4 @@
-"""Fetches snapshots from object stores, for replicas without a usable one of their own."""
+"""Fetches snapshots from object stores, for replicas and gateways without a usable one of their own."""
 
 import heapq
 import logging

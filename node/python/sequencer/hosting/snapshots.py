@@ -1,4 +1,4 @@
-"""Snapshots of one replica, in a directory of its own.
+"""Snapshots of one replica or gateway, in a directory of its own.
 
 ```text
 snapshot-<position, 20 digits>[-marker]:
@@ -64,14 +64,14 @@ class Snapshot(NamedTuple):
 
 
 class SnapshotDirectory:
-    """Snapshot directory of one replica, locked while this context is entered.
+    """Snapshot directory of one replica or gateway, locked while this context is entered.
 
     Raises:
         StorageError: Another process has locked the directory, or it cannot be used.
     """
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, path: Path) -> None:
+        self.path = path
         self._lock: int | None = None
         self.needed: Position | None = None
         """The newest snapshot up to this position is retained."""
@@ -79,21 +79,21 @@ class SnapshotDirectory:
         """If above 0, the newest snapshot that lies at least this far before the last one is retained, in bytes."""
 
     def __enter__(self) -> Self:
-        path = self._directory / "lock"
+        path = self.path / "lock"
         try:
-            self._directory.mkdir(parents=True, exist_ok=True)
+            self.path.mkdir(parents=True, exist_ok=True)
             self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            for incomplete in self._directory.glob(f"{_TEMPORARY}*"):
+            for incomplete in self.path.glob(f"{_TEMPORARY}*"):
                 incomplete.unlink()
         except BlockingIOError:
             self._let_go()
             raise StorageError(
-                f"Another process uses {self._directory}: give each replica a directory of its own."
+                f"Another process uses {self.path}: give each replica a directory of its own."
             ) from None
         except OSError as error:
             self._let_go()
-            raise StorageError(f"{self._directory} cannot be used: {error.strerror}.") from error
+            raise StorageError(f"{self.path} cannot be used: {error.strerror}.") from error
         return self
 
     def __exit__(
@@ -111,7 +111,7 @@ class SnapshotDirectory:
         crc = zlib.crc32(kernel, zlib.crc32(encoded, zlib.crc32(struct.pack("<I", len(encoded)))))
         data = b"".join((_HEAD.pack(_MAGIC, crc, len(encoded)), encoded, kernel))
         # The snapshot at a marker may be written while another one is not finished.
-        temporary = self._directory / f"{_TEMPORARY}-{head.position}"
+        temporary = self.path / f"{_TEMPORARY}-{head.position}"
         path = self._path(head.position, "" if head.digest is None else _MARKED)
         try:
             with temporary.open("wb") as file:
@@ -137,7 +137,7 @@ class SnapshotDirectory:
     @property
     def temporary(self) -> Path:
         """Path for a snapshot that is still incomplete."""
-        return self._directory / "fetched-snapshot"
+        return self.path / "fetched-snapshot"
 
     def path_of(self, position: Position) -> Path:
         """Return the path of a snapshot that is not taken at a marker."""
@@ -197,13 +197,13 @@ class SnapshotDirectory:
                 _LOG.error("a snapshot is skipped", extra={"facts": {"path": path, "why": str(error)}})
 
     def _path(self, position: int, marked: str) -> Path:
-        return self._directory / f"{_PREFIX}{position:020d}{marked}"
+        return self.path / f"{_PREFIX}{position:020d}{marked}"
 
     def _paths(self) -> list[Path]:
-        return list_snapshots(self._directory)
+        return list_snapshots(self.path)
 
     def _sync_directory(self) -> None:
-        descriptor = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
+        descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             os.fsync(descriptor)
         finally:

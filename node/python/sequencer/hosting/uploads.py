@@ -1,147 +1,74 @@
-"""Copies snapshots that were taken at markers to object stores.
+"""Copies snapshots from a state directory to object stores, for replicas and gateways.
 
-1. A snapshot is stored only after the log contains its digest, so no state is stored with which the log disagrees.
-2. The replica whose digest entered the log stores the snapshot. The others wait until it should have finished, and
-   store the snapshot themselves if it is still missing.
-3. Threads do the work, one for each store, on a second link to the snapshot's file. So the replica continues, and may
-   delete its own file. The link remains until all stores have the snapshot, and a restarted replica continues with it.
-4. A failed transfer is repeated until there is a newer snapshot. A transfer that makes progress is never given up, so a
-   slow store also gets snapshots.
+1. An upload reads a second link to the snapshot's file, so the host may delete its own. The link remains until all
+   stores have the snapshot, and a restarted host continues with it.
+2. Each attempt is a task of the executor, one for each store, so a store that is down delays no other.
+3. A failed attempt is repeated after a growing pause, until there is a newer snapshot.
+4. A running attempt is never given up, so a slow store also gets snapshots. Of the snapshots that are taken meanwhile,
+   only the newest one follows.
 """
 
 import logging
 import os
 import re
-import threading
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, NamedTuple, Self
+from typing import Final
 
 from sequencer._stop_requests import UPLOAD_THREAD
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import RetryableError, SequencerError
-from sequencer.hosting.service_frames import frames_of_service
-from sequencer.state_machine import Progress
-from sequencer.state_machine.inputs import CAUSE, EPOCH, PAYLOAD
-from sequencer.types import FrameKind, Position
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _LINK: Final = re.compile(r"upload-(\d{20})-v(\d+)-([0-9a-f]{16})")
 PATIENCE_S: Final = 30.0
-"""Time after which another replica stores a missing snapshot, in addition to the time for its bytes."""
+"""Time that another host gets to store a snapshot, in addition to the time for its bytes."""
 _SLOW_BYTES_PER_S: Final = 10 << 20
-_RETRY_S_MAX: Final = 60.0
-_MARKERS_MAX: Final = 8
+_RETRY_S_MIN: Final = 1.0
+RETRY_S_MAX: Final = 60.0
 
 
-class _Link(NamedTuple):
-    """Link to the file of a snapshot whose digest is in the log."""
+@dataclass
+class _Transfer:
+    """Attempts to copy one snapshot to one store."""
+
+    store: SnapshotStore
+    due_s: float
+    pause_s: float = _RETRY_S_MIN
+    attempt: Future[Position] | None = None
+
+
+@dataclass
+class _Upload:
+    """A snapshot, and its transfers to the stores that still lack it."""
 
     path: Path
-    position: Position
-    version: int
-    digest: int
+    facts: SnapshotFacts
+    is_deferred: bool = False
+    transfers: list[_Transfer] = field(default_factory=list)
 
-    @classmethod
-    def parse(cls, path: Path) -> Self | None:
-        found = _LINK.fullmatch(path.name)
-        if found is None:
-            return None
-        return cls(path, Position(int(found[1])), int(found[2]), int(found[3], 16))
-
-
-class _Transfer(threading.Thread):
-    """Transfer of one snapshot to one store, repeated until it succeeds or is cancelled.
-
-    Attributes:
-        stored: Manifest of the snapshot, once it is in the store.
-        has_failed: Whether the last attempt failed.
-        where: URL of the store.
-    """
-
-    def __init__(self, store: SnapshotStore, path: Path, facts: SnapshotFacts) -> None:
-        # The end of the process does not wait for this thread: another attempt follows after the restart.
-        super().__init__(name=UPLOAD_THREAD, daemon=True)
-        self.stored: StoredSnapshot | None = None
-        self.has_failed = False
-        self.where = str(store.store.location)
-        self._store = store
-        self._path = path
-        self._facts = facts
-        self._is_cancelled = threading.Event()
-        self.start()
-
-    def cancel(self) -> None:
-        """End the thread after the current attempt."""
-        self._is_cancelled.set()
-
-    def run(self) -> None:
-        """Store the snapshot."""
-        facts, wait_s = self._facts, 1.0
-        where = {"store": self.where, "position": facts.position}
-        while not self._is_cancelled.is_set():
-            self.has_failed = False
-            try:
-                stored = self._store.save(self._path, facts)
-            except SequencerError as error:
-                self.has_failed = True
-                if self._is_cancelled.is_set():
-                    return
-                _LOG.warning("a snapshot could not be stored", extra={"facts": {**where, "why": str(error)}})
-                pause_s = error.retry_after_s if isinstance(error, RetryableError) else 0.0
-                self._is_cancelled.wait(max(wait_s, pause_s))
-                wait_s = min(_RETRY_S_MAX, 2 * wait_s)
-                continue
-            self.stored = stored
-            if int(stored.digest, 16) != facts.digest:
-                digests = {"digest": f"{facts.digest:#018x}", "stored": stored.digest}
-                _LOG.error(
-                    "the stored snapshot of this position has another digest",
-                    extra={"facts": where | digests},
-                )
-            else:
-                _LOG.info("snapshot stored", extra={"facts": {**where, "bytes": stored.bytes}})
-            return
-
-
-class _Upload:
-    """Transfers of one snapshot to all stores, which begin at a certain time."""
-
-    def __init__(self, link: _Link, due_s: float) -> None:
-        self.link = link
-        self.due_s = due_s
-        self.transfers: list[_Transfer] = []
-
-    @property
-    def is_busy(self) -> bool:
-        """Whether a transfer is running that has not failed."""
-        return any(transfer.is_alive() and not transfer.has_failed for transfer in self.transfers)
-
-    @property
-    def has_ended(self) -> bool:
-        """Whether all stores have the snapshot."""
-        return bool(self.transfers) and not any(transfer.is_alive() for transfer in self.transfers)
-
-    def end(self) -> None:
-        """Cancel the remaining transfers, and delete the link."""
-        for transfer in self.transfers:
-            transfer.cancel()
-        self.link.path.unlink(missing_ok=True)
+    def delete_link(self) -> None:
+        if _LINK.fullmatch(self.path.name):
+            self.path.unlink(missing_ok=True)
 
 
 class Uploads:
-    """Snapshots of one replica on their way to the stores. All methods return at once.
+    """Snapshots of one host on their way to the stores. One thread at a time may call the methods.
 
     Args:
-        directory: State directory of the replica, already locked.
-        stores: Stores that each receive a copy.
-        name: Name of the service.
-        replica: Number of this replica.
-        clock: Monotonic clock, in seconds.
+        directory: State directory of the host, already locked.
+        stores: Stores that each receive a copy; at least one.
+        name: Name of the service or gateway group.
+        replica: Number of the replica; 0 for a gateway.
+        spacing_bytes: A store gets a snapshot only if its newest one lies at least this far before it. None stores
+            every snapshot.
 
     Attributes:
-        positions: Position of the newest snapshot that this replica has found or written in each store, by URL.
+        positions: Position of the newest snapshot that this host has found or written in each store, by URL.
     """
 
     def __init__(
@@ -151,95 +78,143 @@ class Uploads:
         *,
         name: str,
         replica: int,
-        clock: Callable[[], float] = time.monotonic,
+        spacing_bytes: int | None = None,
+        environment: Environment = SYSTEM,
     ) -> None:
         self._directory = directory
         self._stores = stores
         self._name = name
         self._replica = replica
-        self._clock = clock
-        self._marked: tuple[Progress, int, Path] | None = None
-        self._in_log: dict[tuple[int, int], int | None] = {}
-        """Digests in the log, by epoch and position of the last markers; None if there is none yet."""
+        self._spacing_bytes = spacing_bytes
+        self._clock = environment.clock
+        # The end of the process does not wait for an attempt: another one follows after the restart.
+        self._executor = environment.executor(UPLOAD_THREAD, len(stores))
         self._current: _Upload | None = None
         self._next: _Upload | None = None
-        self.positions = {str(store.store.location): Position(0) for store in stores}
-        if stores:
-            for link in sorted(filter(None, map(_Link.parse, directory.glob("upload-*")))):
-                self._add(_Upload(link, due_s=0.0))
+        self.positions = {_url(store): Position(0) for store in stores}
+        for link in sorted(directory.glob("upload-*")):
+            if (found := _LINK.fullmatch(link.name)) is not None:
+                position, version, digest = Position(int(found[1])), int(found[2]), int(found[3], 16)
+                self._queue(link, SnapshotFacts(name, version, position, digest, replica), delay_s=0.0)
 
-    def expect(self, epoch: int, position: Position) -> None:
-        """Note a marker in the log; `mark` follows when the snapshot is ready."""
-        if self._stores:
-            self._in_log.setdefault((epoch, position), None)
-            while len(self._in_log) > _MARKERS_MAX:
-                del self._in_log[next(iter(self._in_log))]
+    @property
+    def is_pending(self) -> bool:
+        """Whether a store still lacks a snapshot, so that `turn` has work."""
+        return self._current is not None or self._next is not None
 
-    def mark(self, progress: Progress, version: int, path: Path) -> None:
-        """Note a snapshot at a marker, which is in a file or will be soon."""
-        self.expect(progress.epoch, progress.applied)
-        if self._stores:
-            self._marked = progress, version, path
-
-    def read(self, frames: bytes, at: Position, *, service: int) -> None:
-        """Look for the digests of the last markers in applied frames."""
-        if None not in self._in_log.values():
-            return
-        for one in frames_of_service(frames, at, service=service, kind=FrameKind.PROGRESS):
-            place = one[EPOCH], one[CAUSE]
-            if place in self._in_log:
-                self._in_log[place] = int.from_bytes(one[PAYLOAD][:8], "little")
-
-    def turn(self, *, reported_at: Position) -> None:
-        """Start transfers that are due, and clean up after finished ones.
+    def add(
+        self, path: Path, position: Position, *, version: int, digest: int = 0, is_deferred: bool = False
+    ) -> bool:
+        """Queue a snapshot; `turn` stores it.
 
         Args:
-            reported_at: Newest position whose digest entered the log by a report of this replica.
+            digest: Digest of the state, as in the log; 0 for a gateway.
+            is_deferred: Whether another host probably stores the same snapshot. This one then waits until that should
+                have finished, or until `hurry` is called.
+
+        Returns:
+            False if the file does not exist.
         """
-        if self._marked is not None:
-            progress, _, _ = self._marked
-            in_log = self._in_log.get((progress.epoch, progress.applied))
-            if in_log == progress.digest:
-                self._link(*self._marked)
-            elif in_log is not None:
-                # The digests differ, and the kernel reports a divergence.
-                self._marked = None
-        current = self._current
-        if current is not None and current.has_ended:
-            for transfer in current.transfers:
-                if transfer.stored is not None:
-                    self.positions[transfer.where] = current.link.position
-            current.end()
-            self._current = current = None
-        if self._next is not None and (current is None or not current.is_busy):
-            if current is not None:
-                current.end()
-            self._current, self._next = self._next, None
-        current = self._current
-        if current is None or current.transfers:
-            return
-        link = current.link
-        if link.position == reported_at or self._clock() >= current.due_s:
-            facts = SnapshotFacts(self._name, link.version, link.position, link.digest, self._replica)
-            current.transfers = [_Transfer(store, link.path, facts) for store in self._stores]
-
-    def _link(self, progress: Progress, version: int, path: Path) -> None:
-        """Create the link to a snapshot, once its file exists."""
-        name = f"upload-{progress.applied:020d}-v{version}-{progress.digest:016x}"
-        link = _Link(self._directory / name, progress.applied, version, progress.digest)
+        if not path.exists():
+            return False
+        link = self._directory / f"upload-{position:020d}-v{version}-{digest:016x}"
         try:
-            os.link(path, link.path)
+            os.link(path, link)
+            size = link.stat().st_size
         except FileNotFoundError:
-            return
+            return False
         except FileExistsError:
-            # The replica has read the marker again, and the upload is known.
-            self._marked = None
-            return
-        self._marked = None
-        wait_s = PATIENCE_S + link.path.stat().st_size / _SLOW_BYTES_PER_S
-        self._add(_Upload(link, self._clock() + wait_s))
+            # The host has read this part of the log again, and the upload is known.
+            return True
+        except OSError:
+            # The file system has no hard links. The host deletes the file only after it has newer snapshots.
+            link, size = path, 0
+        facts = SnapshotFacts(self._name, version, position, digest, self._replica)
+        self._queue(link, facts, delay_s=PATIENCE_S + size / _SLOW_BYTES_PER_S if is_deferred else 0.0)
+        return True
 
-    def _add(self, upload: _Upload) -> None:
+    def hurry(self, position: Position) -> None:
+        """Stop waiting for another host, if the snapshot of this position is deferred."""
+        for upload in (self._current, self._next):
+            if upload is not None and upload.is_deferred and upload.facts.position == position:
+                upload.is_deferred = False
+                for transfer in upload.transfers:
+                    transfer.due_s = self._clock.monotonic()
+
+    def turn(self) -> None:
+        """Take the results of finished attempts, and start those that are due. Returns at once."""
+        current = self._collect(waits=False)
         if self._next is not None:
-            self._next.end()
-        self._next = upload
+            if current is not None:
+                if any(transfer.attempt is not None for transfer in current.transfers):
+                    return
+                current.delete_link()
+            current = self._current = self._next
+            self._next = None
+        if current is None:
+            return
+        now_s = self._clock.monotonic()
+        for transfer in current.transfers:
+            if transfer.attempt is None and now_s >= transfer.due_s:
+                transfer.attempt = self._executor.submit(self._store, transfer.store, current)
+
+    def finish(self) -> None:
+        """Wait for the running attempts, and for those that are due after them; a failed one is not repeated."""
+        self._collect(waits=True)
+        self.turn()
+        self._collect(waits=True)
+
+    def _queue(self, path: Path, facts: SnapshotFacts, *, delay_s: float) -> None:
+        if self._next is not None:
+            self._next.delete_link()
+        due_s = self._clock.monotonic() + delay_s
+        self._next = _Upload(path, facts, delay_s > 0, [_Transfer(store, due_s) for store in self._stores])
+
+    def _collect(self, *, waits: bool) -> _Upload | None:
+        """Take the results of attempts; return the current upload unless all stores have it now."""
+        if (current := self._current) is None:
+            return None
+        for transfer in list(current.transfers):
+            if (attempt := transfer.attempt) is None or not (waits or attempt.done()):
+                continue
+            transfer.attempt = None
+            try:
+                self.positions[_url(transfer.store)] = attempt.result()
+            except Exception as error:  # noqa: BLE001  # no failure of a store may end the host
+                self._postpone(transfer, current.facts.position, error)
+            else:
+                current.transfers.remove(transfer)
+        if not current.transfers:
+            current.delete_link()
+            self._current = None
+        return self._current
+
+    def _postpone(self, transfer: _Transfer, position: Position, error: Exception) -> None:
+        facts = {"store": _url(transfer.store), "position": position, "why": str(error)}
+        unexpected = None if isinstance(error, SequencerError) else error
+        _LOG.warning("a snapshot could not be stored", extra={"facts": facts}, exc_info=unexpected)
+        asked_s = error.retry_after_s if isinstance(error, RetryableError) else 0.0
+        transfer.due_s = self._clock.monotonic() + max(transfer.pause_s, asked_s)
+        transfer.pause_s = min(RETRY_S_MAX, 2 * transfer.pause_s)
+
+    def _store(self, store: SnapshotStore, upload: _Upload) -> Position:
+        """Make one attempt, on the executor; return the position of the snapshot that the store has for it."""
+        facts = upload.facts
+        if self._spacing_bytes is not None:
+            newest = next((one for one in store.newest() if isinstance(one, StoredSnapshot)), None)
+            if newest is not None and facts.position - newest.position < self._spacing_bytes:
+                return Position(newest.position)
+        stored = store.save(upload.path, facts)
+        where = {"store": _url(store), "position": facts.position}
+        if int(stored.digest, 16) == facts.digest:
+            _LOG.info("snapshot stored", extra={"facts": {**where, "bytes": stored.bytes}})
+        else:
+            digests = {"digest": f"{facts.digest:#018x}", "stored": stored.digest}
+            _LOG.error(
+                "the stored snapshot of this position has another digest", extra={"facts": where | digests}
+            )
+        return facts.position
+
+
+def _url(store: SnapshotStore) -> str:
+    return str(store.store.location)

@@ -9,20 +9,19 @@ Invariants:
 """
 
 import logging
-import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from sequencer.canary import CanaryReport, CanaryState, Expectation, OutsideGate, Recount, Trial, WayBack
+from sequencer.canary.report_file import REPORT, read_report
 from sequencer.service._canary_findings import CanaryCode
 from sequencer.service._digest_check import DigestCheck
 from sequencer.service._outside_gates import OutsideGates
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._readiness import LAG_BYTES_MAX
 from sequencer.service._way_back_checks import WayBackChecks
-from sequencer.service.canary_report import REPORT, read_report
 from sequencer.service.machine_loader import Previous
 from sequencer.state_machine import Diverged, Kernel, StateMachine
 from sequencer.types import Position
@@ -48,6 +47,7 @@ class Canary:
         outside: Conditions that other systems decide.
 
     Attributes:
+        clock: Clock of the replica.
         report: Newest report; None before the first one.
         reported_at: Time of that report, in seconds since 1970.
     """
@@ -66,7 +66,8 @@ class Canary:
         self._path = settings.state / REPORT
         self._machines = [*machines, *(one for classes in previous.values() for one in classes)]
         self._expectations = expectations
-        self._own_timing = ProcessingTimes()
+        self.clock = host.environment.clock
+        self._own_timing = ProcessingTimes(self.clock.monotonic)
         self._code = CanaryCode(settings.state, self._machines)
         known = read_report(self._path)
         if known is not None and (known.version, known.service) != (settings.version, settings.name):
@@ -77,7 +78,11 @@ class Canary:
         """Last rehearsal of the same code before the restart."""
         self._has_answered = False
         self.trial: Trial | Recount = Trial(
-            settings.service, self._machines, expectations, apply=self._own_timing.apply_frames
+            settings.service,
+            self._machines,
+            expectations,
+            apply=self._own_timing.apply_frames,
+            clock=self.clock.monotonic,
         )
         if not previous:
             self._recount(host.kernel)
@@ -91,17 +96,16 @@ class Canary:
         self._told = len(self.trial.differences)
         self.report: CanaryReport | None = None
         self.reported_at = 0.0
-        self.way_back = WayBackChecks(settings, machines, previous)
-        self.outside = OutsideGates(outside, self._describe)
+        self.way_back = WayBackChecks(settings, machines, previous, host.environment)
+        self.outside = OutsideGates(outside, host.environment)
 
     def close(self) -> None:
-        """Stop the work in the background."""
-        self.outside.close()
+        """Wait for a trial of the rollback that is still running."""
         self.way_back.close()
 
     def _recount(self, kernel: Kernel) -> None:
         self.trial = Recount(self._settings.service, kernel, self._machines, self._expectations)
-        self._host.keeper.is_recounting = self.trial.is_whole
+        self._host.snapshots.is_recounting = self.trial.is_whole
 
     def _follow(self, kernel: Kernel) -> None:
         """Adapt to a kernel that has just started."""
@@ -113,7 +117,7 @@ class Canary:
         """Compare a part of the log that the replica has applied."""
         if isinstance(self.trial, Recount):
             if kernel.is_in_charge:
-                self._has_answered, self._host.keeper.is_recounting = True, False
+                self._has_answered, self._host.snapshots.is_recounting = True, False
                 return
         elif not kernel.is_observer or not self._has_caught_up:
             return
@@ -145,19 +149,21 @@ class Canary:
         ):
             self.trial.turn(kernel)
             if self._digests.epoch != kernel.epoch and kernel.observed_difference is None:
-                self._digests.turn(self._host.keeper.marked, kernel.epoch, now_s)
+                self._digests.turn(self._host.snapshots.marked, kernel.epoch, now_s)
         state, _ = self._state(kernel)
         is_active = state is CanaryState.ACTIVE and lag_bytes <= LAG_BYTES_MAX
-        self.way_back.turn(kernel, self._host.requests.schemas, now_s, is_active=is_active)
+        self.way_back.turn(kernel, self._host.snapshots.schemas, now_s, is_active=is_active)
         news = (state, kernel.epoch, self._told, self._digests.epoch, self.way_back.newest)
         wait_s = _WRITE_EVERY_S if news == self._written else _WRITE_AGAIN_S
         if self._written_s is None or now_s - self._written_s >= wait_s:
             self._written_s, self._written = now_s, news
             self.write(kernel, now_s, lag_bytes=lag_bytes)
+            if (described := self._describe()) is not None:
+                self.outside.turn(described)
 
     def write(self, kernel: Kernel, now_s: float, *, lag_bytes: int) -> None:
         """Write the report. If the disk fails, the replica continues: it may be about to answer."""
-        self.report, self.reported_at = self._make(kernel, now_s, lag_bytes), time.time()
+        self.report, self.reported_at = self._make(kernel, now_s, lag_bytes), self.clock.time()
         temporary = self._path.with_suffix(".new")
         try:
             temporary.write_bytes(msgspec.json.encode(self.report))
@@ -197,6 +203,7 @@ class Canary:
         state, problem = self._state(kernel)
         new_s, active_s = self._own_timing.p99_s, self._host.timing.p99_s
         return CanaryReport(
+            cluster=settings.cluster,
             service=settings.name,
             version=settings.version,
             replica=settings.replica,
@@ -229,7 +236,7 @@ class Canary:
         return msgspec.structs.replace(found, lost=list(dict.fromkeys(found.lost + rehearsal.lost)))
 
     def _describe(self) -> dict[str, object] | None:
-        """Return the canary as other systems see it; None unless it compares. Any thread may call this."""
+        """Return the canary as other systems see it; None unless it compares."""
         report = self.report
         if report is None or report.state is not CanaryState.COMPARING:
             return None

@@ -3,15 +3,14 @@
 The replica judges the age of its own report, so the operator needs no clock.
 """
 
-import time
 from typing import Final
 from urllib.parse import parse_qsl
 
 import msgspec
 
 from sequencer.canary import CanaryReport, CanaryState, Gates, unmet, unmet_for_rollback
+from sequencer.canary.report_file import AGE_S_MAX
 from sequencer.service._canary import Canary
-from sequencer.service.canary_report import AGE_S_MAX
 
 _WAIT_S_MAX: Final = 1.5
 """Longest wait for a trial of the rollback; the operator waits 2 s for the page."""
@@ -30,35 +29,36 @@ def canary_page(canary: Canary | None, query: str) -> bytes:
     options = dict(parse_qsl(query))
     gates = msgspec.convert(options, Gates, strict=False)
     wants_rollback = options.get("rollback") == "true"
-    if canary is not None and wants_rollback:
-        _try_rollback(canary)
+    asked_at = _try_rollback(canary) if canary is not None and wants_rollback else None
     if canary is None or (report := canary.report) is None:
         return msgspec.json.encode({"report": None, "unmet": []})
-    age_s = time.time() - canary.reported_at
+    now = canary.clock.time()
+    age_s = now - canary.reported_at
     stale = [f"its report is more than {AGE_S_MAX:.0f} s old"] if age_s > AGE_S_MAX else []
-    page: dict[str, object] = {"report": report, "unmet": [*unmet(report, gates), *stale]}
+    page: dict[str, object] = {"report": report, "unmet": [*unmet(report, gates), *stale], "age_s": age_s}
     if wants_rollback:
-        page["rollback"] = _judge_rollback(report, stale)
+        page["rollback"] = _judge_rollback(report, stale, now) | {"asked_at": asked_at}
     return msgspec.json.encode(page)
 
 
-def _try_rollback(canary: Canary) -> None:
-    """Request a trial, and wait a moment for it."""
-    asked_at = time.time()
+def _try_rollback(canary: Canary) -> float:
+    """Request a trial, and wait a moment for it; return the time of the request, in seconds since 1970."""
+    asked_at = canary.clock.time()
     canary.way_back.ask()
     for _ in range(round(_WAIT_S_MAX / _LOOK_EVERY_S)):
         report = canary.report
         if report is None or report.state is not CanaryState.ACTIVE:
-            return
+            break
         if report.way_back is not None and report.way_back.copied_at >= asked_at:
-            return
-        time.sleep(_LOOK_EVERY_S)
+            break
+        canary.clock.sleep(_LOOK_EVERY_S)
+    return asked_at
 
 
-def _judge_rollback(report: CanaryReport, stale: list[str]) -> dict[str, object]:
+def _judge_rollback(report: CanaryReport, stale: list[str], now: float) -> dict[str, object]:
     found = report.way_back
     # While trials follow each other, the newest finished one began up to two durations ago.
-    since = time.time() - AGE_S_MAX - (0.0 if found is None else 2 * found.seconds)
+    since = now - AGE_S_MAX - (0.0 if found is None else 2 * found.seconds)
     return {
         "to": report.continues if found is None else found.version,
         "epoch": report.epoch,

@@ -30,7 +30,7 @@ from sequencer.service._divergence import NOWHERE, first_doubt, read_report
 from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Divergence, Kernel
 from sequencer.state_machine.inputs import KIND, Awaited
 from sequencer.types import FrameKind, Position
@@ -67,10 +67,12 @@ class EpochTakeover:
         restart: Starting point for a kernel that restarts for another reason.
     """
 
-    def __init__(self, native: _native.Client, settings: ServiceSettings, keeper: ReplicaSnapshots) -> None:
+    def __init__(
+        self, native: _native.Client, settings: ServiceSettings, snapshots: ReplicaSnapshots
+    ) -> None:
         self._native = native
         self._settings = settings
-        self._keeper = keeper
+        self._snapshots = snapshots
         self.remainder: EpochRemainder | None = None
         self.restart = Restart()
         self._epoch = 0
@@ -99,7 +101,7 @@ class EpochTakeover:
             return None
         inputs = frames_of_service(frames, at, service=self._settings.service)
         self._note(read_report(item) for item in inputs if item[KIND] == _REPORT)
-        inherited = self._keeper.inherited
+        inherited = self._snapshots.inherited
         own = kernel.epoch if kernel.is_in_charge else 0
         doubt = min(
             (
@@ -121,7 +123,7 @@ class EpochTakeover:
             self.remainder.read(kernel.take_kept(), inputs, awaited)
             return self._go_on(self.remainder, awaited)
         if awaited is None:
-            self._keeper.need(self._first_difference(kernel.epoch))
+            self._snapshots.need(self._first_difference(kernel.epoch))
             return None
         return self._begin(awaited) if self._abandoned == awaited.epoch else None
 
@@ -232,7 +234,7 @@ class EpochTakeover:
 
     def _end(self) -> None:
         self.remainder, self.restart = None, Restart()
-        self._keeper.need(None)
+        self._snapshots.need(None)
         self._open_outputs(0)
 
     def _open_outputs(self, mark: int) -> None:

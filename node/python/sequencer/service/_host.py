@@ -6,39 +6,39 @@ Each turn has three steps:
 3. New outputs go to the client. Progress, reports, registrations, answers to queries and snapshots follow when they are
    due.
 
-All of this runs in one thread. A poison message does not end the process: see `_stops`.
+All of this runs in one thread. What the replica may send follows from its mode: see `_mode`. A poison message does not
+end the process: see `_stops`.
 """
 
 import logging
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from sequencer import _native
-from sequencer._bodies import SchemaOwner
-from sequencer.backup import ArchivedLog
+from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.client.refusals import ConnectionErrors
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
-from sequencer.service._divergence import DivergenceError, changed_code_error, halt_error, own_error
+from sequencer.service._divergence import changed_code_error, halt_error, own_error
 from sequencer.service._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
-from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._markers import cut_frames
 from sequencer.service._missing_log import ended_error
+from sequencer.service._mode import Mode, mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._output_sender import OutputSender, facts_of
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
 from sequencer.service._readiness import Observation, Readiness, ReadyState
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._stops import StopResolver
 from sequencer.service.machine_loader import Machines, handled_schemas
-from sequencer.state_machine import Kernel, Progress, StoppedError
+from sequencer.state_machine import Kernel, StoppedError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position, Term
 
@@ -51,17 +51,7 @@ WAIT_S_MAX = 0.1
 """Maximum wait in one turn; a signal may be noticed this late."""
 REPORT_S_MAX = 5.0
 """Time for which a replica tries to report its divergence before it stops."""
-
-
-def _connect(settings: ServiceSettings) -> _native.Client:
-    return _native.Client(
-        settings.cluster,
-        settings.addresses,
-        identity=settings.identity,
-        secret=settings.secret,
-        role=settings.role,
-        tls=settings.tls,
-    )
+_DIFFERING = (Mode.REJECTED, Mode.DIVERGED, Mode.HALTED)
 
 
 class Host:
@@ -70,17 +60,18 @@ class Host:
     Args:
         settings: Validated settings of this replica.
         machines: Classes of the state machines, in the order in which they handle each input.
-        keeper: Manager of the snapshots.
-        uploads: Snapshots on their way to object stores; None without stores.
-        archived: Log in object stores.
-        clock: Monotonic clock, in seconds.
-        connect: Creates the client for the connections to the nodes.
+        keeper: Its snapshots.
+        uploads: Takes snapshots to object stores, instead of the uploads to the stores in the settings.
+        archived: Log in object stores; by default in those of the settings.
+        clock: Monotonic clock in seconds, instead of that of the environment.
+        connect: Creates the client for the connections to the nodes, instead of the environment's transport.
+        environment: Clock, transport and executor; the same as for the snapshots.
 
     Attributes:
         kernel: Kernel that runs the state machines.
         reads: Newest schema version that they can read, by schema id.
-        keeper: Manager of the snapshots.
-        requests: Requests to the leader, and the schemas that the log registers.
+        snapshots: Snapshots on disk and in object stores.
+        requests: Requests to the leader.
         reader: Source of the log.
         timing: Processing times of messages.
         sending: Queue of outputs.
@@ -99,40 +90,54 @@ class Host:
         *,
         uploads: Uploads | None = None,
         archived: ArchivedLog | None = None,
-        clock: Callable[[], float] = time.monotonic,
-        connect: Callable[[ServiceSettings], _native.Client] = _connect,
+        clock: Callable[[], float] | None = None,
+        connect: Callable[[ServiceSettings], _native.Client] | None = None,
+        environment: Environment = SYSTEM,
     ) -> None:
         self.settings = settings
-        self._clock = clock
-        self.keeper = keeper
-        self.uploads = uploads
-        schemas: dict[int, SchemaOwner] = {}
-        self.kernel = keeper.begin(schemas, frozenset())
-        self._native = connect(settings)
-        self._troubles = ConnectionErrors(settings.addresses)
+        self.environment = environment
+        self._clock = clock or environment.clock.monotonic
+        self.snapshots = keeper
+        if uploads is not None:
+            keeper.store_with(uploads)
+        self.kernel = keeper.begin()
+        self._native = (connect or self._connect)(settings)
+        self._connection_errors = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
-        self.requests = LeaderRequests(self._native, settings, handled=self.reads, schemas=schemas)
-        self.reader = LogReader(self._native, settings, self.requests, archived or ArchivedLog(()))
+        self.requests = LeaderRequests(self._native, settings, handled=self.reads, schemas=keeper.schemas)
+        archived = archived or ArchivedLog(
+            [LogArchive(one, cluster=settings.cluster) for one in keeper.stores]
+        )
+        read_at = environment.transport.nearest(settings.read_at, settings.addresses)
+        self.reader = LogReader(self._native, settings, self.requests, archived, read_at=read_at)
         self._stops = StopResolver(self._native, settings)
         self.sending = OutputSender(self._native, self.kernel, resend_s=settings.resend_s)
-        self.queries = QueryQueue(self._native, self.kernel)
+        self.queries = QueryQueue(self._native, self.kernel, clock=environment.clock.monotonic)
         self._takeover = EpochTakeover(self._native, settings, keeper)
-        store_bytes = 0 if uploads is None else settings.store_bytes
-        self._markers = MarkerSchedule(store_bytes, keeper.last_marker)
-        self.timing = ProcessingTimes()
+        self.timing = ProcessingTimes(environment.clock.monotonic)
         self._bad_inputs = BadInputLog()
-        # Time of the last input that was not a tick or progress of a replica.
-        self._active_s = clock()
-        self._is_untold = True
+        self._readiness = Readiness(self._clock())
+        self._idle_since_s: float | None = self._clock()
+        """Time of the last input that was no tick or progress; None once the progress after it was reported."""
         self._diverged_s: float | None = None
-        self._readiness = Readiness(clock())
-        self._told_epoch = 0
-        self._told_at = Position(0)
+        self._ready_epoch = 0
+        self._ready_at = Position(0)
+        """Position at which the replica had first read the whole log in that epoch."""
         self._offered: int | None = None
         self.outputs = 0
         self.inputs = 0
         self.term = Term(0)
         self.canary: Canary | None = None
+
+    def _connect(self, settings: ServiceSettings) -> _native.Client:
+        return self.environment.transport.connect(
+            settings.cluster,
+            settings.addresses,
+            identity=settings.identity,
+            secret=settings.secret,
+            role=settings.role,
+            tls=settings.tls,
+        )
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Run until asked to stop, and then take a snapshot.
@@ -176,31 +181,36 @@ class Host:
         now_s = self._clock()
         if (missing := self.reader.find_beginning(now_s)) is not None:
             self._on_missing_log(missing)
-        self._send(now_s)
-        self._tell(now_s)
+        mode = self.mode
+        self._send(mode, now_s)
+        self._report(mode, now_s)
         is_current = self.reader.has_read_all and self.term > 0
         if (restart := self._takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self._begin_again(restart)
-        self._readiness.turn(self._look(), now_s)
-        # Invariant: only code that has computed the whole log is accepted. Code that has stopped has not.
+            mode = self.mode
+        self._readiness.turn(self._observe(mode), now_s)
+        # Invariant: only code that has computed the whole log is accepted.
         if (
-            self.keeper.code.is_new
+            mode is Mode.CHECKING
             and self.reader.has_read_all
             and self._readiness.state(now_s) is ReadyState.READY
         ):
-            self.keeper.code.accept()
+            self.snapshots.code.accept()
+            mode = self.mode
         self._bad_inputs.turn(self.kernel, now_s)
         if self.canary is not None and isinstance(self.kernel, Kernel):
             self.canary.turn(self.kernel, now_s, lag_bytes=max(0, self.commit - self.kernel.position))
-        self._offer()
-        if not self._is_checking:
-            self.queries.turn(now_s)
-        for found in self.keeper.turn(self.kernel, self.requests.schemas):
-            self._on_marked(found)
-        if self.uploads is not None:
-            self.uploads.turn(reported_at=self.requests.reported_at)
-            if is_current and self.kernel.is_in_charge and self._markers.is_due(self.kernel.position, now_s):
-                self.requests.request_marker()
+        self._offer(mode)
+        self.queries.turn(now_s, mode)
+        self.snapshots.turn(reported_at=self.requests.reported_at)
+        self._report_markers()
+        if is_current and self.kernel.is_in_charge and self.snapshots.wants_marker(now_s):
+            self.requests.request_marker()
+
+    @property
+    def mode(self) -> Mode:
+        """What the replica does at the moment, and so what it may do; thread-safe."""
+        return mode_of(self.kernel, is_code_new=self.snapshots.code.is_new, replicas=self.settings.replicas)
 
     @property
     def commit(self) -> Position:
@@ -212,25 +222,20 @@ class Host:
         """Readiness of the replica; thread-safe."""
         return self._readiness.state(self._clock())
 
-    @property
-    def _is_checking(self) -> bool:
-        """Whether changed code is being compared with the log, so that it must not answer queries yet."""
-        return self.keeper.code.is_new and self.kernel.stopped is None
-
-    def _look(self) -> Observation:
+    def _observe(self, mode: Mode) -> Observation:
         kernel = self.kernel
         return Observation(
             # Changed code is accepted once it is ready, so the digests of what it has read must be compared by then.
-            has_begun=self._told_epoch > 0 and not self.keeper.awaits_digest(self._told_at),
+            has_begun=self._ready_epoch > 0 and not self.snapshots.awaits_digest(self._ready_at),
             lag_bytes=max(0, self.commit - kernel.position),
             is_stopped=kernel.stopped is not None,
-            differs=kernel.divergence is not None or self._halting() is not None,
+            differs=mode in _DIFFERING,
             is_connected=self.term > 0 and self.reader.is_connected,
         )
 
     def save(self) -> None:
         """Take the last snapshot, before the replica stops."""
-        self.keeper.save(self.kernel, self.requests.schemas, is_last=True)
+        self.snapshots.save()
 
     def _read_stored(self) -> None:
         """Apply the next part of the log from a store."""
@@ -265,14 +270,14 @@ class Host:
                 self.requests.on_lost(tag, self._clock())
             case ("connected", purpose, _, address):
                 self.reader.has_node |= purpose == "reader"
-                self._troubles.connected(address)
+                self._connection_errors.connected(address)
             case ("disconnected", purpose, address, kind, message):
                 if purpose == "leader":
                     self.term = Term(0)
                 else:
                     self.reader.has_node = False
-                self._troubles.note(address, kind, message)
-                if (lasting := self._troubles.lasting()) is not None:
+                self._connection_errors.note(address, kind, message)
+                if (lasting := self._connection_errors.lasting()) is not None:
                     raise lasting
             case ("subscription_ended", "trimmed", position):
                 self._on_trimmed(position)
@@ -283,7 +288,7 @@ class Host:
 
     def _on_trimmed(self, start: Position) -> None:
         """Continue from a stored snapshot or with stored log, because the log of the nodes begins at `start`."""
-        if self._takeover.restart.upto is None and self.keeper.recover(start):
+        if self._takeover.restart.upto is None and self.snapshots.recover(start):
             self._begin_again()
         elif not self.reader.bridge(start, has_state=self.kernel.position > 0):
             self._on_missing_log(ended_error(self.settings, self.kernel.position, "trimmed", start))
@@ -306,7 +311,7 @@ class Host:
         if (restart := self._takeover.read(self.kernel, frames, at)) is not None:
             self._begin_again(restart)
         self._choose_outputs()
-        self._send(now_s)
+        self._send(self.mode, now_s)
 
     def _apply_frames(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position, now_s: float) -> bool:
         """Apply a part of the log; return False if the kernel has stopped or restarts."""
@@ -316,51 +321,28 @@ class Host:
                 for piece in cut_frames(frames, at, service=self.settings.service):
                     for body in self.timing.apply_frames(kernel, piece.frames, piece.at):
                         self.requests.read_schema(body)
-                    self.keeper.is_paused = self._stops.has_early_change(kernel)
+                    self.snapshots.is_paused = self._stops.has_early_change(kernel)
                     if piece.is_wanted:
-                        self._on_marker()
+                        self.snapshots.mark()
+                        self._report_markers()
             except StoppedError:
                 self._stops.begin(kernel)
         if kernel.stopped is not None:
             if self._stops.read_ahead(kernel, frames, at):
-                # Changed code must not start from a snapshot behind the stop, or the log before it stays unchecked.
-                is_bounded = self.keeper.code.is_new and self._takeover.restart.upto is None
-                self._begin_again(Restart(kernel.stopped.position) if is_bounded else None)
+                self._begin_again()
             return False
-        if self.uploads is not None:
-            self.uploads.read(frames, at, service=self.settings.service)
+        self.snapshots.read(frames, at)
         self.queries.applied(kernel.newest_frame)
         self.inputs += kernel.inputs - inputs
         if kernel.active != active:
-            self._active_s, self._is_untold = now_s, True
+            self._idle_since_s = now_s
         return True
-
-    def _on_marker(self) -> None:
-        """Take a snapshot at this position, as every replica does."""
-        kernel = self.kernel
-        _LOG.info("the log requests a snapshot", extra={"facts": {"position": kernel.position}})
-        self._markers.passed(kernel.position)
-        if self.uploads is not None:
-            self.uploads.expect(kernel.epoch, kernel.position)
-        found = self.keeper.mark(kernel, self.requests.schemas)
-        if found is not None:
-            self._on_marked(found)
-
-    def _on_marked(self, found: Progress) -> None:
-        """Report the digest of a snapshot at a marker."""
-        kernel = self.kernel
-        facts = {"position": found.applied, "epoch": found.epoch, "digest": f"{found.digest:#018x}"}
-        _LOG.info("the state at the marker has this digest", extra={"facts": facts})
-        if kernel.is_in_charge and kernel.divergence is None:
-            self.requests.tell_progress(found)
-            if self.uploads is not None:
-                self.uploads.mark(found, self.settings.version, self.keeper.marked_path(found.applied))
 
     def _begin_again(self, restart: Restart | None = None) -> None:
         """Restart the kernel from the snapshot that `restart` selects; by default, as the current takeover needs."""
         skips = frozenset(self.kernel.skips)
         restart = restart or self._takeover.restart
-        self.kernel = self.keeper.begin({}, skips, upto=restart.upto, is_doubtful=restart.is_doubtful)
+        self.kernel = self.snapshots.begin(skips, upto=restart.upto, is_doubtful=restart.is_doubtful)
         self._stops.restarted(self.kernel)
         self._takeover.restarted(self.kernel)
         if self.canary is not None:
@@ -396,25 +378,17 @@ class Host:
 
     # Sent data.
 
-    def _halting(self) -> DivergenceError | None:
-        """Return the error with which the service halts, if it does; a new epoch in the log makes it continue."""
-        kernel = self.kernel
-        if not kernel.reported or not kernel.is_in_charge or kernel.divergence is not None:
-            return None
-        return halt_error(kernel.reported, replica=kernel.replica, replicas=self.settings.replicas)
-
-    def _send(self, now_s: float) -> None:
-        """Send outputs; while the service halts or the code is checked, none, because any of them may be wrong."""
-        if self._halting() is None and not self.keeper.code.is_new:
+    def _send(self, mode: Mode, now_s: float) -> None:
+        if mode.sends_outputs:
             self.outputs += self.sending.turn(now_s)
 
-    def _offer(self) -> None:
+    def _offer(self, mode: Mode) -> None:
         """Offer the leader to answer queries, in the name of the version in the log, and report a stop.
 
         The leader counts a replica with an offer as working. So the first offer waits until the replica has caught up.
         """
         kernel = self.kernel
-        if self._offered is None and (self._is_checking or not self.reader.has_read_all):
+        if self._offered is None and (mode is Mode.CHECKING or not self.reader.has_read_all):
             return
         number = self.settings.version
         if isinstance(kernel, Kernel) and not kernel.is_observer:
@@ -428,56 +402,68 @@ class Host:
         if kernel.stopped is not None and self.reader.has_read_all:
             self._stops.report(kernel, kernel.stopped)
 
-    def _tell(self, now_s: float) -> None:
-        kernel = self.kernel
-        if kernel.divergence is not None:
-            self._on_divergence(now_s)
-        if (halt := self._halting()) is not None:
-            if self.reader.has_read_all:
-                raise halt
+    def _report(self, mode: Mode, now_s: float) -> None:
+        """Tell the leader of registrations, progress or a divergence; raise the error if the replica must end."""
+        kernel, has_read_all = self.kernel, self.reader.has_read_all
+        if mode in _DIFFERING:
+            self._on_difference(mode, now_s)
             return
-        if self.reader.has_read_all and kernel.stopped is None:
-            # An observer registers nothing: clients must not send newer messages than the active version can read.
-            is_observer = isinstance(kernel, Kernel) and kernel.is_observer
-            is_known = (
-                kernel.is_registered
-                if is_observer
-                else self.requests.register(now_s, is_registered=kernel.is_registered)
-            )
-            if is_known and kernel.epoch != self._told_epoch:
-                self._told_epoch, self._told_at = kernel.epoch, kernel.position
-                _LOG.info(
-                    "ready: this version is active"
-                    if kernel.is_in_charge
-                    else "ready: another version is active, this one sends no outputs",
-                    extra={"facts": {"epoch": kernel.epoch, "position": kernel.position}},
-                )
+        if has_read_all and kernel.stopped is None:
+            self._register(now_s)
         progress = kernel.progress()
         if (
             progress is None
-            and self._is_untold
-            and self.reader.has_read_all
-            and now_s - self._active_s >= self.settings.progress_idle_s
+            and self._idle_since_s is not None
+            and has_read_all
+            and now_s - self._idle_since_s >= self.settings.progress_idle_s
         ):
-            progress = kernel.progress(now=True)
-            self._is_untold = False
-        if progress is not None and not self.keeper.code.is_new:
+            progress, self._idle_since_s = kernel.progress(now=True), None
+        if progress is not None and mode.reports_progress:
             self.requests.tell_progress(progress)
 
-    def _on_divergence(self, now_s: float) -> None:
-        divergence = self.kernel.divergence
-        assert divergence is not None  # noqa: S101  # the caller has looked
+    def _report_markers(self) -> None:
+        """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""
+        unreported = self.snapshots.unreported
+        while unreported and self.mode.reports_progress:
+            self.requests.tell_progress(unreported.popleft())
+
+    def _register(self, now_s: float) -> None:
+        kernel = self.kernel
+        # An observer registers nothing: clients must not send newer messages than the active version can read.
+        if isinstance(kernel, Kernel) and kernel.is_observer:
+            is_known = kernel.is_registered
+        else:
+            is_known = self.requests.register(now_s, is_registered=kernel.is_registered)
+        if is_known and kernel.epoch != self._ready_epoch:
+            self._ready_epoch, self._ready_at = kernel.epoch, kernel.position
+            _LOG.info(
+                "ready: this version is active"
+                if kernel.is_in_charge
+                else "ready: another version is active, this one sends no outputs",
+                extra={"facts": {"epoch": kernel.epoch, "position": kernel.position}},
+            )
+
+    def _on_difference(self, mode: Mode, now_s: float) -> None:
+        """End a replica that halts or differs from the log, once it has done what its mode requires."""
+        kernel = self.kernel
+        if (divergence := kernel.divergence) is None:
+            # A new epoch in the rest of the log would let the service continue.
+            halt = halt_error(kernel.reported, replica=kernel.replica, replicas=self.settings.replicas)
+            if halt is not None and self.reader.has_read_all:
+                raise halt
+            return
         if self._diverged_s is None:
             self._diverged_s = now_s
             _LOG.error("this replica differs from the log", extra={"facts": divergence._asdict()})
-        if self.keeper.code.is_new:
+        if not mode.reports_divergence:
             raise changed_code_error(divergence)
         self.requests.tell_divergence(divergence, now_s)
         if self.requests.is_reported or now_s - self._diverged_s >= REPORT_S_MAX:
             raise own_error(divergence)
 
     def _wait_s(self) -> float:
-        if self.reader.reads_store or (self.queries.is_due() and not self._is_checking):
+        mode = self.mode
+        if self.reader.reads_store or self.queries.is_due(mode):
             return 0.0
-        due_s = self.sending.due_s(self._clock()) if self._halting() is None else None
+        due_s = self.sending.due_s(self._clock()) if mode.sends_outputs else None
         return WAIT_S_MAX if due_s is None else min(WAIT_S_MAX, due_s)

@@ -7,7 +7,6 @@ Invariant: the replica gets every frame from the registration on, once and in or
 """
 
 from sequencer import _native
-from sequencer._nearest_node import resolve_near
 from sequencer.backup import ArchivedLog, LogPiece
 from sequencer.errors import CorruptionError, SubscriptionEndedError
 from sequencer.service._leader_requests import LeaderRequests
@@ -18,6 +17,9 @@ from sequencer.types import Position
 
 class LogReader:
     """Subscription of one replica. Times are in seconds of a monotonic clock.
+
+    Args:
+        read_at: Node to read from, as `subscribe` of the native client takes it.
 
     Attributes:
         position: End of the log that has been read; ahead of the kernel while that has stopped.
@@ -33,12 +35,14 @@ class LogReader:
         settings: ServiceSettings,
         requests: LeaderRequests,
         archived: ArchivedLog,
+        *,
+        read_at: str,
     ) -> None:
         self._native = native
         self._settings = settings
         self._requests = requests
         self._archived = archived
-        self._read_at = resolve_near(settings.read_at, settings.addresses)
+        self._read_at = read_at
         self._trimmed_to: Position | None = None
         self.position = Position(0)
         self.commit = Position(0)

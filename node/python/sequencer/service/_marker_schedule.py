@@ -1,13 +1,13 @@
 """Requests markers, at which all replicas take a snapshot of the same position, after a certain amount of log."""
 
-import random
-from collections.abc import Callable
 from typing import Final
 
 from sequencer.types import Position
 
 _SPREAD_S: Final = 2.0
 """Replicas wait for different times up to this one, so usually only one of them requests the marker."""
+_GOLDEN_RATIO: Final = 0.618034
+"""The fractions of its multiples lie far apart for neighbouring numbers."""
 _AGAIN_S: Final = 30.0
 
 
@@ -17,15 +17,13 @@ class MarkerSchedule:
     Args:
         every_bytes: Amount of log between two markers; 0 for no requests.
         last: Position of the last known marker.
-        choose: Source of random numbers from 0 to 1.
+        replica: Number of the replica, which decides how long it waits.
     """
 
-    def __init__(
-        self, every_bytes: int, last: Position, *, choose: Callable[[], float] = random.random
-    ) -> None:
+    def __init__(self, every_bytes: int, last: Position, *, replica: int) -> None:
         self._every_bytes = every_bytes
         self._last = last
-        self._choose = choose
+        self._delay_s = _SPREAD_S * (replica * _GOLDEN_RATIO % 1)
         self._due_s: float | None = None
 
     def passed(self, position: Position) -> None:
@@ -37,7 +35,7 @@ class MarkerSchedule:
         if self._every_bytes == 0 or position - self._last < self._every_bytes:
             return False
         if self._due_s is None:
-            self._due_s = now_s + _SPREAD_S * self._choose()
+            self._due_s = now_s + self._delay_s
         if now_s < self._due_s:
             return False
         self._due_s = now_s + _AGAIN_S

@@ -11,6 +11,8 @@ memory of that moment, computes the digest or writes the snapshot, sends the out
    later progress overtakes the digest of a marker, which the log would then refuse.
 
 A state that is encoded within a few milliseconds is not worth a copy.
+
+This module uses the operating system directly. No copy is made in an environment without `forks`.
 """
 
 import contextlib
@@ -23,7 +25,7 @@ import signal
 import time
 import traceback
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, Literal
 
@@ -144,6 +146,13 @@ class ProcessCopies:
     def note(self, cpu_s: float) -> None:
         """Note the CPU time for encoding the state."""
         self.is_worth_it = cpu_s >= _WORTH_IT_S
+
+    @contextlib.contextmanager
+    def measuring(self) -> Iterator[None]:
+        """Note the CPU time of the body, which encodes the state in this process."""
+        began_s = time.thread_time()
+        yield
+        self.note(time.thread_time() - began_s)
 
     def run(self, position: int, work: Callable[[CopyOutcome], object]) -> bool:
         """Run `work` in a copy, where it completes the outcome; return False if no copy can be made."""

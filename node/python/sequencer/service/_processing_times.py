@@ -1,7 +1,6 @@
 """Processing times of messages by schema, from samples: the engine measures one message now and then."""
 
 import random
-import time
 from collections import deque
 from collections.abc import Callable
 
@@ -34,16 +33,19 @@ class Histogram:
 class ProcessingTimes:
     """Applies frames, and has the engine measure one message every `SAMPLE_EVERY_S`.
 
+    Args:
+        clock: Monotonic clock, in seconds.
+
     Attributes:
         by_schema: Measured times.
         recent: Newest measured times, in seconds.
         apply_s: Total time spent in applying frames, in seconds.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
+    def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         # Samples must not depend on the messages; state machines never see this random number.
-        self._random = random.Random()  # noqa: S311
+        self._random = random.Random(0)  # noqa: S311
         self._next_s = 0.0
         self._has_missed = False
         self.by_schema: dict[int, Histogram] = {}

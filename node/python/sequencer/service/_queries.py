@@ -2,7 +2,7 @@
 
 1. A query waits until the frame at its position has been applied. The queue is bounded and ordered by that position.
 2. Queries are answered between two parts of the log, for a limited time in each turn, because outputs have priority.
-3. A query is dropped at its deadline, when the client gives up as well. A replica that has stopped or diverged refuses
+3. A query is dropped at its deadline, when the client gives up as well. A replica whose mode allows no answers refuses
    its queries, so that the leader asks another one.
 
 Invariant: a version answers only from a state in one of its own epochs. Elsewhere its state is not the service's: the
@@ -10,12 +10,12 @@ previous version keeps applying messages behind a promotion, with its own rules.
 """
 
 import heapq
-import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from sequencer._native import Client as NativeClient
 from sequencer.errors import RejectedError
+from sequencer.service._mode import Mode
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
 from sequencer.types import Position
@@ -53,7 +53,7 @@ class QueryQueue:
         native: NativeClient,
         kernel: Kernel | NativeKernel,
         *,
-        clock: Callable[[], float] = time.perf_counter,
+        clock: Callable[[], float],
     ) -> None:
         self._native = native
         self._clock = clock
@@ -86,12 +86,12 @@ class QueryQueue:
         one = _WaitingQuery(at_least, self._arrived, now_s + timeout_ms / 1000, query_id, query)
         heapq.heappush(self._waiting, one)
 
-    def turn(self, now_s: float) -> None:
+    def turn(self, now_s: float, mode: Mode) -> None:
         """Answer the queries whose state is ready."""
         waiting, kernel = self._waiting, self._kernel
         if not waiting:
             return
-        why = self._why_not()
+        why = self._why_not(mode)
         end_s = self._clock() + TURN_S
         while waiting and (why is not None or waiting[0].at_least < kernel.position):
             one = heapq.heappop(waiting)
@@ -108,19 +108,18 @@ class QueryQueue:
             self._waiting = [one for one in waiting if now_s < one.deadline_s]
             heapq.heapify(self._waiting)
 
-    def is_due(self) -> bool:
+    def is_due(self, mode: Mode) -> bool:
         """Return whether a turn would answer a query."""
         if not self._waiting:
             return False
-        return self._waiting[0].at_least < self._kernel.position or self._why_not() is not None
+        return self._waiting[0].at_least < self._kernel.position or self._why_not(mode) is not None
 
-    def _why_not(self) -> tuple[str, str] | None:
-        kernel = self._kernel
-        if kernel.stopped is not None:
-            return "service_stopped", f"the service has stopped: {kernel.stopped}"
-        if kernel.divergence is not None:
-            return "replica_busy", "this replica differs from the log and is about to stop"
-        return None
+    def _why_not(self, mode: Mode) -> tuple[str, str] | None:
+        if mode.answers_queries:
+            return None
+        if (stopped := self._kernel.stopped) is not None:
+            return "service_stopped", f"the service has stopped: {stopped}"
+        return "replica_busy", f"this replica {mode.description}"
 
     def _answer(self, one: _WaitingQuery) -> None:
         kernel = self._kernel

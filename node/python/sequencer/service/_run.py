@@ -1,20 +1,18 @@
 """Runs one replica with its state directory and its object stores."""
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from types import MappingProxyType
 
-from sequencer.backup import ArchivedLog, LogArchive, SnapshotStore
 from sequencer.canary import Expectation, OutsideGate
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError
 from sequencer.hosting.snapshots import SnapshotDirectory
-from sequencer.hosting.uploads import Uploads
-from sequencer.object_store import ObjectStore
 from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._settings import ServiceSettings
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
 from sequencer.state_machine import Kernel
@@ -32,6 +30,7 @@ def run_service(
     outside: Sequence[OutsideGate] = (),
     recomputes: bool = False,
     on_start: Callable[[Host], None] = lambda _: None,
+    environment: Environment = SYSTEM,
 ) -> None:
     """Run one replica until asked to stop.
 
@@ -43,11 +42,41 @@ def run_service(
         outside: Conditions for the promotion that other systems decide.
         recomputes: Whether to compare a version without `previous`, which computes its state from the start of the log.
         on_start: Called with the host before it starts, for monitoring.
+        environment: Clock, transport and executor.
 
     Raises:
         ConfigError: A setting is out of bounds, the state belongs to another service, or a URL names no store.
         StorageError: Another process uses the state directory, or it cannot be written.
         SequencerError: As for `Host.run`.
+    """
+    with open_replica(
+        settings,
+        machines,
+        previous=previous,
+        expectations=expectations,
+        outside=outside,
+        recomputes=recomputes,
+        environment=environment,
+    ) as host:
+        on_start(host)
+        host.run(is_stopping)
+
+
+@contextlib.contextmanager
+def open_replica(
+    settings: ServiceSettings,
+    machines: Machines,
+    *,
+    previous: Previous = MappingProxyType({}),
+    expectations: Sequence[Expectation] = (),
+    outside: Sequence[OutsideGate] = (),
+    recomputes: bool = False,
+    environment: Environment = SYSTEM,
+) -> Iterator[Host]:
+    """Lock the state directory and restore a replica, for a caller that drives it with `Host.begin` and `Host.turn`.
+
+    Arguments and errors are those of `run_service`. If the body ends with an error of the replica, its state is saved
+    as far as it may be. Otherwise only `Host.save` and `Host.run` take a last snapshot.
     """
     settings.check()
     check_declared(python_machines(machines))
@@ -59,22 +88,17 @@ def run_service(
                 f"{', '.join(map(str, sorted(handled)))}.",
                 path="client_schemas",
             )
-    places = [ObjectStore(url) for url in settings.stores]
-    stores = [SnapshotStore(place, cluster=settings.cluster, service=settings.service) for place in places]
-    archived = ArchivedLog([LogArchive(place, cluster=settings.cluster) for place in places])
     with (
-        SnapshotDirectory(settings.state) as snapshots,
-        contextlib.closing(ReplicaSnapshots(settings, machines, snapshots, stores, previous)) as keeper,
+        SnapshotDirectory(settings.state) as directory,
+        contextlib.closing(
+            ReplicaSnapshots(settings, machines, directory, previous=previous, environment=environment)
+        ) as snapshots,
     ):
-        uploads = None
-        if stores:
-            uploads = Uploads(settings.state, stores, name=settings.name, replica=settings.replica)
-        host = Host(settings, machines, keeper, uploads=uploads, archived=archived)
+        host = Host(settings, machines, snapshots, environment=environment)
         if (previous or recomputes) and isinstance(host.kernel, Kernel):
             host.canary = Canary(host, python_machines(machines), previous, expectations, outside)
-        on_start(host)
         try:
-            host.run(is_stopping)
+            yield host
         except StorageError:
             raise
         except SequencerError as error:

@@ -1,12 +1,13 @@
 """Tries a rollback on the current state when somebody asks, in a copy of the process: the replica keeps answering.
 
 The command line asks with a file in the state directory, and the operator over HTTP. The trial is then repeated for a
-while, so that a caller who polls finds a recent one, however long it takes.
+while, so that a caller who polls finds a recent one, however long it takes. In an environment without forks, the
+trial runs in this process, on a copy of the kernel.
 """
 
 import logging
 import math
-import time
+import traceback
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -16,6 +17,7 @@ from sequencer._bodies import SchemaOwner
 from sequencer.canary import WayBack
 from sequencer.canary.report_file import WAY_BACK_REQUEST
 from sequencer.canary.way_back import Findings, try_messages, try_state
+from sequencer.environment import Environment
 from sequencer.service._process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Previous
@@ -41,11 +43,16 @@ class WayBackChecks:
     """
 
     def __init__(
-        self, settings: ServiceSettings, machines: Sequence[type[StateMachine]], previous: Previous
+        self,
+        settings: ServiceSettings,
+        machines: Sequence[type[StateMachine]],
+        previous: Previous,
+        environment: Environment,
     ) -> None:
         self._settings = settings
         self._machines = machines
         self._previous = previous
+        self._environment = environment
         self._copies = ProcessCopies()
         self._running: WayBack | None = None
         self._is_asked = False
@@ -92,30 +99,45 @@ class WayBackChecks:
         self.ask()
 
     def _begin(self, kernel: Kernel, schemas: Mapping[int, SchemaOwner]) -> WayBack | None:
-        """Begin a trial in a copy of the process; return None if no copy runs."""
+        """Begin a trial; return None unless it continues in a copy of the process."""
         version = kernel.continued_version() if self._previous else 0
-        begun = WayBack(version=version, epoch=kernel.epoch, position=kernel.position, copied_at=time.time())
+        begun = WayBack(
+            version=version,
+            epoch=kernel.epoch,
+            position=kernel.position,
+            copied_at=self._environment.clock.time(),
+        )
+
+        forks = self._environment.forks
 
         def work(outcome: CopyOutcome) -> None:
             admitted = {schema_id: owner.version for schema_id, owner in schemas.items()}
             # The replica registers these itself, also after a rollback.
             admitted |= dict.fromkeys(self._settings.client_schemas, _ANY_VERSION)
             messages = try_messages(self._machines, self._previous[version], version, admitted)
-            state = try_state(kernel, self._previous[version], version)
+            state = try_state(kernel if forks else kernel.copy(), self._previous[version], version)
             found = Findings(state.obstacles + messages.obstacles, state.lost + messages.lost)
             outcome.result = msgspec.json.encode(found).decode()
 
         if version not in self._previous:
             self.newest = msgspec.structs.replace(begun, obstacles=[self._without_code(version)])
             return None
-        return begun if self._copies.run(kernel.position, work) else None
+        if forks:
+            return begun if self._copies.run(kernel.position, work) else None
+        outcome = CopyOutcome(position=kernel.position)
+        try:
+            work(outcome)
+        except Exception:  # noqa: BLE001  # the replica must go on, as after a failure in a copy
+            outcome.error = traceback.format_exc()
+        self._finish(begun, outcome)
+        return None
 
     def _without_code(self, version: int) -> str:
         name, own = self._settings.name, self._settings.version
         if not self._previous:
             return (
                 f"version {own} has a state of its own, and so has the one before; return to that state with "
-                f"`sequencer service rollback {name}`"
+                f"`sequencer service rewind {name}`"
             )
         if 0 < version < own:
             return f"it lacks the code of version {version}; restart it with --previous {version}=DIRECTORY"
@@ -128,6 +150,6 @@ class WayBackChecks:
             why = (outcome.error or outcome.refused).strip()
             _LOG.error("the trial of a rollback has failed", extra={"facts": {"why": why}})
             obstacles, lost = ["the trial of the rollback has failed: " + why.rpartition("\n")[2]], []
-        seconds = time.time() - begun.copied_at
+        seconds = self._environment.clock.time() - begun.copied_at
         self._running = None
         self.newest = msgspec.structs.replace(begun, seconds=seconds, obstacles=obstacles, lost=lost)

@@ -79,31 +79,31 @@ class ServiceCollector(Collector):
             "leader_term", "Term of the leader that accepts outputs; 0 while there is none.", host.term
         )
         yield self._gauge(
-            "snapshot_position_bytes", "Position of the newest local snapshot.", host.keeper.position
+            "snapshot_position_bytes", "Position of the newest local snapshot.", host.snapshots.position
         )
-        yield self._gauge("snapshot_bytes", "Size of the newest local snapshot.", host.keeper.bytes)
+        yield self._gauge("snapshot_bytes", "Size of the newest local snapshot.", host.snapshots.size_bytes)
         yield self._gauge("queries_waiting", "Pending unsequenced queries.", len(host.queries))
         yield self._counter("inputs", "Applied inputs.", host.inputs)
         yield self._counter("outputs_sent", "Sent outputs, including repeated ones.", host.outputs)
         yield self._counter(
             "resends", "Number of times that pending outputs were sent again.", host.sending.resends
         )
-        yield self._counter("snapshots", "Saved snapshots.", host.keeper.taken)
+        yield self._counter("snapshots", "Saved snapshots.", host.snapshots.taken)
         yield self._counter("apply_seconds", "Time spent applying the log.", host.timing.apply_s)
         yield from self._stores()
         yield from self._by_word()
         yield self._processing()
 
     def _stores(self) -> Iterator[Metric]:
-        uploads = self._host.uploads
-        if uploads is None:
+        positions = self._host.snapshots.stored
+        if not positions:
             return
         stored = GaugeMetricFamily(
             "sequencer_service_stored_position_bytes",
             "Position of the newest snapshot that this replica has found or written in an object store.",
             labels=[*_LABELS, "store"],
         )
-        for store, position in uploads.positions.items():
+        for store, position in positions.items():
             stored.add_metric([*self._labels, store], position)
         yield stored
 

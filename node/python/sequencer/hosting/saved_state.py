@@ -1,0 +1,136 @@
+"""What a host keeps of its state: snapshots in its directory, their stored copies, and the record of its code."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import NamedTuple, Protocol, TypeVar
+
+from sequencer.backup import SnapshotStore
+from sequencer.environment import SYSTEM, Environment
+from sequencer.hosting.code_check import CodeCheck, code_identity
+from sequencer.hosting.downloads import Downloads
+from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead, check_belongs
+from sequencer.hosting.uploads import Uploads
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position
+
+T = TypeVar("T")
+
+
+class StateSettings(Protocol):
+    """Settings that replicas and gateways have in common; `ServiceSettings` describes them."""
+
+    @property
+    def cluster(self) -> str: ...  # noqa: D102
+    @property
+    def stores(self) -> tuple[str, ...]: ...  # noqa: D102
+    @property
+    def snapshot_bytes(self) -> int: ...  # noqa: D102
+    @property
+    def store_bytes(self) -> int: ...  # noqa: D102
+    @property
+    def check_code(self) -> bool: ...  # noqa: D102
+
+
+class StateOwner(NamedTuple):
+    """Service or gateway group to which a state belongs."""
+
+    id: int
+    name: str
+    version: int
+    replica: int | None = None
+    """Number of the replica; None for a gateway."""
+
+
+class SavedState:
+    """State directory and object stores of one host. The host decides what a snapshot contains, and when it is taken.
+
+    Args:
+        directory: Directory of the host, already entered.
+        classes: Code that computes the state.
+        earlier_versions: Other versions whose stored snapshots the host can continue.
+
+    Attributes:
+        stores: Object stores that the settings name.
+        code: Record of the code that has computed the snapshots in the directory.
+        downloads: Source of stored snapshots.
+        uploads: Snapshots on their way to the stores; None without stores.
+
+    Raises:
+        ConfigError: A URL names no store.
+    """
+
+    def __init__(
+        self,
+        settings: StateSettings,
+        owner: StateOwner,
+        directory: SnapshotDirectory,
+        classes: Iterable[object],
+        *,
+        earlier_versions: Collection[int] = (),
+        environment: Environment = SYSTEM,
+    ) -> None:
+        self._cluster = settings.cluster
+        self._owner = owner
+        self.directory = directory
+        self.stores = [ObjectStore(url) for url in settings.stores]
+        is_gateway = owner.replica is None
+        stores = [
+            SnapshotStore(store, cluster=settings.cluster, service=owner.id, is_gateway=is_gateway)
+            for store in self.stores
+        ]
+        self.code = CodeCheck(directory.path, code_identity(classes) if settings.check_code else "")
+        if settings.check_code:
+            # Changed code needs an older snapshot, from which it computes a part of the log again.
+            directory.distance = settings.snapshot_bytes
+        self.downloads = Downloads(
+            directory, stores, cluster=settings.cluster, versions={owner.version, *earlier_versions}
+        )
+        self.uploads: Uploads | None = None
+        if stores:
+            self.uploads = Uploads(
+                directory.path,
+                stores,
+                name=owner.name,
+                replica=owner.replica or 0,
+                # Replicas agree on the positions of stored snapshots by markers in the log. Gateways ask the store.
+                spacing_bytes=settings.store_bytes if is_gateway else None,
+                environment=environment,
+            )
+
+    def head(self, position: Position) -> SnapshotHead:
+        """Return the metadata that every snapshot of this host has."""
+        owner = self._owner
+        return SnapshotHead(
+            cluster=self._cluster, service=owner.id, name=owner.name, version=owner.version, position=position
+        )
+
+    def snapshots(self) -> Iterator[Snapshot]:
+        """Read the intact snapshots in the directory, newest first.
+
+        Raises:
+            ConfigError: One belongs to another service, group or cluster.
+        """
+        for snapshot in self.directory.whole():
+            check_belongs(snapshot, cluster=self._cluster, service=self._owner.id)
+            yield snapshot
+
+    def restore(self, load: Callable[[Snapshot], T | None], *, at_most: Position | None = None) -> T | None:
+        """Offer snapshots to `load`, newest first, and return its first result that is not None.
+
+        Object stores are used only if `load` takes no snapshot of the directory.
+
+        Args:
+            at_most: Newest position of a snapshot that is worth a download.
+
+        Raises:
+            ConfigError: As for `snapshots`.
+            StorageError: The directory cannot be written.
+        """
+        downloads = self.downloads.fetch(at_most=at_most)
+        while (found := self.restore_local(load)) is None:
+            if next(downloads, None) is None:
+                break
+        return found
+
+    def restore_local(self, load: Callable[[Snapshot], T | None]) -> T | None:
+        """As `restore`, without the object stores."""
+        return next((found for found in map(load, self.snapshots()) if found is not None), None)

@@ -1,0 +1,84 @@
+"""The mode of a replica, which decides what it may do.
+
+```text
+CHECKING <--> CHECK_STOPPED      unchecked code stops at an input; the log skips the input
+   |   `----> REJECTED           unchecked code differs from the log
+   v                             it has computed the whole log without a difference
+RUNNING  <--> STOPPED            the code stops at an input; the log skips the input, or abandons the epoch
+       `----> DIVERGED           the replica differs from the log
+
+any of the first four <--> HALTED    half of the replicas report a divergence; the next epoch begins
+```
+
+The mode is a function of the kernel and of the record of the code, and `mode_of` is the only place that chooses it. So
+a restart from a snapshot leads to the same mode again.
+
+Invariant: nothing that may be wrong leaves a replica. It sends outputs and digests only if its code is checked, it
+agrees with the log, and its service does not halt. It answers queries only if it has not stopped either. Unchecked code
+leaves no trace in the log of what it has computed, not even a divergence report.
+
+Which version answers is a separate question, which the kernel decides for each position: a replica of another version
+runs, but has no outputs or answers.
+"""
+
+from enum import Enum, unique
+
+from sequencer.service._divergence import halt_error
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.state_machine import Kernel
+
+
+@unique
+class Mode(Enum):
+    """What a replica does at the moment.
+
+    Attributes:
+        sends_outputs: Whether it sends its pending outputs.
+        answers_queries: Whether it answers queries; otherwise it refuses them, and the leader asks another replica.
+        takes_snapshots: Whether it may save its state.
+        reports_progress: Whether it sends digests of its state, which other replicas compare with theirs.
+        reports_divergence: Whether it reports that it differs from the log.
+    """
+
+    CHECKING = "checks its changed code", "snapshots"
+    """The code has changed since the last start, and computes the log again to be compared with it."""
+    CHECK_STOPPED = "has stopped at an input with unchecked code", ""
+    """Changed code cannot handle an input, so its check waits until the log skips that input."""
+    REJECTED = "has changed code that differs from the log", ""
+    """Changed code has failed its check; the replica ends, and the others continue."""
+    RUNNING = "runs", "outputs queries snapshots progress"
+    """The replica applies the log, and knows of nothing that is wrong."""
+    STOPPED = "has stopped at an input", "outputs progress"
+    """The code cannot handle an input; the replica still sends what it had computed before that input."""
+    DIVERGED = "differs from the log and is about to stop", "divergence"
+    """An output or a digest differs from the log; the replica reports this, and ends."""
+    HALTED = "halts, because too many other replicas have diverged", "snapshots"
+    """Nobody knows which replicas are correct; this one ends unless the rest of the log begins a new epoch."""
+
+    def __init__(self, description: str, allowed: str) -> None:
+        self.description = description
+        self.sends_outputs = "outputs" in allowed
+        self.answers_queries = "queries" in allowed
+        self.takes_snapshots = "snapshots" in allowed
+        self.reports_progress = "progress" in allowed
+        self.reports_divergence = "divergence" in allowed
+
+
+def mode_of(kernel: Kernel | NativeKernel, *, is_code_new: bool, replicas: int) -> Mode:
+    """Return the mode of a replica.
+
+    Args:
+        is_code_new: Whether the code has changed, and has not passed its check yet.
+        replicas: Number of replicas; 0 if it is not configured.
+    """
+    if kernel.divergence is not None:
+        return Mode.REJECTED if is_code_new else Mode.DIVERGED
+    if (
+        kernel.reported
+        and kernel.is_in_charge
+        and halt_error(kernel.reported, replica=kernel.replica, replicas=replicas) is not None
+    ):
+        return Mode.HALTED
+    if kernel.stopped is not None:
+        return Mode.CHECK_STOPPED if is_code_new else Mode.STOPPED
+    return Mode.CHECKING if is_code_new else Mode.RUNNING

@@ -1,0 +1,178 @@
+"""Chooses the snapshot from which a replica starts, and creates its kernel.
+
+1. Normally this is the newest usable snapshot in the directory. If there is none, it is the newest one in a store.
+   Without either, the kernel starts at the beginning of the log.
+2. Changed code starts from an older snapshot, so that it has outputs and digests to compare with the log.
+3. A takeover limits the position, because state that another version has computed may be wrong behind it.
+"""
+
+import logging
+from typing import NamedTuple, TypedDict
+
+from sequencer._bodies import OwnerKind, SchemaOwner
+from sequencer.errors import CorruptionError, RejectedError, UnavailableError, UnsupportedError
+from sequencer.hosting.saved_state import SavedState
+from sequencer.hosting.snapshots import Snapshot
+from sequencer.service._divergence import first_doubt
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._settings import ServiceSettings
+from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
+from sequencer.state_machine import BadInputPolicy, Kernel
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+
+
+class _KernelOptions(TypedDict):
+    """Settings that kernels of both languages have in common."""
+
+    service: int
+    version: int
+    replica: int
+    progress_bytes: int
+    bad_input: BadInputPolicy
+    skips: frozenset[int]
+
+
+class Loaded(NamedTuple):
+    """A kernel that has just started, and what its snapshot says besides the state."""
+
+    kernel: Kernel | NativeKernel
+    schemas: dict[int, SchemaOwner]
+    """Owners of the schemas that the log had registered by then."""
+    inherited: Position = Position(0)
+    """Position up to which another version has computed the state; 0 if there is none."""
+    size: int = 0
+    """Size of the snapshot; 0 without one."""
+    newest: Position = Position(0)
+    """Position of the newest valid snapshot, which may lie ahead of the kernel."""
+
+
+class SnapshotLoader:
+    """Source of the kernels of one replica.
+
+    Args:
+        previous: State machines of previous versions, by version, whose state this one continues.
+    """
+
+    def __init__(
+        self, settings: ServiceSettings, machines: Machines, previous: Previous, saved: SavedState
+    ) -> None:
+        self._settings = settings
+        self._machines = machines
+        self._previous = previous
+        self._saved = saved
+        self._checked_to: Position | None = None
+        """Position of the newest snapshot, if the first start used an older one to check the code."""
+
+    def load(self, skips: frozenset[int], *, upto: Position | None, is_doubtful: bool) -> Loaded:
+        """Create a kernel; `ReplicaSnapshots.begin` describes the arguments."""
+        if self._saved.code.is_new and upto is None and self._checked_to is None:
+            earlier = self._load_for_check(skips)
+            if earlier is not None:
+                return earlier
+        return self._load_newest(skips, upto, is_doubtful=is_doubtful, uses_stores=True)
+
+    def recover(self, at_least: Position) -> bool:
+        """Fetch a snapshot of this position or a later one; see `ReplicaSnapshots.recover`."""
+        if self._checked_to is not None and self._checked_to >= at_least:
+            # The next start uses the newest snapshot.
+            return True
+        downloads = self._saved.downloads
+        if next(downloads.fetch(at_least=at_least), None) is not None:
+            return True
+        if (trouble := downloads.trouble) is not None:
+            raise UnavailableError(
+                f"The log begins at {at_least}, so this replica needs a snapshot from an object store: {trouble}",
+                retry_after_s=5.0,
+            ) from trouble
+        return False
+
+    def _load_for_check(self, skips: frozenset[int]) -> Loaded | None:
+        """Create a kernel that computes a part of the log again, because the code has changed."""
+        directory = self._saved.directory
+        positions = directory.positions()
+        self._checked_to = next(iter(positions), Position(0))
+        if not positions:
+            return None
+        # A replica that lacks the code of previous versions may need the state in its snapshots.
+        can_compute = self._settings.version == 1 or bool(self._previous)
+        if can_compute and self._checked_to <= self._settings.snapshot_bytes:
+            loaded = Loaded(self._kernel(None, skips), {}, newest=self._checked_to)
+        else:
+            upto = directory.distant() or positions[-1]
+            loaded = self._load_newest(skips, upto, is_doubtful=False, uses_stores=False)
+            if loaded.size == 0:
+                return None
+        facts = {"begin": loaded.kernel.position, "end": self._checked_to}
+        _LOG.info("the code has changed, so a part of the log is computed again", extra={"facts": facts})
+        return loaded
+
+    def _load_newest(
+        self, skips: frozenset[int], upto: Position | None, *, is_doubtful: bool, uses_stores: bool
+    ) -> Loaded:
+        """Create a kernel from the newest usable snapshot up to a position, or without a snapshot."""
+        newest = Position(0)
+
+        def load(snapshot: Snapshot) -> Loaded | None:
+            nonlocal newest
+            if upto is None or snapshot.head.position <= upto:
+                return self._load_one(snapshot, skips)
+            if is_doubtful and self._inherited(snapshot) > upto:
+                self._saved.directory.set_aside(snapshot.path)
+            else:
+                newest = max(newest, Position(snapshot.head.position))
+            return None
+
+        loaded = self._saved.restore(load, at_most=upto) if uses_stores else self._saved.restore_local(load)
+        loaded = loaded or Loaded(self._kernel(None, skips), {})
+        return loaded._replace(newest=max(newest, loaded.kernel.position))
+
+    def _load_one(self, snapshot: Snapshot, skips: frozenset[int]) -> Loaded | None:
+        """Create a kernel from a snapshot; log the reason and return None if it cannot be used."""
+        settings, head = self._settings, snapshot.head
+        try:
+            kernel = self._kernel(snapshot.kernel, skips)
+        except (CorruptionError, UnsupportedError, RejectedError) as error:
+            _LOG.error("a snapshot is skipped", extra={"facts": {"path": snapshot.path, "why": str(error)}})
+            return None
+        if head.version != settings.version and (
+            first_doubt(kernel.reported, replicas=settings.replicas) < head.position
+        ):
+            _LOG.warning(
+                "a snapshot is skipped: replicas of the version that wrote it diverged",
+                extra={"facts": {"path": snapshot.path, "version": head.version}},
+            )
+            self._saved.directory.set_aside(snapshot.path)
+            return None
+        schemas = {
+            number: SchemaOwner(version, OwnerKind(kind), owner)
+            for number, (version, kind, owner) in head.schemas.items()
+        }
+        _LOG.info("snapshot loaded", extra={"facts": {"position": kernel.position}})
+        return Loaded(kernel, schemas, self._inherited(snapshot), len(snapshot.kernel))
+
+    def _inherited(self, snapshot: Snapshot) -> Position:
+        head = snapshot.head
+        return Position(head.inherited if head.version == self._settings.version else head.position)
+
+    def _kernel(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
+        settings = self._settings
+        options = _KernelOptions(
+            service=settings.service,
+            version=settings.version,
+            replica=settings.replica,
+            progress_bytes=settings.progress_bytes,
+            bad_input=settings.bad_input,
+            skips=skips,
+        )
+        if (native := native_of(self._machines)) is not None:
+            return NativeKernel([native], snapshot=snapshot, **options)
+        machines = python_machines(self._machines)
+        kernel = (
+            Kernel(machines, previous=self._previous, **options)
+            if snapshot is None
+            else Kernel.restore(snapshot, machines, previous=self._previous, **options)
+        )
+        kernel.name = settings.name
+        return kernel

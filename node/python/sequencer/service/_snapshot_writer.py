@@ -1,0 +1,202 @@
+"""Encodes the state of a replica and writes it to disk, while the replica continues.
+
+A copy of the process encodes and writes a large state; see `_process_copies`. A small state is encoded here, and the
+executor writes it, because the disk may be slow. In an environment without forks, every state counts as small.
+"""
+
+import logging
+from concurrent.futures import Future
+from typing import NamedTuple
+
+import msgspec
+
+from sequencer.environment import Environment
+from sequencer.errors import StorageError
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._process_copies import CopyOutcome, ProcessCopies
+from sequencer.state_machine import Kernel, MisuseError, Progress
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+
+
+class _CopyTask(NamedTuple):
+    """Work of a copy of the process, besides digests of regular progress."""
+
+    is_marker: bool
+    has_snapshot: bool
+    before: Position
+    """Position of the snapshot before this one."""
+
+
+class SnapshotWriter:
+    """Writer of the snapshots of one replica. Its caller decides when one is taken.
+
+    Attributes:
+        position: Position of the newest snapshot, also while it is being written; 0 for none.
+        bytes: Size of the newest snapshot that was written or loaded.
+        taken: Number of snapshots written so far.
+        failed_at: Position of the last snapshot that could not be taken.
+    """
+
+    def __init__(self, directory: SnapshotDirectory, environment: Environment) -> None:
+        self._directory = directory
+        self._forks = environment.forks
+        self._executor = environment.executor("snapshots", 1)
+        self._writing: Future[int] | None = None
+        self._copies = ProcessCopies()
+        self._tasks: dict[int, _CopyTask] = {}
+        """Tasks of the running copies, by position."""
+        self._can_copy = False
+        self._refusal = ""
+        self.position = Position(0)
+        self.bytes = 0
+        self.taken = 0
+        self.failed_at = Position(0)
+
+    def follow(self, kernel: Kernel | NativeKernel, *, newest: Position, size: int) -> None:
+        """Continue with a kernel that has just started, given the position and size of the newest snapshot."""
+        self._can_copy = self._forks and kernel.copy_with(self._copies)
+        self.position, self.bytes = newest, size
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a snapshot is being encoded or written."""
+        return self._writing is not None or any(task.has_snapshot for task in self._tasks.values())
+
+    def computes_digest(self, upto: Position) -> bool:
+        """Return whether a copy still computes a digest of this position or an earlier one."""
+        return self._copies.works_up_to(upto)
+
+    def turn(self, kernel: Kernel | NativeKernel) -> list[Progress]:
+        """Process what the executor and copies of the process have finished.
+
+        Returns:
+            Progress at markers whose digest was computed in a copy.
+
+        Raises:
+            StorageError: A snapshot could not be written.
+        """
+        marks = [
+            found for outcome in self._copies.turn() if (found := self._take(outcome, kernel)) is not None
+        ]
+        if self._writing is not None and self._writing.done():
+            self._finish_writing()
+        return marks
+
+    def save(self, kernel: Kernel | NativeKernel, head: SnapshotHead, *, may_copy: bool = True) -> None:
+        """Take a snapshot. If the state cannot be encoded, log an error, and continue.
+
+        Raises:
+            StorageError: The previous snapshot could not be written.
+        """
+        self._finish_writing()
+        if may_copy and self._is_worth_a_copy and self._copy(kernel, head, is_marker=False):
+            return
+        try:
+            with self._copies.measuring():
+                data = kernel.snapshot()
+        except MisuseError as error:
+            self._refuse(str(error), kernel.position)
+            return
+        self._writing = self._executor.submit(self._directory.save, head, data)
+        self.position = kernel.position
+
+    def mark_in_copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None) -> bool:
+        """Have a copy compute the digest at a marker, and write a snapshot if there is a head.
+
+        Returns:
+            False if no copy does it; the caller then uses `mark_here`.
+        """
+        if not self._is_worth_a_copy or kernel.expect_mark() is None:
+            return False
+        if self._copy(kernel, head, is_marker=True):
+            return True
+        kernel.arrived(kernel.position, None)
+        return False
+
+    def mark_here(self, kernel: Kernel | NativeKernel) -> Progress:
+        """Compute the digest at a marker in this process, as `Kernel.mark` does."""
+        with self._copies.measuring():
+            return kernel.mark()
+
+    def finish(self) -> None:
+        """Wait until all current snapshots are written.
+
+        Raises:
+            StorageError: One of them could not be written.
+        """
+        self._finish_writing()
+        for outcome in self._copies.wait():
+            self._take(outcome, None)
+
+    def close(self) -> None:
+        """Finish, and shut the executor down."""
+        try:
+            self.finish()
+        finally:
+            self._executor.shutdown()
+
+    @property
+    def _is_worth_a_copy(self) -> bool:
+        return self._can_copy and self._copies.is_worth_it
+
+    def _copy(self, kernel: Kernel | NativeKernel, head: SnapshotHead | None, *, is_marker: bool) -> bool:
+        """Encode and write the state in a copy of the process; return False if none can be made."""
+
+        def work(outcome: CopyOutcome) -> None:
+            if is_marker:
+                measured = kernel.measure()
+                outcome.digest = None if measured is None else measured.digest
+                self._copies.tell(msgspec.structs.replace(outcome, is_final=False))
+            if head is not None:
+                marked = msgspec.structs.replace(head, digest=outcome.digest)
+                outcome.bytes = self._directory.save(marked, kernel.snapshot())
+
+        if not self._copies.run(kernel.position, work):
+            return False
+        self._tasks[kernel.position] = _CopyTask(is_marker, head is not None, self.position)
+        if head is not None:
+            self.position = kernel.position
+        return True
+
+    def _take(self, outcome: CopyOutcome, kernel: Kernel | NativeKernel | None) -> Progress | None:
+        """Process what a copy has finished; return progress at a marker."""
+        task = self._tasks.get(outcome.position)
+        found = None if kernel is None else kernel.arrived(outcome.position, outcome.digest)
+        if not outcome.is_final:
+            return found
+        self._tasks.pop(outcome.position, None)
+        if outcome.error:
+            facts = {"position": outcome.position, "why": outcome.error}
+            _LOG.error("a copy of the process has failed", extra={"facts": facts})
+        if task is None:
+            return None
+        if outcome.bytes > 0:
+            self._note_saved(Position(outcome.position), outcome.bytes)
+        elif task.has_snapshot:
+            if self.position == outcome.position:
+                self.position = task.before
+            self.failed_at = Position(outcome.position)
+            if outcome.refused:
+                self._refuse(outcome.refused, self.failed_at)
+            if outcome.unwritable:
+                raise StorageError(outcome.unwritable)
+        return found if task.is_marker else None
+
+    def _refuse(self, why: str, position: Position) -> None:
+        if why != self._refusal:
+            self._refusal = why
+            _LOG.error("no snapshot can be taken", extra={"facts": {"why": why}})
+        self.failed_at = position
+
+    def _finish_writing(self) -> None:
+        writing, self._writing = self._writing, None
+        if writing is not None:
+            self._note_saved(self.position, writing.result())
+
+    def _note_saved(self, position: Position, size: int) -> None:
+        self.bytes = size
+        self.taken += 1
+        _LOG.info("snapshot saved", extra={"facts": {"position": position, "bytes": size}})

@@ -1,0 +1,270 @@
+"""The snapshots of a replica: when it takes one, and which ones it stores.
+
+A replica takes a snapshot after a certain amount of log, at each marker in the log, and before it ends. It does so
+between two parts of the log. `_snapshot_loader` chooses the snapshot from which it starts, `_snapshot_writer` encodes
+and writes them, and `_marker_uploads` passes those at markers on to the object stores.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Final
+
+import msgspec
+
+from sequencer._bodies import SchemaOwner
+from sequencer.environment import SYSTEM, Environment
+from sequencer.hosting.saved_state import SavedState, StateOwner
+from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
+from sequencer.hosting.uploads import Uploads
+from sequencer.service._marker_schedule import MarkerSchedule
+from sequencer.service._marker_uploads import MarkerUploads
+from sequencer.service._mode import mode_of
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._settings import ServiceSettings
+from sequencer.service._snapshot_loader import SnapshotLoader
+from sequencer.service._snapshot_writer import SnapshotWriter
+from sequencer.service.machine_loader import Machines, Previous
+from sequencer.state_machine import Kernel, Progress
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+_UNREPORTED_MAX: Final = 8
+
+
+class ReplicaSnapshots:
+    """Snapshots of one replica, on disk and in object stores. They are those of the kernel that `begin` has returned.
+
+    Args:
+        directory: Directory of the replica, already entered.
+        previous: State machines of previous versions, by version, whose state this one continues.
+
+    Attributes:
+        stores: Object stores that the settings name.
+        code: Record of the code that has computed the state.
+        schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
+        inherited: Position up to which another version has computed the state; 0 if there is none.
+        marked: Progress of this replica at the last marker; None if it has passed none since the kernel's start.
+        unreported: Progress at the last markers that this replica has yet to report, oldest first; the host takes it.
+        is_paused: Whether no snapshot is taken, because the code changes within the current epoch.
+        is_recounting: Whether no snapshot is taken, because a restart must compare the whole log again.
+
+    Raises:
+        ConfigError: A URL names no store.
+    """
+
+    _kernel: Kernel | NativeKernel
+
+    def __init__(
+        self,
+        settings: ServiceSettings,
+        machines: Machines,
+        directory: SnapshotDirectory,
+        *,
+        previous: Previous = MappingProxyType({}),
+        environment: Environment = SYSTEM,
+    ) -> None:
+        self._settings = settings
+        owner = StateOwner(settings.service, settings.name, settings.version, settings.replica)
+        self._saved = SavedState(
+            settings, owner, directory, machines, earlier_versions=previous.keys(), environment=environment
+        )
+        self._loader = SnapshotLoader(settings, machines, previous, self._saved)
+        self._writer = SnapshotWriter(directory, environment)
+        self._markers = MarkerSchedule(
+            settings.store_bytes, directory.last_marker(), replica=settings.replica
+        )
+        self._storing: MarkerUploads | None = None
+        self._has_begun = False
+        self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
+        self.stores = self._saved.stores
+        self.code = self._saved.code
+        self.schemas: dict[int, SchemaOwner] = {}
+        self.inherited = Position(0)
+        self.marked: Progress | None = None
+        self.is_paused = False
+        self.is_recounting = False
+        if self._saved.uploads is not None:
+            self.store_with(self._saved.uploads)
+
+    @property
+    def position(self) -> Position:
+        """Position of the newest snapshot, also while it is being written; 0 for none."""
+        return self._writer.position
+
+    @property
+    def size_bytes(self) -> int:
+        """Size of the newest snapshot that was written or loaded."""
+        return self._writer.bytes
+
+    @property
+    def taken(self) -> int:
+        """Number of snapshots written so far."""
+        return self._writer.taken
+
+    @property
+    def stored(self) -> Mapping[str, Position]:
+        """Position of the newest snapshot that this replica has found or written in each store, by URL."""
+        return {} if self._storing is None else self._storing.uploads.positions
+
+    def store_with(self, uploads: Uploads) -> None:
+        """Pass the snapshots at markers to these uploads."""
+        self._storing = MarkerUploads(uploads, service=self._settings.service, version=self._settings.version)
+
+    # Starting.
+
+    def begin(
+        self, skips: frozenset[int] = frozenset(), *, upto: Position | None = None, is_doubtful: bool = False
+    ) -> Kernel | NativeKernel:
+        """Create a kernel from the newest usable snapshot, or a new one.
+
+        Args:
+            skips: Known positions of inputs that the log skips.
+            upto: Newest allowed position of a snapshot.
+            is_doubtful: Whether later snapshots with state of another version must never be used again.
+
+        Raises:
+            ConfigError: The snapshot belongs to another service or another cluster.
+            StorageError: A snapshot that was still being written has failed.
+        """
+        self.finish()
+        if upto is None and self.code.is_new and self._has_begun and self._kernel.stopped is not None:
+            # Changed code must not start from a snapshot behind its stop, or the log before that stays unchecked.
+            upto = self._kernel.stopped.position
+        loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful)
+        if not self._has_begun:
+            # After a restart, the replica already knows the schemas of a later position.
+            self.schemas.update(loaded.schemas)
+        self._kernel, self.inherited, self._has_begun = loaded.kernel, loaded.inherited, True
+        self.marked = None
+        self.unreported.clear()
+        self._writer.follow(loaded.kernel, newest=loaded.newest, size=loaded.size)
+        return loaded.kernel
+
+    def recover(self, at_least: Position) -> bool:
+        """Fetch a snapshot of this position or a later one, which the next `begin` uses.
+
+        Returns:
+            Whether there is one.
+
+        Raises:
+            UnavailableError: There is none in the stores that can be read, but others cannot be read.
+            StorageError: The directory cannot be written.
+        """
+        return self._loader.recover(at_least)
+
+    def need(self, position: Position | None) -> None:
+        """Retain the newest snapshot up to a position; None releases it."""
+        self._saved.directory.needed = position
+
+    # Following the log.
+
+    def read(self, frames: bytes, at: Position) -> None:
+        """Process a part of the log that the kernel has applied."""
+        if self._storing is not None:
+            self._storing.read(frames, at)
+
+    def mark(self) -> None:
+        """Compute a digest and take a snapshot, because the kernel stands at a marker. Every replica does so.
+
+        Raises:
+            As for `save` and `Kernel.mark`.
+        """
+        kernel = self._kernel
+        _LOG.info("the log requests a snapshot", extra={"facts": {"position": kernel.position}})
+        self._markers.passed(kernel.position)
+        if self._storing is not None:
+            self._storing.expect(kernel.epoch, kernel.position)
+        if self._writer.mark_in_copy(kernel, self._head()):
+            return
+        found = self._writer.mark_here(kernel)
+        # The digest may have shown a divergence, so `_head` decides again.
+        if (head := self._head()) is not None:
+            self._writer.save(kernel, msgspec.structs.replace(head, digest=found.digest), may_copy=False)
+        self._on_marked(found)
+
+    def turn(self, *, reported_at: Position) -> None:
+        """Process finished work, take a snapshot if one is due, and let the uploads work.
+
+        Args:
+            reported_at: Newest position whose digest entered the log by a report of this replica.
+
+        Raises:
+            StorageError: A snapshot could not be written.
+        """
+        kernel, writer = self._kernel, self._writer
+        for found in writer.turn(kernel):
+            self._on_marked(found)
+        is_due = kernel.position - max(writer.position, writer.failed_at) >= self._settings.snapshot_bytes
+        if is_due and not writer.is_busy and (head := self._head()) is not None:
+            writer.save(kernel, head)
+        if self._storing is not None:
+            self._storing.turn(reported_at=reported_at, is_writing=writer.is_busy)
+
+    def wants_marker(self, now_s: float) -> bool:
+        """Return whether to request a marker now, because the stores are due for a snapshot."""
+        return self._storing is not None and self._markers.is_due(self._kernel.position, now_s)
+
+    def awaits_digest(self, upto: Position) -> bool:
+        """Return whether changed code may still turn out to differ from the log, by a digest up to this position."""
+        return self.code.is_new and self._writer.computes_digest(upto)
+
+    def _on_marked(self, found: Progress) -> None:
+        facts = {"position": found.applied, "epoch": found.epoch, "digest": f"{found.digest:#018x}"}
+        _LOG.info("the state at the marker has this digest", extra={"facts": facts})
+        self.marked = found
+        if self._kernel.is_in_charge and self._kernel.divergence is None:
+            self.unreported.append(found)
+            if self._storing is not None:
+                self._storing.mark(found, self._saved.directory.marked_path(found.applied))
+
+    def _head(self) -> SnapshotHead | None:
+        """Return the metadata of a snapshot at the current position; None if none is to be taken."""
+        kernel = self._kernel
+        mode = mode_of(kernel, is_code_new=self.code.is_new, replicas=self._settings.replicas)
+        # A replica that halts may also have stopped, with a state that is half changed.
+        if not mode.takes_snapshots or kernel.stopped is not None or kernel.position <= self.position:
+            return None
+        # Invariant: state that may differ from the log is never saved where a restart would trust it. The code in the
+        # record would trust the snapshots of code that has not passed its check.
+        if kernel.observed_difference is not None or self.code.names_other_code:
+            return None
+        # A replica that waits for the end of another version's epoch may have to end that epoch itself. It must then
+        # find the frames that say so behind its snapshot.
+        if kernel.awaited is not None or self.is_paused or self.is_recounting:
+            return None
+        schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
+        return msgspec.structs.replace(
+            self._saved.head(kernel.position), inherited=self.inherited, schemas=schemas
+        )
+
+    # Ending.
+
+    def save(self) -> None:
+        """Take a last snapshot in this process, if there is something new that may be saved.
+
+        If the state cannot be encoded, an error is logged, and the next start uses the previous snapshot.
+
+        Raises:
+            StorageError: An earlier snapshot could not be written.
+        """
+        self.finish()
+        if (head := self._head()) is not None:
+            self._writer.save(self._kernel, head, may_copy=False)
+
+    def finish(self) -> None:
+        """Wait until all current snapshots are on disk.
+
+        Raises:
+            StorageError: One of them could not be written.
+        """
+        self._writer.finish()
+
+    def close(self) -> None:
+        """Finish, and stop the writer. Uploads are not awaited: they continue after the next start.
+
+        Raises:
+            StorageError: The last snapshot could not be written.
+        """
+        self._writer.close()
