@@ -8,7 +8,7 @@ from uuid import UUID, uuid4
 from sequencer import _native
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
-from sequencer.admin._nodes import Nodes
+from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
 from sequencer.admin._service_health import ServiceHealth, judge_services
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
@@ -111,6 +111,21 @@ class Admin:
             FailedError: A node belongs to another cluster.
         """
         return self._nodes.status()
+
+    def node_status(
+        self, url: str, *, is_listed: bool = True, timeout_s: float = STATUS_TIMEOUT_S
+    ) -> NodeStatus:
+        """Return the status of the node at one admin endpoint.
+
+        Args:
+            is_listed: Whether the user has chosen the endpoint. If not, it gets the token only if it names the cluster.
+
+        Raises:
+            UnavailableError: The node does not answer.
+            RefusedError: It refuses the token or the identity.
+            FailedError: A certificate is refused, or the endpoint is no node of this cluster.
+        """
+        return self._nodes.ask(self.endpoint(url), is_listed=is_listed, timeout_s=timeout_s)
 
     def leader(self, *, wait_s: float = LEADER_WAIT_S) -> NodeStatus:
         """Return the status of the leader, and wait while an election is in progress.

@@ -6,6 +6,7 @@ Invariants:
   releases before 0.3.0 cannot say so, and get the token only if the connection lists them.
 """
 
+from collections.abc import Callable, Sequence
 from uuid import UUID
 
 from sequencer.admin._cluster_status import ClusterStatus, NodeReport
@@ -55,19 +56,19 @@ class Nodes:
                 "--node.",
                 path="admin_endpoints",
             )
-        listed = ClusterStatus(tuple(map(self._ask_listed, self._connection.admin_endpoints)))
+        listed = ClusterStatus(tuple(self._ask_all(self._ask_listed, self._connection.admin_endpoints)))
         named = {
             member.id: f"{one.endpoint.partition('://')[0]}://{member.admin}"
             for one in listed.nodes
             if one.status is not None
             for member in one.status.members
-            if getattr(member, "admin", None) and listed.endpoint_of(member.id) is None
+            if member.admin and listed.endpoint_of(member.id) is None
         }
         wanted = {one.leader for one in listed.statuses} if only_leader else named.keys()
         asked = {one.endpoint for one in listed.nodes}
-        others = [
-            self._ask_named(url) for member, url in named.items() if member in wanted and url not in asked
-        ]
+        others = self._ask_all(
+            self._ask_named, [url for member, url in named.items() if member in wanted and url not in asked]
+        )
         if len(listed.statuses) < len(listed.nodes):
             # A silent member may be among the listed endpoints under another name, and must not count twice.
             others = [one for one in others if one.status is not None]
@@ -98,10 +99,20 @@ class Nodes:
     def _is_resolved(self) -> bool:
         return bool(self._connection.cluster and self._connection.addresses)
 
+    def _ask_all(self, ask: Callable[[str], NodeReport], urls: Sequence[str]) -> list[NodeReport]:
+        """Ask one endpoint after the other until the cluster is known, and the rest at once: each may time out."""
+        reports, rest = list[NodeReport](), list(urls)
+        while rest and (len(rest) == 1 or not self._connection.cluster):
+            reports.append(ask(rest.pop(0)))
+        if rest:
+            with self._environment.executor("status", len(rest)) as executor:
+                reports += executor.map(ask, rest)
+        return reports
+
     def _ask_listed(self, url: str) -> NodeReport:
         endpoint = self.endpoint(url)
         try:
-            return self._ask(endpoint, is_listed=True)
+            return NodeReport(endpoint.url, self.ask(endpoint, is_listed=True))
         except OtherClusterError:
             raise
         except (UnavailableError, FailedError) as error:
@@ -110,14 +121,17 @@ class Nodes:
     def _ask_named(self, url: str) -> NodeReport:
         """Ask an endpoint that the user has not chosen, so that none of its errors ends the command."""
         try:
-            return self._ask(self.endpoint(url), is_listed=False)
+            return NodeReport(url, self.ask(self.endpoint(url), is_listed=False))
         except (UnavailableError, FailedError, RefusedError) as error:
             return _failure(url, error)
 
-    def _ask(self, endpoint: AdminClient, *, is_listed: bool) -> NodeReport:
+    def ask(
+        self, endpoint: AdminClient, *, is_listed: bool, timeout_s: float = STATUS_TIMEOUT_S
+    ) -> NodeStatus:
+        """Return the status of one node."""
         known = UUID(self._connection.cluster) if self._connection.cluster else None
         if known is not None and self._connection.token is not None:
-            digest = endpoint.cluster_digest(timeout_s=STATUS_TIMEOUT_S)
+            digest = endpoint.cluster_digest(timeout_s=timeout_s)
             if digest is None and not is_listed:
                 raise FailedError(
                     f"{endpoint.url} got no token, because it does not say which cluster it belongs to; releases "
@@ -127,14 +141,14 @@ class Nodes:
                 raise OtherClusterError(
                     f"{endpoint.url} is not a node of cluster {known}, so it got no token. Check the address."
                 )
-        status = endpoint.status(timeout_s=STATUS_TIMEOUT_S)
+        status = endpoint.status(timeout_s=timeout_s)
         if known not in (None, status.cluster):
             raise OtherClusterError(
                 f"{endpoint.url} is a node of cluster {status.cluster}, not of {known}. Check the address."
             )
         addresses = [member.address for member in status.members if member.address]
         self._connection = self._connection.with_members(str(status.cluster), addresses)
-        return NodeReport(endpoint.url, status)
+        return status
 
 
 def _failure(url: str, error: Exception) -> NodeReport:

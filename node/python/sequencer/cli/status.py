@@ -3,7 +3,7 @@
 from sequencer.admin import ClusterStatus, judge_services
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
-from sequencer.cli.service.status import print_health
+from sequencer.cli.service.status import advice_flags, print_health
 from sequencer.node.clock_offset import describe_clock
 from sequencer.node.status import Holder, NodeStatus
 
@@ -30,7 +30,7 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
     Example: sequencer status --node 10.0.0.1:7401 --token-file admin-token
     """
     cluster = options.admin().status()
-    services = judge_services(cluster.leader, options.flags())
+    services = judge_services(leader, advice_flags(options, leader)) if (leader := cluster.leader) else []
     if output is Output.JSON:
         print_json(to_json(cluster) | {"services": services})
     else:

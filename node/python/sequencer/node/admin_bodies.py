@@ -148,3 +148,10 @@ class Readiness(Struct, frozen=True, kw_only=True):
 
     is_ready: bool
     reason: Annotated[str, Meta(description="Explanation in one sentence.")]
+    cluster_digest: Annotated[
+        str | None,
+        Meta(
+            description="First 16 hex digits of the SHA-256 of the 16 bytes of the cluster's UUID, so that a caller "
+            "can recognize the cluster before it sends a token; null while the node has no status."
+        ),
+    ] = None

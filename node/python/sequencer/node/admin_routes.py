@@ -36,6 +36,7 @@ from sequencer.node.admin_bodies import (
 from sequencer.node.config import NODE_ID_MAX
 from sequencer.node.health_log import Watch
 from sequencer.node.native import Done, NativeNode, Refusal, decode_answer, read_status
+from sequencer.node.peer_endpoints import cluster_digest
 from sequencer.node.saved_state import read_saved_state
 from sequencer.node.status import NodeStatus, ProcessStatus, is_ready
 
@@ -59,6 +60,8 @@ class Surface:
     """Data directory of the node."""
     describe: Callable[[], ProcessStatus | None] = lambda: None
     """Returns the part of the status that the native node does not know."""
+    admin_endpoint_of: Callable[[int, str | None], str | None] = lambda *_: None
+    """Returns the admin endpoint of a member, given its id and its address."""
 
 
 @dataclass(frozen=True)
@@ -128,7 +131,11 @@ def get_readiness(surface: Surface) -> Answer:
         return Answer(Readiness(is_ready=False, reason=str(error)), HTTPStatus.SERVICE_UNAVAILABLE)
     leader = "no leader" if status.leader is None else f"leader {status.leader}"
     state = f"{status.role}, {leader}, {'caught up' if status.is_caught_up else 'not caught up'}"
-    readiness = Readiness(is_ready=is_ready(status), reason=f"Node {status.node}: {state}.")
+    readiness = Readiness(
+        is_ready=is_ready(status),
+        reason=f"Node {status.node}: {state}.",
+        cluster_digest=cluster_digest(status.cluster),
+    )
     return Answer(readiness, HTTPStatus.OK if readiness.is_ready else HTTPStatus.SERVICE_UNAVAILABLE)
 
 
@@ -139,7 +146,12 @@ def get_metrics(surface: Surface) -> Answer:
 
 def get_status(surface: Surface) -> NodeStatus:
     """Request the status from the event loop."""
-    return msgspec.structs.replace(read_status(surface.node), process=surface.describe())
+    status = read_status(surface.node)
+    members = tuple(
+        msgspec.structs.replace(one, admin=surface.admin_endpoint_of(one.id, one.address))
+        for one in status.members
+    )
+    return msgspec.structs.replace(status, members=members, process=surface.describe())
 
 
 def get_saved_state(surface: Surface) -> SavedState:

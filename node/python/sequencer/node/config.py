@@ -69,13 +69,20 @@ class Founder(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     data: Annotated[UUID, Meta(description="UUID of its data.")]
 
 
-class PeerAddress(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class PeerAddress(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """Address of another member."""
 
     id: Annotated[NodeNumber, Meta(description="Member id.")]
     address: Annotated[
         str, Meta(description="Address of the member, as host:port.", extra={"bytes_max": ADDRESS_BYTES_MAX})
     ]
+    admin: Annotated[
+        str,
+        Meta(
+            description="Its admin endpoint, as host:port, which this node names to tools. Needed only if the ports "
+            "of the member differ from those of this node. Releases before 0.3.0 refuse this field."
+        ),
+    ] = ""
 
 
 # In the file the field is called `class`, which is a keyword in Python.

@@ -77,6 +77,7 @@ def _addresses(config: NodeConfig) -> Iterator[Break]:
     if config.admin:
         named.append(("admin", config.admin, 0))
     named += [(f"peers[{i}].address", peer.address, 1) for i, peer in enumerate(config.peers)]
+    named += [(f"peers[{i}].admin", peer.admin, 1) for i, peer in enumerate(config.peers) if peer.admin]
     for path, address, port_min in named:
         split = split_address(address)
         if split is None or split[1] < port_min:

@@ -116,6 +116,8 @@ def config_to_json(config: NodeConfig) -> bytes:
     tree = msgspec.to_builtins(config)
     for name in _PYTHON_ONLY:
         del tree[name]
+    for peer in tree["peers"]:
+        peer.pop("admin", None)
     return msgspec.json.encode(tree)
 
 

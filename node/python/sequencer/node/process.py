@@ -39,6 +39,7 @@ from sequencer.node.health_log import Watch
 from sequencer.node.lifelines import serve_lifelines
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.native import NativeNode, read_status
+from sequencer.node.peer_endpoints import admin_endpoint_of
 from sequencer.node.startup import Opening
 from sequencer.node.status import NodeStatus, ProcessStatus
 
@@ -201,6 +202,7 @@ async def serve(
         registry=make_registry(collector),
         directory=Path(config.directory),
         describe=lambda: _describe(config, access),
+        admin_endpoint_of=lambda member, address: admin_endpoint_of(config, member, address),
     )
     async with contextlib.AsyncExitStack() as stack:
         if admin_socket is not None:

@@ -57,6 +57,12 @@ class Member(Struct, frozen=True, kw_only=True):
     role: MemberRole
     data: Annotated[UUID, Meta(description="UUID of its data.")]
     address: Annotated[str | None, Meta(description="Address of the member, if this node knows it.")] = None
+    admin: Annotated[
+        str | None,
+        Meta(
+            description="Its admin endpoint, as host:port; null for this node, and if this node does not know it."
+        ),
+    ] = None
     matched: Annotated[
         int | None,
         Meta(description="Position up to which it has acknowledged the log; only the leader knows it."),

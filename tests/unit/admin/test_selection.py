@@ -1,0 +1,112 @@
+"""Which cluster and which credentials flags, variables and profiles select. The files are real; no node runs."""
+
+import json
+from pathlib import Path
+
+import pytest
+from sequencer.admin import Connection, Profile, Profiles
+from sequencer.admin._selection import select_cluster
+from sequencer.errors import ConfigError
+
+LOCAL, PROD, OTHER = (f"00000000-0000-4000-8000-00000000000{number}" for number in (1, 2, 3))
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    for name in ("of-profile", "of-variable", "of-flag"):
+        Path(name).write_text(name)
+    Path(".sequencer").mkdir()
+    nodes = [{"id": 1, "address": "local:1", "admin": "local:2"}]
+    Path(".sequencer/cluster.json").write_text(json.dumps({"cluster": LOCAL, "nodes": nodes}))
+    path = "of-profile"
+    Profiles().save("prod", Profile(admin_endpoints=("prod:2",), cluster=PROD, token_file=path))
+
+
+@pytest.fixture
+def select(monkeypatch):
+    def select(variables, profile="", fallback="", **flags):
+        for name, value in variables.items():
+            monkeypatch.setenv(f"SEQUENCER_{name}", value)
+        chosen = select_cluster(Profile(**flags), profile=profile, fallback=fallback)
+        return Connection.from_profile(chosen.settings)
+
+    return select
+
+
+TOKEN = {"ADMIN_TOKEN_FILE": "of-variable"}
+NODE = {"admin_endpoints": ("flag:2",)}
+
+
+@pytest.mark.parametrize(
+    ("variables", "flags", "endpoint", "cluster", "token"),
+    [
+        ({}, {}, "local:2", LOCAL, None),
+        ({"CLUSTER": OTHER}, {}, "local:2", LOCAL, None),
+        (TOKEN, {}, "local:2", LOCAL, "of-variable"),
+        (TOKEN, NODE, "flag:2", "", "of-variable"),
+        (TOKEN | {"DIR": "elsewhere"}, NODE, "flag:2", "", "of-variable"),
+        (TOKEN | {"ADMIN": "variable:2", "CLUSTER": OTHER}, {}, "variable:2", OTHER, "of-variable"),
+        (TOKEN | {"ADMIN": "variable:2", "CLUSTER": OTHER}, NODE, "flag:2", "", None),
+        (TOKEN | {"ADMIN": "variable:2"}, {"directory": ".sequencer"}, "local:2", LOCAL, None),
+        (TOKEN | {"ADMIN": "variable:2,flag:2"}, NODE, "flag:2", "", "of-variable"),
+        (TOKEN | {"ADMIN": "variable:2"}, {"profile": "prod"}, "prod:2", PROD, "of-profile"),
+        (TOKEN | {"PROFILE": "prod"}, {}, "prod:2", PROD, "of-profile"),
+        (TOKEN | {"PROFILE": "prod"}, NODE, "flag:2", "", None),
+        ({"PROFILE": "prod"}, {"token_file": "of-flag"}, "prod:2", PROD, "of-flag"),
+        ({}, {"fallback": "prod"}, "prod:2", PROD, "of-profile"),
+        (TOKEN, {"fallback": "prod"}, "local:2", LOCAL, "of-variable"),
+        ({}, {"fallback": "prod", "token_file": "of-flag"}, "local:2", LOCAL, "of-flag"),
+    ],
+)
+def test_one_source_names_the_cluster_and_gets_only_its_token(
+    select, variables, flags, endpoint, cluster, token
+):
+    found = select(variables, **flags)
+    assert (found.admin_endpoints, found.cluster, found.token) == ((endpoint,), cluster, token)
+
+
+@pytest.mark.parametrize(
+    ("variables", "flags", "said"),
+    [
+        ({}, {"profile": "prod", **NODE}, "--profile selects a cluster"),
+        ({}, {"profile": "prod", "cluster": OTHER}, f"select cluster {PROD}"),
+        ({}, {"cluster": OTHER}, f"has cluster {LOCAL}"),
+        ({"PROFILE": "prod", "DIR": "x"}, {}, "SEQUENCER_PROFILE and SEQUENCER_DIR"),
+        ({"ADMIN": "variable:2", "DIR": "x"}, {}, "SEQUENCER_ADMIN and SEQUENCER_DIR"),
+        ({"CLUSTER": OTHER}, {"addresses": ("flag:1",)}, "--connect and --cluster"),
+        ({"SECRET_FILE": "of-variable"}, {"identity": "desk"}, "--identity and --secret-file"),
+        ({"PROFILE": "staging"}, {}, "no profile staging. Profiles: prod"),
+        ({}, {"cluster": "main", **NODE}, "not a UUID"),
+    ],
+)
+def test_parts_of_two_clusters_are_refused(select, variables, flags, said):
+    with pytest.raises(ConfigError, match=said):
+        select(variables, **flags)
+
+
+def test_a_directory_adds_its_admin_endpoints_only_to_its_own_cluster(select):
+    assert select({}, addresses=("flag:1",), cluster=LOCAL).admin_endpoints == ("local:2",)
+    other = select({}, addresses=("flag:1",), cluster=OTHER)
+    assert (other.admin_endpoints, other.stores, other.directory) == ((), (), None)
+
+
+def test_a_profile_takes_no_certificates_and_stores_from_variables(select):
+    variables = {"TLS_DIR": "certificates", "STORE": "file:///one file:///two"}
+    found = select(variables, **NODE)
+    assert (found.tls, found.stores) == ("certificates", ("file:///one", "file:///two"))
+    found = select(variables, profile="prod")
+    assert (found.tls, found.stores) == ("", ())
+
+
+def test_programs_ignore_the_default_profile():
+    Profiles().use("prod")
+    assert Connection.from_environment().cluster == LOCAL
+
+
+def test_a_connection_does_not_show_its_secrets():
+    text = "hidden"
+    assert text not in repr(
+        Connection(admin_endpoints=["a:1"], token=text, identity="x", secret=text.encode())
+    )
