@@ -1,0 +1,87 @@
+"""`sequencer profile` on real files, and the default profile in a real interactive shell. No node runs."""
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from sequencer.admin import Profile, Profiles
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from support.processes.dev_cluster import WAIT_S
+
+SAVE = ["profile", "save", "prod", "--offline", "--node", "prod:7401"]
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+
+
+def test_a_profile_is_saved_with_absolute_paths_and_without_secrets(tmp_path):
+    Path('tö"ken').write_text("very secret")
+    assert run([*SAVE, "--token-file", 'tö"ken', "--store", "backups"]) == ExitCode.OK
+    assert Profiles().read("prod") == Profile(
+        admin_endpoints=("prod:7401",), token_file=f'{tmp_path}/tö"ken', stores=(f"{tmp_path}/backups",)
+    )
+    (file,) = (tmp_path / "config/sequencer/profiles").iterdir()
+    assert "very secret" not in file.read_text()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        (SAVE, "Add --overwrite"),
+        ([*SAVE, "--overwrite", "--identity", "desk"], "must be used together"),
+        ([*SAVE, "--overwrite", "--store", "s3://key:secret@bucket"], "contains credentials"),
+        (["profile", "save", "prod", "--overwrite"], "cluster.json does not exist"),
+        (["profile", "save", "../prod", "--offline", "--node", "a:1"], "not the name of a profile"),
+        (["profile", "use", "staging"], "There is no profile staging"),
+        (["profile", "delete", "staging"], "There is no profile staging"),
+        (["status", "--profile", ""], "the value is empty"),
+        (["status", "--node", ""], "the value is empty"),
+    ],
+)
+def test_a_refused_command_changes_nothing(arguments, said, capsys):
+    assert run(SAVE) == ExitCode.OK
+    assert run(arguments) != ExitCode.OK
+    assert said in capsys.readouterr().err
+    assert (Profiles().names(), Profiles().default()) == (["prod"], None)
+    assert Profiles().read("prod") == Profile(admin_endpoints=("prod:7401",))
+
+
+def test_an_invalid_file_hides_no_other_profile_and_can_be_deleted(capsys):
+    assert run(SAVE) == run(["profile", "use", "prod"]) == ExitCode.OK
+    Profiles().path("broken").write_text('token = "x"\n')
+    capsys.readouterr()
+    assert run(["profile", "list", "-o", "json"]) == ExitCode.OK
+    broken, prod = json.loads(capsys.readouterr().out)
+    assert "unknown field `token`" in broken["error"]
+    assert (prod["is_default"], prod["settings"]["admin_endpoints"]) == (True, ["prod:7401"])
+    assert run(["profile", "delete", "broken"]) == run(["profile", "delete", "prod"]) == ExitCode.OK
+    assert (Profiles().names(), Profiles().default()) == ([], None)
+
+
+def test_the_default_applies_only_to_typed_commands_without_a_local_cluster():
+    assert run(SAVE) == run(["profile", "use", "prod"]) == ExitCode.OK
+    program = "from sequencer.cli.connection import ConnectionOptions as O; print(O().selection.profile)"
+    command = shlex.join([sys.executable, "-c", program])
+    Path("script").write_text(f"{command} > in-script\ntrue\n")
+    lines = [f"{command} > typed", "sh script", "mkdir .sequencer", f"{command} > beside-dev", "exit"]
+    keyboard, terminal = os.openpty()
+    shell = subprocess.Popen(
+        [sys.executable, "-c", "import os; os.login_tty(0); os.execlp('sh', 'sh', '-i')"], stdin=terminal
+    )
+    try:
+        os.write(keyboard, "".join(f"{line}\n" for line in lines).encode())
+        assert shell.wait(WAIT_S) == 0
+    finally:
+        shell.kill()
+        shell.wait()
+        os.close(keyboard)
+        os.close(terminal)
+    assert [Path(name).read_text() for name in ("typed", "in-script", "beside-dev")] == ["prod\n", "\n", "\n"]
