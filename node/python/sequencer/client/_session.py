@@ -14,6 +14,7 @@ from sequencer.client._batch import Batch
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
 from sequencer.client._sequenced_queries import Asking
+from sequencer.client._service_check import ServiceCheck
 from sequencer.client._session_state import SessionState
 from sequencer.client.messages import (
     addressing,
@@ -41,8 +42,6 @@ if TYPE_CHECKING:
 
     from sequencer._native import _Payload as Payload
 
-_DELAYED_MAX = 8192
-"""Limit for the messages that `publish_nowait` queues behind the check of a service."""
 _CHUNK_MESSAGES = 512
 """Number of messages that `publish_many` publishes at once, before they are sent and other tasks run."""
 
@@ -73,12 +72,9 @@ class Session:
     ) -> None:
         self._on_end = on_end
         self._read = read
-        self._check_service = check_service
-        self._checked: set[int] = set()
-        """Services that `call` has checked. The cluster forgets no service."""
-        self._delayed: set[asyncio.Task[Position]] = set()
         self._asking: Asking | None = None
         self._standing = SessionState(native, name, troubles, on_end=self._end)
+        self._check = ServiceCheck(self._standing, self._send, check_service)
 
     async def __aenter__(self) -> Self:
         return self
@@ -175,29 +171,6 @@ class Session:
         )
         return self._standing.expect(number)
 
-    def _send_later(
-        self, schema_id: int, version: int, payload: "Payload", cause: Position | None
-    ) -> "asyncio.Future[Position]":
-        """Publish behind a call that is checking its service. Cancelling the result does not withdraw the message."""
-        copy = bytes(memoryview(payload))
-        turn = self._standing.room.turn()
-
-        async def send() -> Position:
-            async with turn:
-                future = await self._send(schema_id, version, copy, cause)
-            return await future
-
-        task = asyncio.create_task(send())
-        self._delayed.add(task)
-        task.add_done_callback(self._delayed.discard)
-        return asyncio.shield(task)
-
-    async def _wait_for_delayed(self) -> None:
-        """Wait until the messages that a check has delayed are in the window."""
-        if self._standing.room.is_delayed or self._delayed:
-            async with self._standing.room.turn():
-                pass
-
     def publish_nowait(
         self,
         payload: "Payload | msgspec.Struct",
@@ -215,8 +188,8 @@ class Session:
         """
         native = self._standing.usable()
         if self._standing.room.queued:
-            if self._standing.room.is_delayed and self._standing.room.queued < _DELAYED_MAX:
-                return self._send_later(*encode_payload(payload, schema_id, schema_version), cause)
+            if self._check.can_delay():
+                return self._check.publish_delayed(*encode_payload(payload, schema_id, schema_version), cause)
             text = (
                 f"The window is full, and {self._standing.room.queued} callers are already waiting for space."
             )
@@ -340,7 +313,10 @@ class Session:
         try:
             async with asyncio.timeout(timeout_s):
                 with addressing(service) as number:
-                    position = await self._publish_for(number, message)
+                    if self._check.is_needed(number):
+                        position = await self._check.publish_checked(number, *encode_message(message))
+                    else:
+                        position = await self.publish(message)
                     if position:
                         return decode(
                             await answers.answer(position, service=number, schemas=schemas, where=is_answer)
@@ -356,21 +332,6 @@ class Session:
         raise NoAnswerError(
             "The message is in the log, but its position is unknown. Query its result.", position=None
         )
-
-    async def _publish_for(self, service: int, message: msgspec.Struct) -> Position:
-        """Publish a message, unless the service that is to answer it is unknown."""
-        if service in self._checked or self._check_service is None:
-            return await self.publish(message)
-        encoded = encode_message(message)
-        # Holding the turn during the check keeps the messages in the order of the calls.
-        async with self._standing.room.turn():
-            if service not in self._checked:
-                self._standing.usable()
-                self._standing.room.is_delayed = True
-                await self._check_service(service)
-                self._checked.add(service)
-            future = await self._send(*encoded, None)
-        return await future
 
     async def query(
         self,
@@ -478,7 +439,7 @@ class Session:
 
     async def flush(self) -> None:
         """Wait until every published message is acknowledged or refused."""
-        await self._wait_for_delayed()
+        await self._check.wait_for_delayed()
         await self._standing.pending.empty()
 
     async def close(self) -> None:
@@ -489,7 +450,7 @@ class Session:
         Raises:
             RetryableError: The cluster refused for now. The session stays open.
         """
-        await self._wait_for_delayed()
+        await self._check.wait_for_delayed()
         await self._standing.close()
 
     def abandon(self) -> None:

@@ -1,0 +1,80 @@
+"""Checks that a service exists before a session's first call to it, and keeps later messages behind that call.
+
+Invariant: messages enter the log in the order of the calls. The check holds the turn in the session's queue, so other
+callers wait. `publish_nowait` cannot wait, so a task waits for each of its messages.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from sequencer.client._session_state import SessionState
+from sequencer.types import Position
+
+if TYPE_CHECKING:
+    from sequencer._native import _Payload as Payload
+
+_DELAYED_MAX = 8192
+"""Limit for the messages that `publish_nowait` queues behind the check of a service."""
+
+Send = Callable[[int, int, "Payload", Position | None], Awaitable["asyncio.Future[Position]"]]
+
+
+class ServiceCheck:
+    """The checks of one session.
+
+    Args:
+        state: State of the session.
+        send: Publishes schema id, schema version, payload and cause, for a caller that holds the turn.
+        check: Raises an error if a service is not registered; None checks nothing.
+    """
+
+    def __init__(
+        self, state: SessionState, send: Send, check: Callable[[int], Awaitable[None]] | None
+    ) -> None:
+        self._state, self._send, self._check = state, send, check
+        self._checked: set[int] = set()
+        """The cluster forgets no service, so each one is checked once."""
+        self._delayed: set[asyncio.Task[Position]] = set()
+
+    def is_needed(self, service: int) -> bool:
+        """Return whether a call to this service must be checked first."""
+        return self._check is not None and service not in self._checked
+
+    async def publish_checked(self, service: int, schema_id: int, version: int, payload: bytes) -> Position:
+        """Publish a message and wait until it is committed, unless the service that is to answer it is unknown."""
+        async with self._state.room.turn():
+            if self._check is not None and service not in self._checked:
+                self._state.usable()
+                self._state.room.is_delayed = True
+                await self._check(service)
+                self._checked.add(service)
+            future = await self._send(schema_id, version, payload, None)
+        return await future
+
+    def can_delay(self) -> bool:
+        """Return whether callers wait for a check and not for a full window, and one more message may join them."""
+        return self._state.room.is_delayed and self._state.room.queued < _DELAYED_MAX
+
+    def publish_delayed(
+        self, schema_id: int, version: int, payload: "Payload", cause: Position | None
+    ) -> "asyncio.Future[Position]":
+        """Publish behind a call that is checking its service. Cancelling the result does not withdraw the message."""
+        copy = bytes(memoryview(payload))
+        turn = self._state.room.turn()
+
+        async def send() -> Position:
+            async with turn:
+                future = await self._send(schema_id, version, copy, cause)
+            return await future
+
+        task = asyncio.create_task(send())
+        self._delayed.add(task)
+        task.add_done_callback(self._delayed.discard)
+        return asyncio.shield(task)
+
+    async def wait_for_delayed(self) -> None:
+        """Wait until the messages that a check has delayed are in the window."""
+        if self._state.room.is_delayed or self._delayed:
+            async with self._state.room.turn():
+                pass
