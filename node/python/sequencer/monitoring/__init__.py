@@ -11,16 +11,23 @@ if TYPE_CHECKING:
     from sequencer.monitoring._local_counters import CounterReading, read_local_counters
     from sequencer.monitoring._monitor import Monitor
     from sequencer.monitoring._service_names import service_names
+    from sequencer.monitoring.doctor import Check, Diagnosis, Finding, Thresholds, Verdict, diagnose
     from sequencer.monitoring.report import Report
     from sequencer.monitoring.trace import make_trace
     from sequencer.monitoring.tree import Hop, Trace
 
 __all__ = [
+    "Check",
     "CounterReading",
+    "Diagnosis",
+    "Finding",
     "Hop",
     "Monitor",
     "Report",
+    "Thresholds",
     "Trace",
+    "Verdict",
+    "diagnose",
     "make_trace",
     "read_local_counters",
     "service_names",
@@ -30,6 +37,7 @@ _MODULES = {
     "_local_counters": ("CounterReading", "read_local_counters"),
     "_monitor": ("Monitor",),
     "_service_names": ("service_names",),
+    "doctor": ("Check", "Diagnosis", "Finding", "Thresholds", "Verdict", "diagnose"),
     "report": ("Report",),
     "trace": ("make_trace",),
     "tree": ("Hop", "Trace"),

@@ -1,0 +1,68 @@
+"""`sequencer doctor`: checks a cluster, and says what to do about each finding."""
+
+from collections import Counter
+from typing import Annotated
+
+import typer
+
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.exits import ExitCode
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.monitoring import Check, Diagnosis, Thresholds, Verdict, diagnose
+
+_COLORS = {Verdict.UNKNOWN: "yellow", Verdict.WARNING: "yellow", Verdict.FAILED: "red"}
+_VERDICT_WIDTH = 9
+_STORE_LAG_S = Thresholds().store_lag_s
+
+
+def doctor(
+    options: ConnectionOptions,
+    checks: Annotated[
+        list[Check] | None, typer.Option("--check", help="Run only this check; may be repeated.")
+    ] = None,
+    timeout_s: Annotated[
+        float,
+        typer.Option("--timeout", metavar="SECONDS", help="Longest wait for a node or a store.", min=0.1),
+    ] = 5.0,
+    store_lag_s: Annotated[
+        float,
+        typer.Option(
+            "--store-lag", metavar="SECONDS", help="Longest time by which a store may lag behind the log."
+        ),
+    ] = _STORE_LAG_S,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Check connection, certificates, versions, clocks, disks, stores and services, and say what to do.
+
+    The command changes nothing, and takes at most about three times --timeout. The exit code is 0 only if every check
+    has run and holds; a check that could not run says `unknown`.
+
+    Example: sequencer doctor --node 10.0.0.1:7401 --store s3://backups/main
+    """
+    found = diagnose(
+        options.connection(),
+        checks=checks or (),
+        timeout_s=timeout_s,
+        thresholds=Thresholds(store_lag_s=store_lag_s),
+        command_options=options.flags(),
+    )
+    if output is Output.JSON:
+        print_json(found)
+    else:
+        _print_findings(found)
+    if not found.is_healthy:
+        raise typer.Exit(ExitCode.FAILED)
+
+
+def _print_findings(found: Diagnosis) -> None:
+    for one in found.findings:
+        line = f"{one.verdict:<{_VERDICT_WIDTH}}{', '.join(one.checks)}: {one.text}"
+        print_text(line, color=_COLORS.get(one.verdict))
+        for advice in filter(None, one.advice.split("\n")):
+            print_text(f"{'':<{_VERDICT_WIDTH}}-> {advice}")
+    if found.is_healthy:
+        print_text("All checks hold." if len(found.checks) == len(Check) else "The selected checks hold.")
+        return
+    counts = Counter(one.verdict for one in found.findings if not one.verdict.holds)
+    summary = ", ".join(f"{counts[verdict]} {verdict}" for verdict in reversed(Verdict) if counts[verdict])
+    print_text(f"Findings that need attention: {summary}.")

@@ -1,0 +1,140 @@
+"""Judges the free space of the nodes, the growth of the log, and the speed of syncs."""
+
+import shlex
+from collections.abc import Iterator
+
+from sequencer._units import size_text, span_text
+from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
+from sequencer.monitoring.doctor._observations import Observations
+from sequencer.node.config import Durability
+from sequencer.node.status import Holder, NodeStatus, Role
+
+_SPACE = (
+    (
+        "is_full",
+        Verdict.FAILED,
+        "disk_full",
+        "The disk is full on {}. Nothing is stored there until there is space.",
+    ),
+    (
+        "is_low",
+        Verdict.FAILED,
+        "disk_low",
+        "The disk has reached its reserve on {}. The cluster refuses messages while this holds for the leader or a "
+        "majority.",
+    ),
+    ("is_filling", Verdict.WARNING, "disk_filling", "The log will fill the disk on {}."),
+)
+"""Flags in the status of a disk, the worst first, with their findings."""
+
+
+def judge_disks(seen: Observations) -> Iterator[Finding]:
+    """Return the findings of the check `disks`."""
+    yield from seen.unchecked()
+    if (newest := seen.newest) is None:
+        return
+    rest = seen.nodes
+    for flag, verdict, code, text in _SPACE:
+        if found := [one for one in rest if getattr(one.disk, flag)]:
+            where = f"{nodes_text(one.node for one in found)} ({_least_free(found)} free)"
+            yield Finding(verdict, code, text.format(where), _space_advice(seen, newest))
+            rest = [one for one in rest if one not in found]
+    if rest:
+        text = f"At least {_least_free(rest)} are free on {nodes_text(one.node for one in rest)}."
+        yield Finding(Verdict.OK, "disk_space", text)
+    if len(rest) == len(seen.nodes):
+        yield from _growth(seen, newest)
+    yield from _syncs(seen)
+
+
+def _least_free(nodes: list[NodeStatus]) -> str:
+    return size_text(min(one.disk.free_bytes for one in nodes))
+
+
+def _space_advice(seen: Observations, newest: NodeStatus) -> str:
+    lines = ["Free space on the disk, or enlarge it; the nodes notice that by themselves."]
+    if (holder := newest.retention.holder) is not None:
+        lines.append(f"{_holds(holder)} {_release_advice(seen, holder)}")
+    if newest.process is None or newest.process.retain_bytes == 0:
+        lines.append("Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.")
+    return "\n".join(lines)
+
+
+def _growth(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
+    """Compare the size of the log with its limit."""
+    if newest.process is None:
+        return
+    limit, holder = newest.process.retain_bytes, newest.retention.holder
+    stored = f"The log takes {size_text(newest.positions.end - newest.positions.start)}"
+    held = "" if holder is None else f" {_holds(holder)}"
+    if limit == 0:
+        yield Finding(
+            Verdict.NOTE,
+            "no_log_limit",
+            f"{stored}, and grows without a limit.{held}",
+            "Set `limits.retain_bytes`, so that the leader trims the log that nobody holds.",
+        )
+    elif holder is not None and holder.held_bytes > 2 * limit:
+        # A hold moves in steps, so it may exceed the limit a little in normal operation.
+        text = f"{stored}, although its limit is {size_text(limit)}.{held}"
+        yield Finding(Verdict.WARNING, "trim_held", text, _release_advice(seen, holder))
+    else:
+        yield Finding(Verdict.OK, "log_limit", f"{stored}, and is trimmed to {size_text(limit)}.{held}")
+
+
+def _holds(holder: Holder) -> str:
+    who = (
+        "The archive"
+        if holder.kind == "archive"
+        else f"{holder.kind.capitalize()} {holder.name or holder.id}"
+    )
+    return f"{who} holds {size_text(holder.held_bytes)}, from position {holder.position} on."
+
+
+def _release_advice(seen: Observations, holder: Holder) -> str:
+    if holder.kind == "archive":
+        return "Check that `sequencer backup log` runs. If you want no backup any more, run "
+            f"{seen.command('backup end')}."
+    if holder.kind == "service":
+        name = shlex.quote(holder.name or str(holder.id))
+        return (
+            "Its hold moves with the snapshots that its replicas store (--store), or with the archive of `sequencer "
+            "backup log`. If the service is no longer needed, stop it and run "
+            f"{seen.command(f'service delete {name}')}."
+        )
+    return "The program that has set this pin must move or release it."
+
+
+def _syncs(seen: Observations) -> Iterator[Finding]:
+    limits, fast = seen.thresholds, {}
+    for one in seen.nodes:
+        syncs = one.disk.syncs
+        if one.role is Role.HALTED:
+            yield Finding(
+                Verdict.FAILED,
+                "storage_failed",
+                f"Node {one.node} has halted, because a write or a sync has failed.",
+                "Read the reason in its log, and check the disk before you restart the node. If the disk is faulty, "
+                "replace the member; see docs/guides/operate.md.",
+            )
+        elif syncs is None or one.durability is not Durability.FSYNC:
+            # With `memory` durability, no acknowledgement waits for a sync.
+            continue
+        elif syncs.longest_s > limits.sync_longest_s or syncs.total_s > limits.sync_mean_s * syncs.count:
+            mean = f"{span_text(syncs.total_s / syncs.count)} on average, and " if syncs.count else ""
+            yield Finding(
+                Verdict.WARNING,
+                "slow_syncs",
+                f"In the last minute, syncs on node {one.node} took {mean}up to {span_text(syncs.longest_s)}. Each "
+                "message waits for the syncs of a majority.",
+                "Give the log a faster disk, or one that it does not share.",
+            )
+        elif syncs.count:
+            fast[one.node] = syncs.longest_s
+        else:
+            yield Finding(
+                Verdict.NOTE, "no_syncs", f"Node {one.node} had nothing to sync in the last minute."
+            )
+    if fast:
+        text = f"In the last minute, no sync on {nodes_text(fast)} took more than {span_text(max(fast.values()))}."
+        yield Finding(Verdict.OK, "syncs", text)

@@ -1,0 +1,99 @@
+"""Judges whether the object stores have the log of this cluster, and how far they lag behind it."""
+
+from collections.abc import Iterator
+
+from sequencer._units import size_text, span_text
+from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
+from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations, StoreProbe
+from sequencer.node.status import NodeStatus
+
+
+def judge_stores(seen: Observations) -> Iterator[Finding]:
+    """Return the findings of the check `stores`."""
+    newest = seen.newest
+    is_archived = newest is not None and newest.retention.archived is not None
+    stores = [one for one in seen.stores if not one.is_default or one.runs or one.error]
+    for store in stores:
+        yield from _judge_store(seen, store)
+    if newest is None:
+        yield NO_STATUS
+    elif not stores and is_archived:
+        text = "The cluster's log is archived, but no store with it is known here."
+        yield Finding(Verdict.UNKNOWN, "no_store_named", text, "Name the stores with --store.")
+    elif not stores:
+        yield Finding(
+            Verdict.NOTE,
+            "no_backup",
+            "The log is not archived, so the cluster cannot be restored after the loss of a majority.",
+            "For a backup, run `sequencer backup log --store URL`; see docs/guides/backup-and-restore.md.",
+        )
+
+
+def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
+    where, newest = store.location, seen.newest
+    start = f"Start {seen.command('backup log')}, and read its log if it runs already."
+    if store.is_silent:
+        advice = "Check the store's address and the network. A large store may need a longer --timeout."
+        yield Finding(Verdict.UNKNOWN, "store_silent", f"{where} was not checked: {store.error}.", advice)
+    elif store.error:
+        advice = "Check the URL, this host's credentials for the store, and SEQUENCER_STORE_KEY if it is encrypted."
+        yield Finding(Verdict.FAILED, "store_unreadable", store.error, advice)
+    elif not store.runs:
+        if seen.cluster:
+            others = f", only that of {listed(store.other_clusters)}" if store.other_clusters else ""
+            yield Finding(
+                Verdict.FAILED,
+                "store_of_other_cluster" if others else "store_empty",
+                f"{where} has no log of cluster {seen.cluster}{others}.",
+                f"Check the URL. If it is right: {start[0].lower()}{start[1:]}",
+            )
+    else:
+        if len(store.runs) > 1:
+            yield Finding(
+                Verdict.WARNING,
+                "store_gap",
+                f"{where} lacks the log from {store.runs[-2][1]} to {store.runs[-1][0]}.",
+                "`sequencer backup verify` says which points can still be restored.",
+            )
+        if seen.leader is not None:
+            yield _judge_lag(seen, store, seen.leader, start)
+        elif newest is not None:
+            yield NO_LEADER_STATUS
+
+
+def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus, start: str) -> Finding:
+    where, (first, end) = store.location, store.runs[-1]
+    has = f"{where} has the log from {first} to {end}"
+    if end >= leader.positions.commit:
+        return Finding(Verdict.OK, "store_current", f"{has}, which is all that is committed.")
+    behind = size_text(leader.positions.commit - end)
+    if end < leader.positions.start:
+        return Finding(
+            Verdict.FAILED,
+            "store_left_behind",
+            f"{has}, but the nodes have it only from {leader.positions.start} on. They cannot fill this gap.",
+            "Copy the missing objects from another store of this cluster. Otherwise begin a new backup in an empty "
+            "store, and take a snapshot of each service.",
+        )
+    if end < (leader.retention.archived or 0):
+        return Finding(
+            Verdict.FAILED,
+            "store_not_written",
+            f"{has}, but the cluster counts it as archived up to {leader.retention.archived}, and may trim it.",
+            "Add this store to the --store options of the running `sequencer backup log`.",
+        )
+    if store.waiting_since_s is None:
+        return Finding(
+            Verdict.UNKNOWN,
+            "store_lag_unknown",
+            f"{has}, and lacks {behind}. It is unknown for how long. {store.waiting_error}".rstrip(),
+            "Repeat this check with credentials that may read the log.",
+        )
+    # Frames carry the time of the log, which may differ from the clocks of this host and of the leader.
+    wall_s = seen.now.timestamp() if leader.process is None else leader.process.time_s
+    log_s = wall_s + (leader.clock.ahead_ns - leader.clock.held_back_ns) / 1e9
+    lag_s = max(0.0, log_s - store.waiting_since_s)
+    text = f"{has}, and lags by {span_text(lag_s)} ({behind})."
+    if lag_s > seen.thresholds.store_lag_s:
+        return Finding(Verdict.WARNING, "store_lags", text, start)
+    return Finding(Verdict.OK, "store_current", text)

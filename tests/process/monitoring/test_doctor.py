@@ -1,0 +1,159 @@
+"""`sequencer doctor` finds real faults of real nodes, and its advice removes them.
+
+Processes, loopback sockets, certificates and stores are real; only one clock is shifted. Each test uses one cluster for
+several faults, one after the other.
+"""
+
+import json
+import re
+import shlex
+import socket
+import time
+from dataclasses import replace
+from pathlib import Path
+from uuid import uuid4
+
+import msgspec
+from sequencer.admin import Connection
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from sequencer.environment import Clock, Environment
+from sequencer.monitoring import Check, Thresholds, Verdict, diagnose
+from support.processes.archiver import CopyProcess
+from support.processes.cluster import Cluster, change_limits, frozen
+from support.processes.dev_cluster import wait_for
+from support.processes.secure_cluster import Certificates, SecureCluster
+from support.processes.services import ReplicaProcess
+
+PATIENT = Thresholds(sync_mean_s=60, sync_longest_s=60)
+"""The disk of a busy test host is no subject of these tests."""
+
+
+class FastClock(Clock):
+    def time(self):
+        return time.time() + 600
+
+
+def connection_to(cluster, **fields):
+    return Connection(admin_endpoints=[config.admin for config in cluster.configs.values()], **fields)
+
+
+def expect(connection, *codes, **settings):
+    """Wait until exactly these findings need attention, and return them."""
+    last = []
+
+    def look():
+        found = diagnose(connection, **{"thresholds": PATIENT} | settings)
+        last[:] = [one for one in found.findings if not one.verdict.holds]
+        return True if [one.code for one in last] == list(codes) else None
+
+    try:
+        wait_for(look, f"the findings {codes}")
+    except BaseException as error:
+        error.add_note("\n".join(map(str, last)))
+        raise
+    return last
+
+
+def test_faults_of_members_clocks_and_disks(tmp_path, capsys):
+    with Cluster(tmp_path) as cluster:
+        connection = connection_to(cluster)
+        nodes = ["--node", ",".join(connection.admin_endpoints)]
+        expect(connection)
+        assert run(["doctor", *nodes, "--check", "versions"]) == ExitCode.OK
+        (advised,) = re.findall(r"`sequencer (finalize.*?)`", capsys.readouterr().out)
+        assert run(shlex.split(advised)) == ExitCode.OK
+        assert "not_finalized" not in {one.code for one in diagnose(connection).findings}
+
+        (clock,) = expect(connection, "host_clock", environment=Environment(clock=FastClock()))
+        assert "this host is 10 min ahead" in clock.text
+        expect(replace(connection, cluster=str(uuid4())), "other_cluster", "no_status")
+        log_only = Connection(addresses=list(cluster.addresses.values()), cluster=cluster.name)
+        expect(log_only, "no_admin_endpoint", "no_status")
+
+        first, second = sorted(cluster.configs.keys() - {cluster.leader()})
+        with frozen(cluster, first):
+            down, unchecked = expect(connection, "member_down", "no_status", timeout_s=1)
+        assert f"node {first}" in down.text and cluster.addresses[first] in down.text
+        assert unchecked.checks == (Check.CERTIFICATES, Check.VERSIONS, Check.CLOCKS, Check.DISKS)
+
+        cluster.kill(first, second)
+        expect(connection, "no_majority", "no_status", "no_leader_status")
+        capsys.readouterr()
+        assert run(["doctor", *nodes, "-o", "json"]) == ExitCode.FAILED
+        printed = json.loads(capsys.readouterr().out)
+        assert (printed["is_healthy"], printed["checks"]["connection"]) == (False, "failed")
+
+        change_limits(cluster, first, reserve_bytes=1 << 60)
+        cluster.start(first, second)
+        (low,) = expect(connection, "disk_low")
+        assert f"on node {first} " in low.text
+        assert cluster.status(second).disk.syncs.count > 0
+
+
+def test_faults_of_services_and_stores(tmp_path):
+    url = (tmp_path / "store").as_uri()
+    with Cluster(tmp_path) as cluster:
+        connection = connection_to(cluster, stores=[url])
+        expect(connection, "store_unreadable")
+        (tmp_path / "store").mkdir()
+        expect(connection, "store_empty")
+        archiver = CopyProcess(cluster, None, url=url)
+        try:
+            expect(connection)
+        finally:
+            archiver.stop()
+        expect(replace(connection, stores=()), "no_store_named")
+
+        with ReplicaProcess(cluster, "echo", 1) as replica:
+            replica.wait_until_ready()
+            strict = msgspec.structs.replace(PATIENT, store_lag_s=0)
+            expect(connection, "store_lags", thresholds=strict)
+            replica.kill()
+            (down,) = expect(connection, "service_down", checks=[Check.SERVICES])
+            assert "sequencer service run" in down.advice
+            replica.again()
+            expect(connection, checks=[Check.SERVICES])
+
+        (tmp_path / "store" / "clusters" / cluster.name).rename(
+            tmp_path / "store" / "clusters" / str(uuid4())
+        )
+        expect(connection, "store_of_other_cluster", checks=[Check.STORES])
+
+
+def test_faults_of_certificates(tmp_path):
+    with SecureCluster(tmp_path, "[identities.desk]\npublish = 'all'") as cluster:
+        write = cluster.certificates.write
+        connection = connection_to(cluster, tls=write("operator", name="own"))
+        expect(connection)
+        expect(replace(connection, tls=""), "admin_refuses", "no_status")
+        (refused, _) = expect(replace(connection, tls=write("desk")), "admin_refuses", "no_status")
+        assert "`monitor`" in refused.advice
+        expect(
+            replace(connection, tls=Certificates(tmp_path / "other").write("operator")),
+            "tls_fails",
+            "no_status",
+        )
+        write("operator", name="own", age_days=2)
+        (own, _) = expect(connection, "own_certificate_invalid", "no_status")
+        assert "expired" in own.text
+        write("operator", name="own")
+
+        write("members", cluster.rules, name="2", age_days=0.9)
+        (expiring,) = expect(connection, "certificate_expires")
+        assert "of node 2 expires in 2 h" in expiring.text
+        cluster.renew(2)
+        Path(cluster.certificates.directory, "3", "access.toml").write_text("no TOML")
+        expect(connection, "reload_fails")
+        cluster.renew(3)
+        expect(connection)
+
+
+def test_hosts_that_never_answer_end_the_check():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        found = diagnose(
+            Connection(admin_endpoints=[address], addresses=[address], cluster=uuid4()), timeout_s=0.2
+        )
+    assert [one.code for one in found.findings] == ["unreachable", "no_status"]
+    assert set(found.checks.values()) == {Verdict.FAILED, Verdict.UNKNOWN}

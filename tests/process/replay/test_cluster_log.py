@@ -1,0 +1,93 @@
+"""The commands that read the log give the same result from a cluster as from a node's disk, also after a trim.
+
+Nodes, a replica, the archiver and the store are real. The commands know only the admin endpoints.
+"""
+
+import json
+
+import msgspec
+import pyarrow.parquet
+import pytest
+from sequencer.admin import Admin, Connection
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import RefusedError, UnavailableError
+from sequencer.replay import ClusterLog
+from support.processes.archiver import CopyProcess
+from support.processes.cluster import SMALL, Cluster
+from support.processes.dev_cluster import wait_for
+from support.processes.services import Asker, ReplicaProcess
+
+MACHINES = "support.machines.services"
+
+
+def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
+    def printed(*arguments, code=ExitCode.OK):
+        assert run([*map(str, arguments), "-o", "json"]) == code, capsys.readouterr().err
+        out, err = capsys.readouterr()
+        return [json.loads(line) for line in out.splitlines()] if code == ExitCode.OK else err
+
+    url = (tmp_path / "store").as_uri()
+    with Cluster(tmp_path, limits=msgspec.structs.replace(SMALL, snapshot_every_bytes=1 << 16)) as cluster:
+        connection = Connection(admin_endpoints=[config.admin for config in cluster.configs.values()])
+        nodes = ("--node", ",".join(connection.admin_endpoints))
+        asker = Asker(cluster, "echo")
+        with ReplicaProcess(cluster, "echo", 1):
+            asker.begin()
+            asker.ask(4000)
+            asker.until_answered()
+        last = asker.answers[-1][1]
+        disk = ("--log", cluster.log_directory(cluster.leader()))
+        whole = printed("log", "dump", *disk, "--to", last.end)
+        assert printed("log", "dump", *nodes, "--to", last.end) == whole
+        tail = printed("log", "tail", *nodes, "-n", 6000)
+        assert tail == printed("log", "dump", *disk, "--from", tail[0]["position"], "-n", 6000)
+        assert tail[-1]["end"] >= last.end
+        assert "No frame begins" in printed(
+            "log", "dump", *nodes, "--from", last.at + 8, code=ExitCode.FAILED
+        )
+        assert "ends at" in printed("log", "dump", *nodes, "--from", 1 << 40, code=ExitCode.FAILED)
+
+        follow = ("subscribe", *nodes, "--no-follow", "--kind", "output", "--service")
+        assert "no service ehco. Services: echo" in printed(*follow, "ehco", code=ExitCode.FAILED)
+        assert len(printed(*follow, last.source_id)) == asker.asked
+        assert run(["log", "dump", *nodes, "--service", "ehco"]) == ExitCode.OK
+        assert "no frame of service ehco" in capsys.readouterr().err
+
+        archiver = CopyProcess(cluster, None, url=url)
+        try:
+            wait_for(lambda: trim(connection, whole[len(whole) // 2]["position"]), "a trim")
+        finally:
+            archiver.stop()
+        assert "--store" in printed("log", "dump", *nodes, code=ExitCode.FAILED)
+        stored = (*nodes, "--store", url)
+        assert printed("log", "dump", *stored, "--to", last.end) == whole
+        (report,) = printed("replay", f"{MACHINES}:Echo", *stored)
+        assert (report["is_equal"], report["begin"], report["outputs"]) == (True, 0, asker.asked)
+        printed("replay", f"{MACHINES}:Wrong", "--service", "echo", *stored, code=ExitCode.DIFFERENT)
+        table = tmp_path / "answers.parquet"
+        printed("log", "export", table, "--types", f"{MACHINES}:Answer", *stored, "--to", last.at)
+        positions = pyarrow.parquet.read_table(table)["position"].to_pylist()
+        assert positions == [frame.at for _, frame in asker.answers[:-1]]
+        assert ClusterLog(connection).frame_at(last.at) == cluster_frame(connection, last)
+
+        resolved = Admin(connection).resolved()
+        cluster.close()
+        with pytest.raises(UnavailableError, match="--log reads the disk"):
+            ClusterLog(resolved, timeout_s=0.1)
+
+
+def trim(connection, floor):
+    """Return true once the leader has dropped the start of its log."""
+    admin = Admin(connection)
+    if admin.leader().retention.floor == 0:
+        try:
+            admin.trim(floor)
+        except RefusedError:
+            return None
+    return admin.leader().positions.start > 0 or None
+
+
+def cluster_frame(connection, frame):
+    with connection.client() as client, client.subscribe_batches(frame.at, live=False) as batches:
+        return next(batches).bytes[: frame.end - frame.at]
