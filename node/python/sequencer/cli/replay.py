@@ -12,7 +12,7 @@ from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.replay_report import print_replay
-from sequencer.cli.service.app import PreviousOption, policy_of
+from sequencer.cli.service.options import PreviousOption, policy_of
 from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.local.code import read_code_record
 

@@ -49,7 +49,7 @@ def load_types(names: list[str] | None) -> "MessageTypes | None":
 
 def import_types(names: list[str]) -> "MessageTypes":
     """Import modules and single classes."""
-    from sequencer.service.machine_loader import load_module
+    from sequencer.hosting.loading import load_module
     from sequencer.state_machine.message_types import MessageTypes
 
     types = MessageTypes(load_message_class(name) for name in names if ":" in name)
@@ -69,7 +69,7 @@ def machine_types(modules: list[str]) -> "MessageTypes":
 
 def load_message_class(name: str) -> type[msgspec.Struct]:
     """Import a class that is named as `module:Class`."""
-    from sequencer.service import load_class
+    from sequencer.hosting.loading import load_class
 
     _, found = load_class(name, path="message")
     if not issubclass(found, msgspec.Struct):

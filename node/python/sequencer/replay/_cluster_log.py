@@ -10,7 +10,7 @@ from itertools import chain
 
 from sequencer._native import Frame
 from sequencer.admin import Admin, Connection
-from sequencer.client.refusals import Troubles
+from sequencer.client.refusals import ConnectionErrors
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import (
     ConfigError,
@@ -137,7 +137,7 @@ class ClusterLog(LogHistory):
     def _subscribe(self, begin: Position) -> Iterator[tuple[Part, Position]]:
         """Follow the log from a position on, without an end. Return each part with the commit position."""
         client, clock = self._admin.log_client(), self._admin.environment.clock
-        troubles = Troubles(self._admin.resolved().addresses)
+        errors = ConnectionErrors(self._admin.resolved().addresses)
         client.subscribe(begin, at="leader")
         deadline_s = clock.monotonic() + self._timeout_s
         while clock.monotonic() < deadline_s:
@@ -155,13 +155,13 @@ class ClusterLog(LogHistory):
                         text = f"The log {self.place} was {reason} at {position} while it was being read. Try again."
                         raise SubscriptionEndedError(text, reason=reason, position=position)
                     case ("disconnected", _, address, kind, message):
-                        troubles.note(address, kind, message)
-                        if (refusal := troubles.lasting()) is not None:
+                        errors.note(address, kind, message)
+                        if (refusal := errors.lasting()) is not None:
                             raise refusal
                     case _:
                         pass
         raise UnavailableError(
-            f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {troubles.describe()}. `sequencer "
+            f"The leader {self.place} has sent no log for {self._timeout_s:g} s: {errors.describe()}. `sequencer "
             "doctor` looks for the reason; --log reads the disk of a node, and needs no leader.",
             retry_after_s=1.0,
         )
