@@ -171,4 +171,4 @@ def test_other_wrong_options(tmp_path: Path, capsys: pytest.CaptureFixture[str])
     assert run(["publish", "x", *wrong]) == ExitCode.CONFIGURATION
     capsys.readouterr()
     assert run(["publish", "x", "--dir", str(tmp_path)]) == ExitCode.FAILED
-    assert "--connect" in capsys.readouterr().err
+    assert "--node" in capsys.readouterr().err

@@ -17,8 +17,8 @@ from sequencer.errors import SequencerError
 
 _COMMANDS = (
     "new",
-    *("node", "dev", "status", "publish", "subscribe", "top", "trace", "query", "gateway", "lint", "bench"),
-    *("stat", "trim", "finalize", "replay"),
+    *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "query", "gateway"),
+    *("lint", "bench", "stat", "trim", "finalize", "replay"),
 )
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = {

@@ -93,8 +93,10 @@ def _holds(holder: Holder) -> str:
 
 def _release_advice(seen: Observations, holder: Holder) -> str:
     if holder.kind == "archive":
-        return "Check that `sequencer backup log` runs. If you want no backup any more, run "
+        return (
+            "Check that `sequencer backup log` runs. If you want no backup any more, run "
             f"{seen.command('backup end')}."
+        )
     if holder.kind == "service":
         name = shlex.quote(holder.name or str(holder.id))
         return (
