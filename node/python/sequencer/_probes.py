@@ -1,6 +1,6 @@
 """Serves metrics and health probes in a separate thread, until the process ends.
 
-With SEQUENCER_TLS_DIR, only probes are answered without a certificate, unless SEQUENCER_PLAIN_METRICS is 1.
+With TLS, only probes are answered without a certificate, unless SEQUENCER_PLAIN_METRICS is 1.
 """
 
 import contextlib
@@ -89,9 +89,9 @@ class _Server(ThreadingWSGIServer):
             super().finish_request(request, client_address)
 
 
-def _may_read(identity: str | None, *, is_page: bool) -> bool:
+def _may_read(identity: str | None, *, is_page: bool, has_tls: bool) -> bool:
     if identity is None:
-        return not own_directory() or os.environ.get("SEQUENCER_PLAIN_METRICS") == "1"
+        return not has_tls or os.environ.get("SEQUENCER_PLAIN_METRICS") == "1"
     return identity in (_PAGE_READERS if is_page else _METRICS_READERS)
 
 
@@ -106,11 +106,14 @@ def serve_probes(
     probes: Mapping[str, Callable[[], ProbeAnswer]],
     address: str,
     pages: Mapping[str, Callable[[str], bytes]] = MappingProxyType({}),
+    *,
+    tls: str | None = None,
 ) -> WSGIServer:
     """Answer the paths in `probes` and `pages`, and return the metrics for any other path, at host:port.
 
     Args:
         pages: For each path the function that returns a JSON value, given the query string.
+        tls: Directory with the certificates; empty for no TLS. None takes it from SEQUENCER_TLS_DIR.
 
     Raises:
         StartError: The port is in use, or the address is invalid.
@@ -119,15 +122,18 @@ def serve_probes(
     split = split_address(address)
     if split is None:
         raise StartError(f"{address!r} is not a valid address for metrics; write host:port.")
-    tls = RenewedTls(own_directory(), is_server=True) if own_directory() else None
-    if tls is not None:
-        tls.current()
+    directory = own_directory() if tls is None else tls
+    renewed = RenewedTls(directory, is_server=True) if directory else None
+    if renewed is not None:
+        renewed.current()
     metrics: WSGIApplication = make_wsgi_app(registry)
 
     def answer(environ: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
         page = pages.get(environ["PATH_INFO"])
         is_open = environ["PATH_INFO"] in (*probes, *_OPEN_PAGES)
-        if not is_open and not _may_read(environ["sequencer.identity"], is_page=page is not None):
+        if not is_open and not _may_read(
+            environ["sequencer.identity"], is_page=page is not None, has_tls=renewed is not None
+        ):
             start_response("403 Forbidden", [("Content-Type", "text/plain; charset=utf-8")])
             return [b"This needs TLS with the certificate of `operator`, or for metrics that of `monitor`.\n"]
         if page is not None:
@@ -155,6 +161,6 @@ def serve_probes(
             f"The metrics endpoint cannot listen on {address}: {error.strerror}. Change it, or free the port."
         )
         raise StartError(text) from error
-    server.tls = tls
+    server.tls = renewed
     threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
     return server

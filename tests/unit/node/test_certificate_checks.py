@@ -178,6 +178,20 @@ def test_metrics_keep_their_certificate_after_a_bad_renewal(tmp_path, monkeypatc
             server.shutdown()
 
 
+def test_metrics_need_a_certificate_also_if_no_variable_names_the_directory(tmp_path):
+    with serve_probes(
+        CollectorRegistry(), {}, "127.0.0.1:0", tls=CA.write(tmp_path, "service.main")
+    ) as server:
+        try:
+            with contextlib.closing(
+                http.client.HTTPConnection("127.0.0.1", server.server_port)
+            ) as connection:
+                connection.request("GET", "/metrics")
+                assert connection.getresponse().status == 403
+        finally:
+            server.shutdown()
+
+
 @pytest.fixture
 def ask(tmp_path):
     """Returns a function that runs a step with the address of an admin endpoint that requires TLS."""

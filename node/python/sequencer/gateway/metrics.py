@@ -120,4 +120,4 @@ def serve_metrics(host: GatewayHost, address: str) -> WSGIServer:
     def role(_: str) -> bytes:
         return msgspec.json.encode({"is_active": host.state in _IN_ROLE, "state": host.state})
 
-    return serve_probes(registry, probes, address, {"/role": role})
+    return serve_probes(registry, probes, address, {"/role": role}, tls=host.settings.tls)

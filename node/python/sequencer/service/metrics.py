@@ -179,4 +179,6 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
     def schemas(_: str) -> bytes:
         return msgspec.json.encode({"reads": host.reads})
 
-    return serve_probes(registry, probes, address, {"/canary": canary, "/schemas": schemas})
+    return serve_probes(
+        registry, probes, address, {"/canary": canary, "/schemas": schemas}, tls=host.settings.tls
+    )
