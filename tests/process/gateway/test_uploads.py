@@ -1,0 +1,103 @@
+"""A gateway's snapshots reach an object store that fails for a while.
+
+Nodes and the gateway's host are real, and the store is a directory. The clock of the uploads jumps over their pauses.
+"""
+
+import asyncio
+import contextlib
+
+from sequencer.backup import SnapshotStore
+from sequencer.client import Client
+from sequencer.environment import Environment
+from sequencer.gateway import Gateway, GatewaySettings, run_gateway
+from sequencer.gateway._settings import group_id
+from sequencer.hosting.snapshots import list_snapshots, position_of
+from sequencer.hosting.uploads import RETRY_S_MAX
+from sequencer.object_store import ObjectStore
+from support.environment import ManualClock, outage
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S
+from support.processes.gateways import TIMEOUT_S
+
+SNAPSHOT_BYTES = 64 << 10
+"""Far more than the heartbeats of this test, so that no later snapshot replaces the one that has failed."""
+
+
+class Constant(Gateway):
+    messages = ()
+    restored = None
+
+    def snapshot(self):
+        return b"state"
+
+    def restore(self, state):
+        self.restored = state
+
+
+def test_an_upload_outlasts_an_outage_and_a_restart(tmp_path, caplog):
+    place, clock = tmp_path / "store", ManualClock()
+
+    @contextlib.asynccontextmanager
+    async def running(name, store_bytes=0):
+        settings = GatewaySettings(
+            cluster=cluster.name,
+            addresses=tuple(cluster.addresses.values()),
+            group="doors",
+            name=name,
+            state=tmp_path / name,
+            stores=(str(place),),
+            timeout_s=TIMEOUT_S,
+            snapshot_bytes=SNAPSHOT_BYTES,
+            store_bytes=store_bytes,
+        )
+        gateway, stopping, hosts = Constant(), asyncio.Event(), []
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(
+                run_gateway(
+                    settings, gateway, stopping, on_start=hosts.append, environment=Environment(clock)
+                )
+            )
+            await until(lambda: hosts and hosts[0].may_speak)
+            yield gateway
+            stopping.set()
+
+    async def until(holds):
+        async with asyncio.timeout(WAIT_S):
+            while not holds():
+                clock.sleep(RETRY_S_MAX)
+                await asyncio.sleep(0.02)
+
+    def newest(name):
+        return position_of(list_snapshots(tmp_path / name)[0])
+
+    async def story():
+        async with running("east"):
+            with outage(place):
+                async with (
+                    Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
+                    await client.open_session("writer") as session,
+                ):
+                    for _ in range(17):
+                        await session.publish(bytes(SNAPSHOT_BYTES // 2))
+                await until(lambda: caplog.messages.count("a snapshot could not be stored") >= 3)
+            first = newest("east")
+            await until(lambda: store.has(first))
+        assert newest("east") > first and store.has(newest("east")), "the last one is stored before the end"
+
+        async with contextlib.AsyncExitStack() as down, running("east"):
+            down.enter_context(outage(place))
+        left = newest("east")
+        assert not store.has(left)
+        async with running("east"):
+            await until(lambda: store.has(left))
+        assert not list((tmp_path / "east").glob("upload-*"))
+
+        async with running("west", store_bytes=1 << 30) as west:
+            assert west.restored == b"state"
+        assert not store.has(newest("west")), "the stored one is recent enough"
+
+    with Cluster(tmp_path / "cluster") as cluster:
+        store = SnapshotStore(
+            ObjectStore(str(place)), cluster=cluster.name, service=group_id("doors"), is_gateway=True
+        )
+        asyncio.run(story())
