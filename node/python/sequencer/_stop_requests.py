@@ -16,6 +16,8 @@ from typing import Final, NoReturn, Self
 
 UPLOAD_THREAD: Final = "upload"
 """Name of the threads that copy data to object stores, mostly in native code."""
+PROBE_THREAD: Final = "probe"
+"""Name of the threads of a diagnosis, which may still wait for a silent store when the command ends."""
 
 
 def hangup_signals() -> tuple[signal.Signals, ...]:
@@ -124,11 +126,11 @@ def has_ended(descriptor: int) -> bool:
 
 
 def end_process(code: int) -> NoReturn:
-    """Exit, also while uploads are running.
+    """Exit, also while uploads or probes are running.
 
     Before Python 3.14, a thread that returns from native code while the interpreter shuts down aborts the process.
     """
-    if any(thread.name == UPLOAD_THREAD for thread in threading.enumerate()):
+    if any(thread.name in (UPLOAD_THREAD, PROBE_THREAD) for thread in threading.enumerate()):
         logging.shutdown()
         os._exit(code)
     sys.exit(code)

@@ -7,10 +7,8 @@
 All requests only read. Connections to the log open no session.
 """
 
-import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -22,6 +20,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer._certificate_dates import read_validities
+from sequencer._stop_requests import PROBE_THREAD
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError
 from sequencer.environment import Environment
@@ -77,6 +76,7 @@ def observe(
         addresses = _log_addresses(connection.addresses, statuses)
         connection = connection.with_members(connection.cluster, addresses)
         logs = _Round(
+            environment,
             addresses,
             lambda address: _probe_log(connection, environment, address, timeout_s),
             lambda address, why: LogProbe(address=address, problem=Problem.SILENT, error=why),
@@ -94,6 +94,7 @@ def observe(
         logs=tuple(logs),
     )
     stores = _Round(
+        environment,
         connection.stores if with_stores else (),
         lambda url: _probe_store(connection, environment, url, seen.leader, timeout_s),
         lambda url, why: StoreProbe(location=_location(url), error=why, is_silent=True),
@@ -105,11 +106,12 @@ def observe(
 class _Round(Generic[T]):
     """Probes several places at once, and gives up on those that take too long.
 
-    A name lookup or a request to a store cannot be cancelled, so the threads must not keep the process alive.
+    A name lookup or a request to a store cannot be cancelled, so its thread may outlive the diagnosis.
     """
 
     def __init__(
         self,
+        environment: Environment,
         places: Sequence[str],
         probe: Callable[[str], T],
         late: Callable[[str, str], T],
@@ -117,9 +119,9 @@ class _Round(Generic[T]):
     ) -> None:
         self._late, self._timeout_s = late, timeout_s
         self._deadline_s = time.monotonic() + timeout_s + _GRACE_S
-        self._futures = {place: Future[T]() for place in places}
-        for place in self._futures:
-            threading.Thread(target=self._run, args=(probe, place), name="doctor", daemon=True).start()
+        executor = environment.executor(PROBE_THREAD, max(1, len(places)))
+        self._futures = {place: executor.submit(probe, place) for place in dict.fromkeys(places)}
+        executor.shutdown(wait=False)
 
     def results(self) -> list[T]:
         """Wait until the deadline at most, and return one result for each place."""
@@ -130,12 +132,6 @@ class _Round(Generic[T]):
             except TimeoutError:
                 found.append(self._late(place, f"no answer within {self._timeout_s:g} s"))
         return found
-
-    def _run(self, probe: Callable[[str], T], place: str) -> None:
-        try:
-            self._futures[place].set_result(probe(place))
-        except Exception as error:  # noqa: BLE001  # `results` raises it
-            self._futures[place].set_exception(error)
 
 
 def _read_own_certificate(directory: str) -> OwnCertificate:
@@ -182,7 +178,7 @@ def _probe_admins(
     def late(url: str, why: str) -> AdminProbe:
         return AdminProbe(address=url, problem=Problem.SILENT, error=f"{url}: {why}.")
 
-    return _Round(urls, probe, late, timeout_s)
+    return _Round(environment, urls, probe, late, timeout_s)
 
 
 def _keep_one_cluster(
@@ -262,7 +258,7 @@ def _probe_store(
     found = StoreProbe(location=_location(url), is_default=is_default)
     try:
         store = ObjectStore(url, must_exist=not is_default)
-        archive = LogArchive(store, cluster=connection.cluster.lower())
+        archive = LogArchive(store, cluster=connection.cluster)
         runs = unbroken_runs(archive.parts()) if connection.cluster else []
         if not runs:
             return msgspec.structs.replace(

@@ -42,7 +42,7 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
         if seen.cluster:
             others = f", only that of {listed(store.other_clusters)}" if store.other_clusters else ""
             yield Finding(
-                Verdict.FAILED,
+                Verdict.FAILED if others else Verdict.WARNING,
                 "store_of_other_cluster" if others else "store_empty",
                 f"{where} has no log of cluster {seen.cluster}{others}.",
                 f"Check the URL. If it is right: {start[0].lower()}{start[1:]}",
