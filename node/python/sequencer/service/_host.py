@@ -22,13 +22,12 @@ from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
-from sequencer.service._divergence import changed_code_error, halt_error, own_error
 from sequencer.service._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._markers import cut_frames
 from sequencer.service._missing_log import ended_error
-from sequencer.service._mode import Mode, mode_of
+from sequencer.service._mode import DIFFERING, Mode, mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._output_sender import OutputSender, facts_of
 from sequencer.service._processing_times import ProcessingTimes
@@ -36,10 +35,10 @@ from sequencer.service._queries import QueryQueue
 from sequencer.service._readiness import Observation, Readiness, ReadyState
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._status_reports import StatusReports
 from sequencer.service._stops import StopResolver
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel, StoppedError
-from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position, Term
 
 if TYPE_CHECKING:
@@ -49,9 +48,6 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 WAIT_S_MAX = 0.1
 """Maximum wait in one turn; a signal may be noticed this late."""
-REPORT_S_MAX = 5.0
-"""Time for which a replica tries to report its divergence before it stops."""
-_DIFFERING = (Mode.REJECTED, Mode.DIVERGED, Mode.HALTED)
 
 
 class Host:
@@ -117,13 +113,7 @@ class Host:
         self.timing = ProcessingTimes(environment.clock.monotonic)
         self._bad_inputs = BadInputLog()
         self._readiness = Readiness(self._clock())
-        self._idle_since_s: float | None = self._clock()
-        """Time of the last input that was no tick or progress; None once the progress after it was reported."""
-        self._diverged_s: float | None = None
-        self._ready_epoch = 0
-        self._ready_at = Position(0)
-        """Position at which the replica had first read the whole log in that epoch."""
-        self._offered: int | None = None
+        self._reports = StatusReports(self._native, settings, self.requests, self._clock())
         self.outputs = 0
         self.inputs = 0
         self.term = Term(0)
@@ -183,7 +173,7 @@ class Host:
             self._on_missing_log(missing)
         mode = self.mode
         self._send(mode, now_s)
-        self._report(mode, now_s)
+        self._reports.turn(self.kernel, mode, now_s, has_read_all=self.reader.has_read_all)
         is_current = self.reader.has_read_all and self.term > 0
         if (restart := self._takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self._begin_again(restart)
@@ -200,7 +190,9 @@ class Host:
         self._bad_inputs.turn(self.kernel, now_s)
         if self.canary is not None and isinstance(self.kernel, Kernel):
             self.canary.turn(self.kernel, now_s, lag_bytes=max(0, self.commit - self.kernel.position))
-        self._offer(mode)
+        self._reports.offer(self.kernel, mode, has_read_all=self.reader.has_read_all)
+        if self.kernel.stopped is not None and self.reader.has_read_all:
+            self._stops.report(self.kernel, self.kernel.stopped)
         self.queries.turn(now_s, mode)
         self.snapshots.turn(reported_at=self.requests.reported_at)
         self._report_markers()
@@ -226,10 +218,11 @@ class Host:
         kernel = self.kernel
         return Observation(
             # Changed code is accepted once it is ready, so the digests of what it has read must be compared by then.
-            has_begun=self._ready_epoch > 0 and not self.snapshots.awaits_digest(self._ready_at),
+            has_begun=self._reports.ready_epoch > 0
+            and not self.snapshots.awaits_digest(self._reports.ready_at),
             lag_bytes=max(0, self.commit - kernel.position),
             is_stopped=kernel.stopped is not None,
-            differs=mode in _DIFFERING,
+            differs=mode in DIFFERING,
             is_connected=self.term > 0 and self.reader.is_connected,
         )
 
@@ -335,7 +328,7 @@ class Host:
         self.queries.applied(kernel.newest_frame)
         self.inputs += kernel.inputs - inputs
         if kernel.active != active:
-            self._idle_since_s = now_s
+            self._reports.on_input(now_s)
         return True
 
     def _begin_again(self, restart: Restart | None = None) -> None:
@@ -382,84 +375,11 @@ class Host:
         if mode.sends_outputs:
             self.outputs += self.sending.turn(now_s)
 
-    def _offer(self, mode: Mode) -> None:
-        """Offer the leader to answer queries, in the name of the version in the log, and report a stop.
-
-        The leader counts a replica with an offer as working. So the first offer waits until the replica has caught up.
-        """
-        kernel = self.kernel
-        if self._offered is None and (mode is Mode.CHECKING or not self.reader.has_read_all):
-            return
-        number = self.settings.version
-        if isinstance(kernel, Kernel) and not kernel.is_observer:
-            number = kernel.acting.number
-        if number != self._offered:
-            self._offered = number
-            self._native.open_queries(number)
-            _LOG.info(
-                "this replica runs %s", LogVersion.read(number), extra={"facts": {"epoch": kernel.epoch}}
-            )
-        if kernel.stopped is not None and self.reader.has_read_all:
-            self._stops.report(kernel, kernel.stopped)
-
-    def _report(self, mode: Mode, now_s: float) -> None:
-        """Tell the leader of registrations, progress or a divergence; raise the error if the replica must end."""
-        kernel, has_read_all = self.kernel, self.reader.has_read_all
-        if mode in _DIFFERING:
-            self._on_difference(mode, now_s)
-            return
-        if has_read_all and kernel.stopped is None:
-            self._register(now_s)
-        progress = kernel.progress()
-        if (
-            progress is None
-            and self._idle_since_s is not None
-            and has_read_all
-            and now_s - self._idle_since_s >= self.settings.progress_idle_s
-        ):
-            progress, self._idle_since_s = kernel.progress(now=True), None
-        if progress is not None and mode.reports_progress:
-            self.requests.tell_progress(progress)
-
     def _report_markers(self) -> None:
         """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""
         unreported = self.snapshots.unreported
         while unreported and self.mode.reports_progress:
             self.requests.tell_progress(unreported.popleft())
-
-    def _register(self, now_s: float) -> None:
-        kernel = self.kernel
-        # An observer registers nothing: clients must not send newer messages than the active version can read.
-        if isinstance(kernel, Kernel) and kernel.is_observer:
-            is_known = kernel.is_registered
-        else:
-            is_known = self.requests.register(now_s, is_registered=kernel.is_registered)
-        if is_known and kernel.epoch != self._ready_epoch:
-            self._ready_epoch, self._ready_at = kernel.epoch, kernel.position
-            _LOG.info(
-                "ready: this version is active"
-                if kernel.is_in_charge
-                else "ready: another version is active, this one sends no outputs",
-                extra={"facts": {"epoch": kernel.epoch, "position": kernel.position}},
-            )
-
-    def _on_difference(self, mode: Mode, now_s: float) -> None:
-        """End a replica that halts or differs from the log, once it has done what its mode requires."""
-        kernel = self.kernel
-        if (divergence := kernel.divergence) is None:
-            # A new epoch in the rest of the log would let the service continue.
-            halt = halt_error(kernel.reported, replica=kernel.replica, replicas=self.settings.replicas)
-            if halt is not None and self.reader.has_read_all:
-                raise halt
-            return
-        if self._diverged_s is None:
-            self._diverged_s = now_s
-            _LOG.error("this replica differs from the log", extra={"facts": divergence._asdict()})
-        if not mode.reports_divergence:
-            raise changed_code_error(divergence)
-        self.requests.tell_divergence(divergence, now_s)
-        if self.requests.is_reported or now_s - self._diverged_s >= REPORT_S_MAX:
-            raise own_error(divergence)
 
     def _wait_s(self) -> float:
         mode = self.mode

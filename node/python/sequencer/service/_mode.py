@@ -22,6 +22,7 @@ runs, but has no outputs or answers.
 """
 
 from enum import Enum, unique
+from typing import Final
 
 from sequencer.service._divergence import halt_error
 from sequencer.service._native_kernel import NativeKernel
@@ -62,6 +63,10 @@ class Mode(Enum):
         self.takes_snapshots = "snapshots" in allowed
         self.reports_progress = "progress" in allowed
         self.reports_divergence = "divergence" in allowed
+
+
+DIFFERING: Final = (Mode.REJECTED, Mode.DIVERGED, Mode.HALTED)
+"""Modes in which the replica or its service differs from the log, so that the replica is about to end."""
 
 
 def mode_of(kernel: Kernel | NativeKernel, *, is_code_new: bool, replicas: int) -> Mode:

@@ -1,0 +1,120 @@
+"""Decides when a replica tells the leader about itself: its registration, its offer, its progress, a divergence.
+
+`_leader_requests` sends these reports, and repeats them where necessary.
+"""
+
+import logging
+from typing import Final
+
+from sequencer import _native
+from sequencer.service._divergence import changed_code_error, halt_error, own_error
+from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._mode import DIFFERING, Mode
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._settings import ServiceSettings
+from sequencer.state_machine import Kernel
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+REPORT_S_MAX: Final = 5.0
+"""Time for which a replica tries to report its divergence before it stops."""
+
+
+class StatusReports:
+    """Reports of one replica. Times are in seconds of a monotonic clock.
+
+    Attributes:
+        ready_epoch: Newest epoch in which the replica has read the whole log and found its registration; 0 for none.
+        ready_at: Position at which it first did so in that epoch.
+    """
+
+    def __init__(
+        self, native: _native.Client, settings: ServiceSettings, requests: LeaderRequests, now_s: float
+    ) -> None:
+        self._native = native
+        self._settings = settings
+        self._requests = requests
+        self._idle_since_s: float | None = now_s
+        """None once the progress after the last input has been reported."""
+        self._diverged_s: float | None = None
+        self._offered: int | None = None
+        self.ready_epoch = 0
+        self.ready_at = Position(0)
+
+    def on_input(self, now_s: float) -> None:
+        """Note that the replica has applied an input that is neither a tick nor progress."""
+        self._idle_since_s = now_s
+
+    def offer(self, kernel: Kernel | NativeKernel, mode: Mode, *, has_read_all: bool) -> None:
+        """Offer the leader to answer queries, in the name of the version in the log.
+
+        The leader counts a replica with an offer as working. So the first offer waits until the replica has caught up.
+        """
+        if self._offered is None and (mode is Mode.CHECKING or not has_read_all):
+            return
+        number = self._settings.version
+        if isinstance(kernel, Kernel) and not kernel.is_observer:
+            number = kernel.acting.number
+        if number != self._offered:
+            self._offered = number
+            self._native.open_queries(number)
+            _LOG.info(
+                "this replica runs %s", LogVersion.read(number), extra={"facts": {"epoch": kernel.epoch}}
+            )
+
+    def turn(self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool) -> None:
+        """Tell the leader of registrations, progress or a divergence.
+
+        Raises:
+            DivergenceError: The replica must end.
+        """
+        if mode in DIFFERING:
+            self._on_difference(kernel, mode, now_s, has_read_all=has_read_all)
+            return
+        if has_read_all and kernel.stopped is None:
+            self._register(kernel, now_s)
+        progress = kernel.progress()
+        if (
+            progress is None
+            and self._idle_since_s is not None
+            and has_read_all
+            and now_s - self._idle_since_s >= self._settings.progress_idle_s
+        ):
+            progress, self._idle_since_s = kernel.progress(now=True), None
+        if progress is not None and mode.reports_progress:
+            self._requests.tell_progress(progress)
+
+    def _register(self, kernel: Kernel | NativeKernel, now_s: float) -> None:
+        # An observer registers nothing: clients must not send newer messages than the active version can read.
+        if isinstance(kernel, Kernel) and kernel.is_observer:
+            is_known = kernel.is_registered
+        else:
+            is_known = self._requests.register(now_s, is_registered=kernel.is_registered)
+        if is_known and kernel.epoch != self.ready_epoch:
+            self.ready_epoch, self.ready_at = kernel.epoch, kernel.position
+            _LOG.info(
+                "ready: this version is active"
+                if kernel.is_in_charge
+                else "ready: another version is active, this one sends no outputs",
+                extra={"facts": {"epoch": kernel.epoch, "position": kernel.position}},
+            )
+
+    def _on_difference(
+        self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool
+    ) -> None:
+        """End a replica that halts or differs from the log, once it has done what its mode requires."""
+        if (divergence := kernel.divergence) is None:
+            # A new epoch in the rest of the log would let the service continue.
+            halt = halt_error(kernel.reported, replica=kernel.replica, replicas=self._settings.replicas)
+            if halt is not None and has_read_all:
+                raise halt
+            return
+        if self._diverged_s is None:
+            self._diverged_s = now_s
+            _LOG.error("this replica differs from the log", extra={"facts": divergence._asdict()})
+        if not mode.reports_divergence:
+            raise changed_code_error(divergence)
+        self._requests.tell_divergence(divergence, now_s)
+        if self._requests.is_reported or now_s - self._diverged_s >= REPORT_S_MAX:
+            raise own_error(divergence)
