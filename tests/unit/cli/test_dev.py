@@ -12,9 +12,9 @@ from uuid import UUID
 
 import pytest
 from sequencer.cli.app import run
-from sequencer.cli.examples import default_module, find_example
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError
+from sequencer.local._examples import default_module, find_example
 from sequencer.local.cluster import LocalCluster, LocalNode, config_path, data_path, write_cluster
 from sequencer.local.processes import describe_end
 from sequencer.local.setup import Wishes, free_ports, plan, prepare

@@ -15,7 +15,6 @@ import typer
 
 from sequencer._stop_requests import hangup_signals
 from sequencer.admin.endpoint import AdminClient
-from sequencer.cli.examples import run_example
 from sequencer.cli.new import EXAMPLE, write_project
 from sequencer.cli.output import (
     Output,
@@ -28,6 +27,7 @@ from sequencer.cli.output import (
 )
 from sequencer.cli.target import ask_all, leader_of
 from sequencer.errors import FailedError
+from sequencer.local._examples import run_example
 from sequencer.local.cluster import DEFAULT_DIRECTORY, LocalCluster, config_path, log_path
 from sequencer.local.processes import NodeProcess, stop_all
 from sequencer.local.setup import Wishes, prepare
@@ -147,7 +147,7 @@ def dev(
                 service = None
                 if machines:
                     # Import the SDK only here, because it loads slowly.
-                    from sequencer.cli.dev_service import DevService
+                    from sequencer.local._dev_service import DevService
 
                     runner = DevService(
                         directory,

@@ -29,7 +29,7 @@ from sequencer.types import FrameKind
 
 LOOK_EVERY_S = 0.2
 REPLICAS_MAX = 9
-_TASKS = (sys.executable, "-m", "sequencer.cli.dev_tasks")
+_TASKS = (sys.executable, "-m", "sequencer.local._code_check")
 
 
 class DevService:

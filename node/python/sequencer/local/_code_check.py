@@ -1,6 +1,6 @@
 """Tasks of `sequencer dev` that import the user's code. Each runs in a new process, which sees the current files.
 
-Usage: python -m sequencer.cli.dev_tasks check|view DIRECTORY NUMBER MODULE:CLASS...
+Usage: python -m sequencer.local._code_check check|view DIRECTORY NUMBER MODULE:CLASS...
 """
 
 import contextlib
