@@ -3,7 +3,7 @@
 The store is an S3 server on this machine. Each measurement prints one line of JSON:
 
 - `transfer`: uploads a snapshot of a service, with the check that reads it back, and fetches it.
-- `copy`: a client fills a cluster at a fixed rate, with and without `sequencer backup log`. Then the
+- `copy`: a client fills a cluster at a fixed rate, with and without `sequencer backup archiver`. Then the
   whole cluster is restored.
 - `replica`: a replica without state starts behind a long log, from the newest stored snapshot.
 
@@ -24,7 +24,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from sequencer.backup import LogArchive, SnapshotFacts, SnapshotStore
-from sequencer.cli.bench import cpu_s, rss_kib
+from sequencer.local import cpu_s, rss_kib
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 from support.processes.s3_server import KEY, SECRET, S3Server, build
@@ -164,7 +164,16 @@ def fill(dev: Dev, messages_per_s: float, seconds: float) -> Figures:
 
 def start_copy(dev: Dev, s3: S3Server) -> "subprocess.Popen[bytes]":
     """Copy the log of a cluster; `communicate` ends it."""
-    command = [*CLI, "backup", "log", "--dir", str(dev.directory), "--store", s3.url, "--stop-with-stdin"]
+    command = [
+        *CLI,
+        "backup",
+        "archiver",
+        "--dir",
+        str(dev.directory),
+        "--store",
+        s3.url,
+        "--stop-with-stdin",
+    ]
     with (dev.directory / "copy.log").open("wb") as log:
         return subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log)
 

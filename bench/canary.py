@@ -14,7 +14,7 @@ import sys
 import time
 from contextlib import ExitStack
 
-from sequencer.cli.bench import cpu_s
+from sequencer.local import cpu_s
 from sequencer.service.canary_report import REPORT, read_report
 
 from bench.cluster import CLI, Dev, cluster

@@ -24,10 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer import _native
-from sequencer.admin.endpoint import AdminClient
-from sequencer.cli.bench import cpu_s, rss_kib, running_cluster
-from sequencer.cli.target import find_leader
-from sequencer.local.setup import Wishes
+from sequencer.local import ClusterSettings, cpu_s, rss_kib, run_cluster
 from sequencer.node.config import MIB, Durability, Idle, Limits
 
 RATE = 1_000
@@ -138,12 +135,11 @@ def readers(rounds: int) -> Iterator[Figures]:
     The CPU time alone would mislead: readers take cores from the client, whose larger batches are cheaper.
     """
     limits = Limits(reserve_bytes=MIB, retain_bytes=512 * MIB, snapshot_every_bytes=64 * MIB)
-    with running_cluster(
-        None, None, Wishes(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits)
-    ) as place:
-        name, addresses = place.cluster.cluster, [node.address for node in place.cluster.nodes]
-        admins = [AdminClient(node.admin) for node in place.cluster.nodes]
-        pid = place.pids[find_leader(admins, wait_s=STOP_WAIT_S).client.status().node]
+    with run_cluster(
+        None, ClusterSettings(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits)
+    ) as local:
+        name, addresses = local.description.cluster, local.description.addresses
+        pid = local.nodes[local.wait_for_leader().node].pid
 
         def measure(rate: int, seconds: float = 1.5) -> dict[str, float]:
             wishes = {

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from sequencer.cli.bench import cpu_s
+from sequencer.local import cpu_s
 
 from bench.cluster import children
 from bench.page import ROOT, SIZE, Figures, Runs, plot, render

@@ -15,12 +15,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+from sequencer.local import Process
 
 ROOT: Final = Path(__file__).parents[1]
 sys.path.insert(0, str(ROOT / "examples/exchange"))
 
 from exchange.fault_driver import CLIENTS  # noqa: E402
-from exchange.processes import Child, running, wait_for  # noqa: E402
+from exchange.processes import running, start, wait_for  # noqa: E402
 from exchange.wire import MATCHING  # noqa: E402
 
 NODES: Final = 3
@@ -30,7 +31,7 @@ def measure(wishes: argparse.Namespace) -> dict[str, Any]:
     """Run one exchange, and return the results."""
     with (
         tempfile.TemporaryDirectory(prefix="bench-exchange-") as name,
-        running(Path(name), NODES) as (nodes, replicas),
+        running(Path(name), NODES) as (cluster, replicas),
     ):
         ends: dict[str, dict[str, Any]] = {}
         clients = [client(Path(name), session, wishes, ends) for session in list(CLIENTS)[: wishes.clients]]
@@ -47,12 +48,12 @@ def measure(wishes: argparse.Namespace) -> dict[str, Any]:
                 killed_s = time.time()
                 replicas[MATCHING][wishes.replica].kill()
             wait_for(
-                lambda: all(one.process.poll() is not None for one in clients) or None,
+                lambda: all(one.poll() is not None for one in clients) or None,
                 "the end of the clients",
             )
-            used_s = {f"node {one.node}": cpu_s(one.process.pid) for one in nodes.processes}
-            alive = [one for two in replicas.values() for one in two if one.process.poll() is None]
-            used_s |= {one.name: cpu_s(one.process.pid) for one in alive}
+            used_s = {one.name: cpu_s(one.pid) for one in cluster.nodes.values()}
+            alive = [one for two in replicas.values() for one in two if one.poll() is None]
+            used_s |= {one.name: cpu_s(one.pid) for one in alive}
         finally:
             for one in clients:
                 one.stop()
@@ -75,7 +76,7 @@ def measure(wishes: argparse.Namespace) -> dict[str, Any]:
 
 def client(
     directory: Path, session: str, wishes: argparse.Namespace, ends: dict[str, dict[str, Any]]
-) -> Child:
+) -> Process:
     """Start a client."""
     number = list(CLIENTS).index(session)
     options = {
@@ -96,7 +97,7 @@ def client(
         if event.get("event") != "begun":
             ends[name] = event
 
-    return Child(name, ["exchange.load", *words, "--progress", "--stop-with-stdin"], log, take)
+    return start(name, ["exchange.load", *words, "--progress", "--stop-with-stdin"], log, take)
 
 
 def cpu_s(pid: int) -> float:

@@ -26,14 +26,14 @@ from urllib.request import urlopen
 
 import msgspec
 from sequencer.client import Client
-from sequencer.local.setup import free_ports
+from sequencer.local import Process, RunningCluster, free_ports
 
 ROOT: Final = Path(__file__).parents[1]
 sys.path.insert(0, str(ROOT / "examples/exchange"))
 
 from exchange.answers import percentiles_us  # noqa: E402
 from exchange.opening import ACCOUNTS  # noqa: E402
-from exchange.processes import Child, Nodes, running, wait_for  # noqa: E402
+from exchange.processes import running, start, wait_for  # noqa: E402
 from exchange.serve import TIMING, gateway, open_exchange, state_at, token, url, wait_for_all  # noqa: E402
 from exchange.ws.client import WsClient  # noqa: E402
 from exchange.ws.direct import LogClient  # noqa: E402
@@ -70,8 +70,8 @@ class Pair:
     directory: Path
     ports: list[int]
     metrics: list[int]
-    gateways: list[Child]
-    nodes: Nodes
+    gateways: list[Process]
+    cluster: RunningCluster
 
     @property
     def urls(self) -> list[str]:
@@ -101,11 +101,11 @@ def exchange(accounts: range, **limits: float) -> Iterator[Pair]:
     """Run an exchange during the block."""
     with (
         tempfile.TemporaryDirectory(prefix="bench-gateway-") as name,
-        running(Path(name), NODES, TIMING) as (nodes, _),
+        running(Path(name), NODES, TIMING) as (cluster, _),
     ):
         asyncio.run(open_exchange(Path(name)))
         ports = free_ports(4)
-        pair = Pair(Path(name), ports[:2], ports[2:], [], nodes)
+        pair = Pair(Path(name), ports[:2], ports[2:], [], cluster)
         try:
             for number, port in enumerate(pair.metrics):
                 options = ("--metrics", f"127.0.0.1:{port}")
@@ -134,25 +134,25 @@ async def fail(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
         sending = [asyncio.create_task(load.run(wishes.rate / len(loads), 0, stopping)) for load in loads]
         for _ in range(wishes.times):
             acting = pair.gateways[await asyncio.to_thread(pair.acting)]
-            leader = await asyncio.to_thread(wait_for, pair.nodes.leader, "a leader")
+            leader = pair.cluster.nodes[(await asyncio.to_thread(pair.cluster.wait_for_leader)).node]
             await _settle(clients, loads)
             for load in loads:
                 load.gap_s = 0.0
             welcomes = [client.welcomes for client in clients]
             if wishes.what == "takeover":
-                acting.process.kill()
+                acting.kill()
             elif wishes.what == "failover":
-                pair.nodes.kill(leader)
+                leader.kill()
             else:
-                acting.process.send_signal(signal.SIGUSR1)
+                acting.send_signal(signal.SIGUSR1)
             await _until(partial(_are_welcome_again, clients, welcomes), clients)
             await _settle(clients, loads)
             gaps_ms.append(round(max(load.gap_s for load in loads) * 1000, 1))
             if wishes.what == "takeover":
-                await asyncio.to_thread(acting.again)
+                await asyncio.to_thread(acting.restart)
             elif wishes.what == "failover":
-                pair.nodes.again(leader)
-                await asyncio.to_thread(wait_for, pair.nodes.are_whole, "all nodes to catch up")
+                leader.restart()
+                await asyncio.to_thread(wait_for, pair.cluster.is_caught_up, "all nodes to catch up")
         stopping.set()
         await asyncio.gather(*sending)
     return {"gaps_ms": gaps_ms, "median_ms": statistics.median(gaps_ms), "max_ms": max(gaps_ms)}
@@ -186,7 +186,7 @@ async def fan_out(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
     options = {"--first": CROWD[0], "--count": wishes.connections, "--seconds": wishes.seconds}
     words = [str(word) for two in options.items() for word in two]
     words += [word for one in pair.urls for word in ("--url", one)]
-    crowd = Child("crowd", ["exchange.ws.crowd", *words], pair.directory / "crowd.log", events.append)
+    crowd = start("crowd", ["exchange.ws.crowd", *words], pair.directory / "crowd.log", events.append)
     try:
         async with WsClient(pair.urls, token(ACCOUNTS[0])) as client:
             load = WsLoad(client, 1)
@@ -194,11 +194,11 @@ async def fan_out(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
                 load.run(wishes.messages / wishes.connections / CHANGES, 0, stopping)
             )
             memory_mib: dict[str, list[float]] = defaultdict(list)
-            while crowd.process.poll() is None:
+            while crowd.poll() is None:
                 client.check()
                 if events:
                     for one in pair.gateways:
-                        memory_mib[one.name].append(rss_mib(one.process.pid))
+                        memory_mib[one.name].append(rss_mib(one.pid))
                 await asyncio.sleep(0.5)
             crowd.wait()
             stopping.set()
@@ -206,7 +206,7 @@ async def fan_out(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
     finally:
         crowd.stop()
     if len(events) < 2:
-        raise SystemExit(f"The clients of `fanout` ended without a result:\n{crowd.tail()}")
+        raise SystemExit(f"The clients of `fanout` ended without a result:\n{crowd.log_tail()}")
     return events[-1] | {
         "memory_mib_by_quarter": {name: _quarters(found) for name, found in memory_mib.items()},
         "demotions": pair.demotions(),

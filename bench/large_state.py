@@ -18,8 +18,8 @@ from pathlib import Path
 
 import msgspec
 from sequencer import _native
-from sequencer.cli.bench import rss_kib
 from sequencer.errors import WindowFullError
+from sequencer.local import rss_kib
 from sequencer.service import service_id
 from sequencer.state_machine import Context, StateMachine, handles, message
 from sequencer.types import FrameKind, Position

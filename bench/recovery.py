@@ -7,17 +7,15 @@ Usage: python -m bench recovery [--rounds N]
 
 import argparse
 import json
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from sequencer import _native
-from sequencer.cli.bench import running_cluster
 from sequencer.hosting.garbage_collection import collect_rarely
-from sequencer.local.echo_service import MACHINES, NAME, BenchService, echo_load, running_service
-from sequencer.local.setup import Wishes
+from sequencer.local import ClusterSettings, echo_service, run_cluster
+from sequencer.local.echo_service import MACHINES, NAME, echo_load, start_echo
 from sequencer.node.config import Durability, Idle
 from sequencer.replay import RecordedLog, Replayer
 from sequencer.replay.log_directory import LogDirectory
@@ -25,7 +23,7 @@ from sequencer.service import load_machines, service_id
 from sequencer.service._native_kernel import NativeKernel, is_native
 from sequencer.service.echo import Echo, EchoAnswer
 
-KIND = BenchService.ECHO_NATIVE
+KIND = echo_service.Echo.NATIVE
 LOAD = {"size": 288, "rate": 0, "window": 1000, "seconds": 3, "warmup_seconds": 0, "idle": "wait"}
 
 
@@ -70,15 +68,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Measure scans, replays and recoveries of a log.")
     parser.add_argument("--rounds", type=int, default=5, help="number of runs of each measurement")
     rounds = parser.parse_args().rounds
-    wishes = Wishes(nodes=1, durability=Durability.FSYNC, idle=Idle.WAIT)
-    with tempfile.TemporaryDirectory() as home, running_cluster(None, Path(home), wishes) as place:
-        with running_service(KIND, 1, cluster=place.cluster, idle=Idle.WAIT, parent=None):
-            load = json.dumps(LOAD | echo_load(KIND, 288)).encode()
-            report = json.loads(
-                _native.run_load(place.cluster.cluster, [place.cluster.nodes[0].address], load)
-            )
+    settings = ClusterSettings(nodes=1, durability=Durability.FSYNC, idle=Idle.WAIT)
+    with run_cluster(None, settings) as cluster:
+        cluster.wait_for_leader()
+        (replica,) = start_echo(cluster, KIND, 1, idle=Idle.WAIT)
+        load = json.dumps(LOAD | echo_load(KIND, 288)).encode()
+        report = json.loads(
+            _native.run_load(cluster.description.cluster, cluster.description.addresses, load)
+        )
+        replica.stop()
         collect_rarely()
-        for figures in measure(next(Path(home).glob("*/node-1")), report["received"], rounds):
+        for figures in measure(cluster.data_directory(1), report["received"], rounds):
             print(json.dumps(figures), flush=True)
 
 

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry
 from sequencer.errors import ConfigError
-from sequencer.local.setup import Wishes, plan
+from sequencer.local.setup import ClusterSettings, plan
 from sequencer.node.access import parse_rules
 from sequencer.node.admin import make_admin
 from sequencer.node.admin_routes import ROUTES, Surface
@@ -23,9 +23,12 @@ from support.fakes.node import FakeNode
 EXAMPLES = os.environ.get("FUZZ_EXAMPLES")
 FUZZ = settings(max_examples=int(EXAMPLES or 300), deadline=None, derandomize=EXAMPLES is None)
 CONFIG = config_to_toml(
-    plan(Wishes(), cluster=UUID(int=9), data=[UUID(int=n) for n in (1, 2, 3)], ports=list(range(2000, 2006)))[
-        0
-    ]
+    plan(
+        ClusterSettings(),
+        cluster=UUID(int=9),
+        data=[UUID(int=n) for n in (1, 2, 3)],
+        ports=list(range(2000, 2006)),
+    )[0]
 )
 RULES = 'plain_members = [1]\n[identities.a]\npublish = [1]\nread = ["risk"]\nrun = "risk"\nclass = 2\n'
 BODIES = (

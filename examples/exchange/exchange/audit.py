@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from sequencer.cli.streams import protect_streams
+from sequencer.cli import protect_streams
 from sequencer.client import Batch
 from sequencer.errors import SequencerError
 from sequencer.replay import RecordedLog, Replayer, ReplayReport

@@ -14,10 +14,11 @@ from typing import Any, Final
 
 from sequencer.client import Client
 from sequencer.errors import FailedError
+from sequencer.local import Process, RunningCluster
 
 from exchange.load import ask
 from exchange.messages import BookDepth, Depth
-from exchange.processes import SERVICES, Child, Nodes, running, wait_for
+from exchange.processes import SERVICES, running, start, wait_for
 from exchange.wire import MATCHING
 
 NODES: Final = 3
@@ -131,20 +132,19 @@ class Play:
             SequencerError: A condition was not met in time, or a process has ended.
         """
         self.tell(f"starting {NODES} nodes, each with its own log on disk (fsync), in {self._directory}")
-        with running(self._directory, NODES) as (nodes, replicas):
-            self.tell(
-                f"node {nodes.leader()} is the leader; starting two replicas of risk and two of matching"
-            )
+        with running(self._directory, NODES) as (cluster, replicas):
+            leader = cluster.wait_for_leader().node
+            self.tell(f"node {leader} is the leader; starting two replicas of risk and two of matching")
             clients = [self._client(number) for number in range(len(self.drivers))]
             try:
-                self._disturb(nodes, replicas, clients)
+                self._disturb(cluster, replicas, clients)
                 for client in clients:
-                    wait_for(lambda client=client: client.process.poll(), f"the end of {client.name}")  # type: ignore[misc]
+                    wait_for(client.poll, f"the end of {client.name}")
                     client.check(may_end=True)
             finally:
                 for client in clients:
                     client.stop()
-            wait_for(nodes.are_whole, "all nodes to catch up", nodes.check)
+            wait_for(cluster.is_caught_up, "all nodes to catch up", cluster.check)
             self.tell("all orders are answered, and all nodes have caught up")
             self._stop(replicas[MATCHING].pop(1))
             depth = asyncio.run(_depth(self._directory))
@@ -155,7 +155,9 @@ class Play:
                 replica.check()
                 self._stop(replica)
 
-    def _disturb(self, nodes: Nodes, replicas: dict[str, list[Child]], clients: list[Child]) -> None:
+    def _disturb(
+        self, cluster: RunningCluster, replicas: dict[str, list[Process]], clients: list[Process]
+    ) -> None:
         """Kill one process after another, and restart each once the others have made progress."""
 
         def check() -> None:
@@ -167,31 +169,31 @@ class Play:
             if self._answered() >= self._total():
                 raise FailedError(f"The clients finished before the kill of {target}. Use more --orders.")
             if target in (LEADER, FOLLOWER):
-                self._kill_node(nodes, target, check)
+                self._kill_node(cluster, target, check)
             else:
                 service, _, number = target.rpartition(" ")
                 self._kill_replica(replicas[service][int(number)], service, check)
 
-    def _kill_replica(self, replica: Child, service: str, check: Callable[[], None]) -> None:
+    def _kill_replica(self, replica: Process, service: str, check: Callable[[], None]) -> None:
         before, kill = self._answered(), Kill(f"replica of {service}", time.time())
         replica.kill()
         self.tell(f"{before:,} orders answered; killed {replica.name} (kill -9)")
         self._overcome(kill, before, check)
-        replica.again()
+        replica.restart()
         self.tell(
             f"{self._answered():,} orders answered; restarted {replica.name}, which reads the missed part of the log"
         )
 
-    def _kill_node(self, nodes: Nodes, what: str, check: Callable[[], None]) -> None:
-        leader = wait_for(nodes.leader, "a leader")
-        node = leader if what == LEADER else next(it.node for it in nodes.processes if it.node != leader)
+    def _kill_node(self, cluster: RunningCluster, what: str, check: Callable[[], None]) -> None:
+        leader = wait_for(cluster.leader, "a leader").node
+        node = leader if what == LEADER else min(cluster.nodes.keys() - {leader})
         before, kill = self._answered(), Kill(what, time.time())
-        nodes.kill(node)
+        cluster.nodes[node].kill()
         self.tell(f"{before:,} orders answered; killed the {what}, node {node} (kill -9)")
-        leads = wait_for(nodes.leader, "a leader")
+        leads = wait_for(cluster.leader, "a leader").node
         self._overcome(kill, before, check)
         self.tell(f"{self._answered():,} orders answered; node {leads} is the leader; restarting node {node}")
-        nodes.again(node)
+        cluster.nodes[node].restart()
 
     def _overcome(self, kill: Kill, before: int, check: Callable[[], None]) -> None:
         """Wait until further orders are answered after a kill."""
@@ -200,7 +202,7 @@ class Play:
         kill.gone_on_s = time.time()
         self.kills.append(kill)
 
-    def _client(self, number: int) -> Child:
+    def _client(self, number: int) -> Process:
         """Start a client, which sends its share of the orders."""
         driver = self.drivers[number]
         share = self._wishes.orders // len(CLIENTS)
@@ -217,17 +219,19 @@ class Play:
         }
         words = [str(word) for pair in options.items() for word in pair]
         log = self._directory / f"{driver.name}.log"
-        return Child(
+        return start(
             f"client {driver.name}",
             ["exchange.load", *words, "--progress", "--stop-with-stdin"],
             log,
             driver.take,
         )
 
-    def _stop(self, replica: Child) -> None:
+    def _stop(self, replica: Process) -> None:
         code = replica.stop()
         if code != 0:
-            raise FailedError(f"{replica.name} did not stop cleanly (exit code {code}):\n{replica.tail()}")
+            raise FailedError(
+                f"{replica.name} did not stop cleanly (exit code {code}):\n{replica.log_tail()}"
+            )
 
     def seen_path(self, driver: Driver) -> Path:
         """Return the file to which a client writes its observations."""

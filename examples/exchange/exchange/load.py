@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from sequencer.cli.streams import protect_streams
+from sequencer.cli import protect_streams
 from sequencer.client import Client, Session
 from sequencer.errors import SequencerError
 from sequencer.service import service_id

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from sequencer.cli.streams import protect_streams
+from sequencer.cli import protect_streams
 from sequencer.client import Client
 from sequencer.errors import RetryableError, SequencerError
 

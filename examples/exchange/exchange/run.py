@@ -21,10 +21,9 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from sequencer.cli.exits import exit_code
-from sequencer.cli.streams import protect_streams
+from sequencer.cli import exit_code, protect_streams
 from sequencer.errors import ConfigError, SequencerError
-from sequencer.local.cluster import CLUSTER_FILE, data_path
+from sequencer.local import data_path, has_cluster
 from sequencer.replay import RecordedLog
 
 from exchange.answers import GAP_S, Seen, percentiles_us
@@ -89,7 +88,7 @@ def play(directory: Path, wishes: argparse.Namespace) -> int:
     Raises:
         SequencerError: The scenario did not complete.
     """
-    if (directory / CLUSTER_FILE).exists():
+    if has_cluster(directory):
         raise ConfigError(f"{directory} already contains a cluster; use another --dir.", path="--dir")
     kills = KILLS if wishes.kills is None else seeded_kills(wishes.seed, wishes.kills)
     wanted = Wishes(wishes.orders, wishes.rate, wishes.window, wishes.seed, kills)

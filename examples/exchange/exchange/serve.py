@@ -9,25 +9,23 @@ import asyncio
 import json
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Final
 
-from sequencer.cli.exits import exit_code
-from sequencer.cli.streams import protect_streams
+from sequencer.cli import exit_code, protect_streams
 from sequencer.client import Client
 from sequencer.errors import SequencerError
-from sequencer.local.setup import free_ports
+from sequencer.local import Process, free_ports
 from sequencer.node.config import Timing
 
 from exchange.fault_driver import NODES
 from exchange.opening import ACCOUNTS, open_for_trade
-from exchange.processes import Child, Nodes, running, wait_for
+from exchange.processes import running, start, wait_for
 from exchange.ws.config import token_hash
 
 NAMES: Final = ("east", "west")
@@ -47,7 +45,7 @@ def gateway(
     *options: str,
     accounts: Iterable[int] = ACCOUNTS,
     **limits: float,
-) -> Child:
+) -> Process:
     """Start one gateway of the pair.
 
     Args:
@@ -61,7 +59,7 @@ def gateway(
     lines += ["", "[tokens]", *(f'"{token_hash(token(account))}" = {account}' for account in accounts), ""]
     config = directory / f"gateway-{name}.toml"
     config.write_text("\n".join(lines), encoding="utf-8")
-    return Child(
+    return start(
         f"gateway {name}",
         [
             *("sequencer.cli", "gateway", "exchange.ws.gateway:WsGateway", "--dir", str(directory)),
@@ -88,11 +86,11 @@ async def open_exchange(directory: Path) -> None:
         await open_for_trade(client)
 
 
-def bot(directory: Path, account: int, rate: float, ports: Sequence[int]) -> Child:
+def bot(directory: Path, account: int, rate: float, ports: Sequence[int]) -> Process:
     """Start a client that trades automatically for an account."""
     urls = [word for port in ports for word in ("--url", url(port))]
     options = ["--token", token(account), "--rate", str(rate), "--seconds", "0", "--seed", str(account)]
-    return Child(
+    return start(
         f"account {account}",
         ["exchange.ws.load", *urls, *options, "--stop-with-stdin"],
         directory / f"account-{account}.log",
@@ -105,16 +103,21 @@ def serve(directory: Path, wishes: argparse.Namespace, stopping: threading.Event
     Raises:
         SequencerError: A process has failed, or a condition was not met in time.
     """
-    with running(directory, NODES, TIMING) as (nodes, replicas):
+    with running(directory, NODES, TIMING) as (cluster, replicas):
         asyncio.run(open_exchange(directory))
         ports = [wishes.port, wishes.port + 1] if wishes.port else free_ports(len(NAMES))
         gateways = [gateway(directory, number, ports) for number in range(len(NAMES))]
         bots = [bot(directory, account, wishes.rate, ports) for account in BOTS] if wishes.rate else []
-        children = [*gateways, *bots, *(one for two in replicas.values() for one in two)]
+        processes = [
+            *cluster.nodes.values(),
+            *gateways,
+            *bots,
+            *(one for two in replicas.values() for one in two),
+        ]
         try:
-            wait_for_all(ports, children)
-            _tell(wishes, directory, ports, nodes, children)
-            _keep(nodes, children, stopping)
+            wait_for_all(ports, processes)
+            _tell(wishes, directory, ports, processes)
+            _restart_ended(processes, stopping)
         finally:
             for child in (*bots, *gateways):
                 child.stop()
@@ -132,7 +135,7 @@ def state_at(port: int) -> str | None:
         connection.close()
 
 
-def wait_for_all(ports: Sequence[int], children: Sequence[Child]) -> None:
+def wait_for_all(ports: Sequence[int], children: Sequence[Process]) -> None:
     """Wait until one gateway is active and the other one is warm."""
 
     def check() -> None:
@@ -145,46 +148,25 @@ def wait_for_all(ports: Sequence[int], children: Sequence[Child]) -> None:
     wait_for(look, "one active and one warm gateway", check)
 
 
-def _keep(nodes: Nodes, children: Sequence[Child], stopping: threading.Event) -> None:
+def _restart_ended(processes: Sequence[Process], stopping: threading.Event) -> None:
+    """Restart processes that a signal has ended: they were killed, or have stopped with exit code 0."""
     while not stopping.wait(LOOK_EVERY_S):
-        for node in nodes.processes:
-            if _was_ended(node.process, nodes.check):
-                nodes.again(node.node)
-                _tell_again(f"node {node.node}", node.pid)
-        for child in children:
-            if _was_ended(child.process, child.check):
-                child.again()
-                _tell_again(child.name, child.process.pid)
-
-
-def _tell_again(name: str, pid: int) -> None:
-    sys.stderr.write(f"Restarted {name} as process {pid}.\n")
-    sys.stderr.flush()
-
-
-def _was_ended(process: subprocess.Popen[bytes], check: Callable[[], None]) -> bool:
-    """Return whether a signal has ended a process: it was killed, or it has stopped with exit code 0.
-
-    Args:
-        check: Raises the error for a process that has failed by itself.
-    """
-    code = process.poll()
-    if code is not None and code > 0:
-        check()
-    return code is not None
+        for process in processes:
+            if (code := process.poll()) is None:
+                continue
+            if code > 0:
+                process.check()
+            process.restart()
+            sys.stderr.write(f"Restarted {process.name} as process {process.pid}.\n")
+            sys.stderr.flush()
 
 
 def _tell(
-    wishes: argparse.Namespace,
-    directory: Path,
-    ports: Sequence[int],
-    nodes: Nodes,
-    children: Sequence[Child],
+    wishes: argparse.Namespace, directory: Path, ports: Sequence[int], processes: Sequence[Process]
 ) -> None:
     pages = [f"http://127.0.0.1:{port}/" for port in ports]
     tokens = [token(account) for account in ACCOUNTS if account not in BOTS]
-    pids = {f"node {one.node}": one.pid for one in nodes.processes}
-    pids |= {one.name: one.process.pid for one in children}
+    pids = {one.name: one.pid for one in processes}
     if wishes.output == "json":
         event = {"event": "serving", "pages": pages, "tokens": tokens, "pids": pids}
         sys.stdout.write(json.dumps(event) + "\n")

@@ -10,6 +10,7 @@ import select
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from types import FrameType, TracebackType
 from typing import Final, NoReturn, Self
@@ -18,6 +19,8 @@ UPLOAD_THREAD: Final = "upload"
 """Name of the threads that copy data to object stores, mostly in native code."""
 PROBE_THREAD: Final = "probe"
 """Name of the threads of a diagnosis, which may still wait for a silent store when the command ends."""
+_STDIN_EVERY_S: Final = 0.01
+"""A replica asks after each turn, and a system call each time would add to its latency."""
 
 
 def hangup_signals() -> tuple[signal.Signals, ...]:
@@ -45,6 +48,7 @@ class Stopping:
         self._signals = tuple(signals)
         self._before: list[tuple[signal.Signals, object]] = []
         self._stdin = sys.stdin.fileno() if with_stdin else None
+        self._look_at_s = 0.0
         self._is_set = False
 
     def __enter__(self) -> Self:
@@ -59,8 +63,10 @@ class Stopping:
 
     def is_set(self) -> bool:
         """Return whether the process was asked to stop."""
-        if self._stdin is not None and select.select([self._stdin], [], [], 0.0)[0]:
-            self._is_set = self._is_set or has_ended(self._stdin)
+        if self._stdin is not None and (now_s := time.monotonic()) >= self._look_at_s:
+            self._look_at_s = now_s + _STDIN_EVERY_S
+            if select.select([self._stdin], [], [], 0.0)[0]:
+                self._is_set = self._is_set or has_ended(self._stdin)
         return self._is_set
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:

@@ -38,7 +38,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
             acknowledged = session.publish(b"a message")
         wait_until_copied(old, s3, acknowledged)
 
-        with Cluster(tmp_path / "copy", options=(*options, "--restore-from", old.name)) as copy:
+        with Cluster(tmp_path / "copy", options=(*options, "--restore-cluster", old.name)) as copy:
             records = tmp_path / "said.jsonl"
             (tmp_path / "talker.toml").write_text(f"said = {json.dumps(str(records))}\n", encoding="utf-8")
             given = ("--config", str(tmp_path / "talker.toml"), "--store", s3.url)
@@ -53,7 +53,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
         assert publish(client) == ""
 
         with Cluster(
-            tmp_path / "next", options=(*options, "--restore-from", old.name, "--replace")
+            tmp_path / "next", options=(*options, "--restore-cluster", old.name, "--replace")
         ) as successor:
             successor.leader()
             wait_for(lambda: publish(client) == "replaced" or None, "a refusal of the replaced cluster")

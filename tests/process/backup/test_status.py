@@ -1,6 +1,6 @@
 """What the archiver reports, and how it closes a replaced cluster, while a store is down or no node answers.
 
-Real nodes and a real `sequencer backup log`; the stores are directories. Every wait is for a condition.
+Real nodes and a real `sequencer backup archiver`; the stores are directories. Every wait is for a condition.
 """
 
 import json

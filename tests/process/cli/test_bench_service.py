@@ -20,10 +20,13 @@ from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 
 
-@pytest.mark.parametrize(("service", "replicas"), [("echo-native", 2), ("echo-python", 1)])
-def test_every_message_is_answered_once(service: str, replicas: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("option", "service", "replicas"),
+    [("--echo=native", "echo-native", 2), ("--service=echo-python", "echo-python", 1)],
+)
+def test_every_message_is_answered_once(option: str, service: str, replicas: int, tmp_path: Path) -> None:
     command = [
-        *(sys.executable, "-m", "sequencer.cli", "bench", "--service", service, "--replicas", str(replicas)),
+        *(sys.executable, "-m", "sequencer.cli", "bench", option, "--replicas", str(replicas)),
         *("--seconds", "0.5", "--warmup", "0.1", "--window", "100", "--idle", "wait", "-o", "json"),
         *("--parent", str(tmp_path), "--keep-mib", "16"),
     ]

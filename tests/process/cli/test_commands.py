@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from sequencer._cluster_file import read_local_cluster
 from sequencer.cli.exits import ExitCode
 from sequencer.client import blocking
-from sequencer.local.cluster import read_cluster
 from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
 
 
@@ -44,8 +44,8 @@ def test_the_command_line_publishes_and_reads(cluster: DevCluster) -> None:
 
 
 def test_lines_of_standard_input_are_published(cluster: DevCluster) -> None:
-    addresses = ",".join(node.address for node in read_cluster(cluster.directory).nodes)
-    name = read_cluster(cluster.directory).cluster
+    addresses = ",".join(node.address for node in read_local_cluster(cluster.directory).nodes)
+    name = read_local_cluster(cluster.directory).cluster
     command = [
         sys.executable,
         "-m",

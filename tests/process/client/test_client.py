@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
+from sequencer._cluster_file import read_local_cluster
 from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.exits import ExitCode
 from sequencer.client import Client, Frame, Positions, Session, blocking, connect
@@ -30,7 +31,6 @@ from sequencer.errors import (
     UnavailableError,
     WindowFullError,
 )
-from sequencer.local.cluster import read_cluster
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position
 from support.processes.dev_cluster import WAIT_S, DevCluster, running, sequencer, wait_for
@@ -226,7 +226,7 @@ def test_a_payload_that_is_too_large_stands_alone(cluster: DevCluster) -> None:
 
 
 def test_another_cluster_is_not_talked_to(cluster: DevCluster) -> None:
-    addresses = [node.address for node in read_cluster(cluster.directory).nodes]
+    addresses = [node.address for node in read_local_cluster(cluster.directory).nodes]
 
     async def body() -> None:
         with pytest.raises(RejectedError) as caught:
@@ -388,7 +388,7 @@ def test_every_node_reads_the_same(cluster: DevCluster) -> None:
         async with await client.open_session("named-node") as session:
             last = await session.publish(b"the last one")
         logs = {}
-        for node in read_cluster(cluster.directory).nodes:
+        for node in read_local_cluster(cluster.directory).nodes:
             data = bytearray()
             batches = client.subscribe_batches(0, at=node.address)
             async for batch in batches:

@@ -14,7 +14,8 @@ import pytest
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client, Positions
 from sequencer.errors import NoAnswerError, RejectedError
-from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
+from sequencer.local import LocalCluster, LocalNode
+from sequencer.local.cluster import write_cluster
 from sequencer.types import FrameKind
 from support.machines.typed import Divide, Drift, Pay, Quotient, Rest
 from support.processes.cluster import Cluster

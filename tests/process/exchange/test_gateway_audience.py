@@ -19,8 +19,8 @@ from exchange.ws.connection import CLOSE_S, Connection
 from exchange.ws.followers import AT_ONCE, Followers
 from exchange.ws.protocol import CloseCode, Level
 from exchange.ws.view import INCREMENTS_MAX
-from sequencer.cli.bench import rss_kib
 from sequencer.gateway import DemoteReason
+from sequencer.local import rss_kib
 from support.exchange.memory_gateway import NEW, WAIT_S, Door, door, masked, raw, serves_others, upgraded
 from support.exchange.processes import until
 

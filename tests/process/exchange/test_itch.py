@@ -73,9 +73,9 @@ def test_a_day_is_sent_up_to_its_cut_and_every_command_is_answered(tmp_path: Pat
     day, seen, directory = tmp_path / "day", tmp_path / "seen", tmp_path / "exchange"
     records = b"".join(map(write_record, make_day()))
     day.write_bytes(records + CUT)
-    with running(directory, 1) as (nodes, _):
+    with running(directory, 1) as (cluster, _):
         found = send(directory, "--itch", day, "--stocks", "ABCD", "--acknowledged", seen)
-        wait_for(nodes.are_whole, "a node with all of the log", nodes.check)
+        wait_for(cluster.is_caught_up, "a node with all of the log", cluster.check)
     # Per order: the order itself, two reductions and a replace; and for two of three orders an execution or a cancel.
     assert found["commands"] == found["answered"] == 4 * ORDERS + 2 * ORDERS // 3
     assert (found["unanswered"], found["rejected"], found["too_late"]) == (0, 0, 0)

@@ -1,4 +1,4 @@
-"""Runs `sequencer backup log` for a cluster."""
+"""Runs `sequencer backup archiver` for a cluster."""
 
 import subprocess
 import sys
@@ -20,7 +20,7 @@ class CopyProcess:
             "-m",
             "sequencer.cli",
             "backup",
-            "log",
+            "archiver",
             "--delay",
             "0.1",
             "--report-mib",

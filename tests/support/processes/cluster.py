@@ -24,7 +24,7 @@ from sequencer.admin.endpoint import AdminClient
 from sequencer.counters import Counters, read_counters
 from sequencer.errors import CorruptionError, UnavailableError
 from sequencer.local.cluster import config_path, data_path, log_path
-from sequencer.local.setup import Wishes, free_ports, plan
+from sequencer.local.setup import ClusterSettings, free_ports, plan
 from sequencer.node.config import MIB, Durability, Limits, NodeConfig
 from sequencer.node.config_file import config_to_toml, read_config
 from sequencer.node.native import init_node
@@ -96,7 +96,7 @@ class Cluster:
         self._environment = dict(environment or {})
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         configs = plan(
-            Wishes(durability=durability),
+            ClusterSettings(durability=durability),
             cluster=uuid4(),
             data=[uuid4() for _ in range(3)],
             ports=free_ports(6),

@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
+from sequencer._cluster_file import read_local_cluster
 from sequencer.admin.endpoint import AdminClient
 from sequencer.errors import UnavailableError
-from sequencer.local.cluster import read_cluster
 from sequencer.node.status import NodeStatus
 
 WAIT_S = 60.0
@@ -102,7 +102,9 @@ class DevCluster:
 
     def admin(self, node: int) -> AdminClient:
         """Return a client for the admin endpoint of a node."""
-        return AdminClient(next(one.admin for one in read_cluster(self.directory).nodes if one.id == node))
+        return AdminClient(
+            next(one.admin for one in read_local_cluster(self.directory).nodes if one.id == node)
+        )
 
     def statuses(self) -> dict[int, NodeStatus]:
         """Return the status of each node that answers."""

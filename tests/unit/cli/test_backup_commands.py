@@ -14,7 +14,7 @@ from sequencer.cli.backup import restore as backup_restore
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError
 from sequencer.local import setup as local_setup
-from sequencer.local.setup import Wishes, free_ports, prepare
+from sequencer.local.setup import ClusterSettings, free_ports, prepare
 from sequencer.object_store import ObjectStore, new_key
 from support.logs.stored import NEW, OLD, PARTS, StoredLog, damage
 from support.processes.dev_cluster import sequencer
@@ -45,7 +45,14 @@ def restore(backup, into, *options):
 
 @pytest.mark.parametrize(
     "words",
-    [["verify"], ["show"], ["ranges", "--verify"], ["fetch", "--into", "x"], ["restore", "--into", "x"]],
+    [
+        ["verify"],
+        ["status"],
+        ["show"],
+        ["ranges", "--verify"],
+        ["fetch", "--into", "x"],
+        ["restore", "--into", "x"],
+    ],
 )
 def test_a_store_that_is_missing_or_empty_passes_no_check(backup, tmp_path, words):
     assert backup(*words, store="stroe")[0] == ExitCode.CONFIGURATION
@@ -64,10 +71,10 @@ def test_all_checks_fail_if_the_log_cannot_be_restored(backup, stored, harm):
     assert (code, said.splitlines()[-1]) == (ExitCode.OK, "Intact snapshots: 2. Restorable logs: 1.")
     harm(stored.path(0))
     assert backup("verify")[0] == backup("ranges", "--verify")[0] == ExitCode.FAILED
-    code, said = backup("drill", "sequencer.service.echo:Echo", "--name", "bank")
+    code, said = backup("drill", "sequencer.service.echo:Echo", "--service", "bank")
     assert code != ExitCode.OK
     assert re.search("gap at 0|is damaged|no log", said)
-    assert "can be restored" not in backup("show")[1]
+    assert "can be restored" not in backup("status")[1]
     assert "The log was not checked" in backup("verify", "bank")[1]
 
 
@@ -76,12 +83,34 @@ def test_verify_finds_a_damaged_part_that_no_restore_of_the_end_needs(backup, st
     stored.save_snapshot(4)
     damage(stored.path(2))
     assert restore(backup, "new")[0] == ExitCode.OK
-    assert backup("verify", "--from", OLD)[0] == ExitCode.FAILED
+    assert backup("verify", "--cluster", OLD)[0] == ExitCode.FAILED
 
 
 def test_a_cluster_is_named_by_a_uuid_in_any_spelling(backup, stored):
-    assert restore(backup, "new", "--from", "\x1b")[0] == ExitCode.USAGE
-    assert restore(backup, "new", "--from", OLD.upper())[0] == ExitCode.OK
+    assert restore(backup, "new", "--cluster", "\x1b")[0] == ExitCode.USAGE
+    assert restore(backup, "new", "--cluster", OLD, "--from", NEW)[0] == ExitCode.USAGE
+    assert restore(backup, "new", "--cluster", OLD.upper())[0] == ExitCode.OK
+    assert restore(backup, "released-spelling", "--from", OLD.upper())[0] == ExitCode.OK
+
+
+def test_variables_that_name_a_running_cluster_hide_none_of_the_stored_ones(
+    backup, stored, monkeypatch, capsys
+):
+    for name, value in (("ADDRESSES", "127.0.0.1:1"), ("CLUSTER", NEW), ("STORE", stored.url)):
+        monkeypatch.setenv(f"SEQUENCER_{name}", value)
+    for words in (["status"], ["verify"], ["status", "--cluster", OLD]):
+        assert run(["backup", *words]) == ExitCode.OK
+        assert OLD in capsys.readouterr().out
+    assert run(["backup", "status", "--cluster", NEW]) == ExitCode.FAILED
+
+
+def test_status_shows_a_gap_like_the_two_commands_that_it_replaces(backup, stored):
+    stored.path(2).unlink()
+    runs = [[0, stored.at[2]], [stored.at[3], stored.at[-1]]]
+    assert f"stored log: 0 to {stored.at[2]}, {stored.at[3]} to {stored.at[-1]}" in backup("status")[1]
+    assert json.loads(backup("status", "-o", "json")[1])[0]["stored"] == runs
+    assert [[one["from"], one["to"]] for one in json.loads(backup("ranges", "-o", "json")[1])] == runs
+    assert backup("show", OLD) == backup("status")
 
 
 def test_verify_needs_the_key_of_old_log(backup, tmp_path, monkeypatch):
@@ -104,9 +133,9 @@ def test_a_snapshot_with_a_damaged_manifest_is_deleted_as_verify_advises(backup,
     assert not list(stored.directory.rglob("*.data"))
 
 
-def test_the_points_that_show_and_a_refusal_print_are_restored_exactly(backup, stored):
+def test_the_points_that_status_and_a_refusal_print_are_restored_exactly(backup, stored):
     damage(stored.path(4))
-    for number, said in enumerate((restore(backup, "no")[1], backup("show")[1])):
+    for number, said in enumerate((restore(backup, "no")[1], backup("status")[1])):
         first, last, start, end = re.search(
             r"from (\S+) to (\S+), or position from (\d+) to (\d+)", said
         ).groups()
@@ -151,7 +180,7 @@ def test_files_of_the_user_are_in_the_way_before_anything_is_changed(backup, sto
     before = set(tmp_path.rglob("*"))
     assert restore(backup, "project", "--replace")[0] == ExitCode.CONFIGURATION
     with pytest.raises(ConfigError):
-        prepare(tmp_path / "project", Wishes(nodes=1))
+        prepare(tmp_path / "project", ClusterSettings(nodes=1))
     assert (set(tmp_path.rglob("*")), mine.read_text()) == (before, "mine")
 
 
@@ -160,7 +189,7 @@ def test_only_a_directory_without_files_of_the_user_is_hidden_from_git(backup, s
         (tmp_path / name).mkdir()
         (tmp_path / name / file).write_text("mine")
     assert restore(backup, "restored")[0] == restore(backup, "new")[0] == ExitCode.OK
-    prepare(tmp_path / "dev", Wishes(nodes=1))
+    prepare(tmp_path / "dev", ClusterSettings(nodes=1))
     found = {path.parent.name: path.read_text() for path in tmp_path.glob("*/.gitignore")}
     assert found == {"restored": "mine", "new": "*\n"}
 
@@ -218,7 +247,7 @@ def found(tmp_path, directory, *options):
 
 
 def test_a_founder_that_lacks_the_point_to_restore_does_not_begin_empty(stored, tmp_path):
-    done = found(tmp_path, "data", "--restore-from", OLD, "--store", stored.url)
+    done = found(tmp_path, "data", "--restore-cluster", OLD, "--store", stored.url)
     assert (done.returncode, "--restore latest" in done.stderr) == (ExitCode.CONFIGURATION, True)
     assert not (tmp_path / "data").exists()
 

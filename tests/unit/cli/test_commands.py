@@ -15,7 +15,8 @@ import pytest
 import uvicorn
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
+from sequencer.local import LocalCluster, LocalNode
+from sequencer.local.cluster import write_cluster
 from sequencer.node.admin import make_admin
 from sequencer.node.admin_routes import Surface
 from sequencer.node.health_log import Watch

@@ -14,10 +14,11 @@ import pytest
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError
-from sequencer.local._examples import default_module, find_example
-from sequencer.local.cluster import LocalCluster, LocalNode, config_path, data_path, write_cluster
+from sequencer.local import LocalCluster, LocalNode
+from sequencer.local.cluster import config_path, data_path, write_cluster
+from sequencer.local.examples import default_module, find_example
 from sequencer.local.processes import describe_end
-from sequencer.local.setup import Wishes, free_ports, plan, prepare
+from sequencer.local.setup import ClusterSettings, free_ports, plan, prepare
 from sequencer.node.config import Durability, Idle
 from sequencer.node.config_file import config_to_toml, parse_config
 from support.fakes.node import CLUSTER, DATA, encode_counters
@@ -26,9 +27,9 @@ PORTS = [7400, 7401, 7402, 7403, 7404, 7405]
 IDENTITIES = [UUID(data) for data in DATA]
 
 
-def lay_out(directory: Path, wishes: Wishes) -> None:
+def lay_out(directory: Path, settings: ClusterSettings) -> None:
     """Write the same files as `sequencer dev`, without formatting a log."""
-    configs = plan(wishes, cluster=UUID(CLUSTER), data=IDENTITIES, ports=PORTS)
+    configs = plan(settings, cluster=UUID(CLUSTER), data=IDENTITIES, ports=PORTS)
     for config in configs:
         config_path(directory, config.node).write_text(config_to_toml(config), encoding="utf-8")
     nodes = tuple(LocalNode(id=config.node, address=config.listen, admin=config.admin) for config in configs)
@@ -36,7 +37,9 @@ def lay_out(directory: Path, wishes: Wishes) -> None:
 
 
 def test_the_plan_is_one_cluster() -> None:
-    configs = plan(Wishes(durability=Durability.MEMORY), cluster=UUID(CLUSTER), data=IDENTITIES, ports=PORTS)
+    configs = plan(
+        ClusterSettings(durability=Durability.MEMORY), cluster=UUID(CLUSTER), data=IDENTITIES, ports=PORTS
+    )
     assert [config.node for config in configs] == [1, 2, 3]
     assert [config.listen for config in configs] == ["127.0.0.1:7400", "127.0.0.1:7402", "127.0.0.1:7404"]
     assert [config.admin for config in configs] == ["127.0.0.1:7401", "127.0.0.1:7403", "127.0.0.1:7405"]
@@ -48,31 +51,31 @@ def test_the_plan_is_one_cluster() -> None:
 
 
 def test_a_cluster_that_is_there_goes_on(tmp_path: Path) -> None:
-    lay_out(tmp_path, Wishes())
-    cluster = prepare(tmp_path, Wishes(nodes=3, durability=Durability.FSYNC))
+    lay_out(tmp_path, ClusterSettings())
+    cluster = prepare(tmp_path, ClusterSettings(nodes=3, durability=Durability.FSYNC))
     assert cluster.cluster == CLUSTER
     assert [node.admin for node in cluster.nodes] == ["127.0.0.1:7401", "127.0.0.1:7403", "127.0.0.1:7405"]
 
 
 @pytest.mark.parametrize(
-    ("wishes", "option"),
+    ("settings", "option"),
     [
-        (Wishes(nodes=5), "--nodes"),
-        (Wishes(durability=Durability.MEMORY), "--durability"),
-        (Wishes(base_port=9000), "--base-port"),
+        (ClusterSettings(nodes=5), "--nodes"),
+        (ClusterSettings(durability=Durability.MEMORY), "--durability"),
+        (ClusterSettings(base_port=9000), "--base-port"),
     ],
 )
-def test_what_it_cannot_change_is_refused(wishes: Wishes, option: str, tmp_path: Path) -> None:
-    lay_out(tmp_path, Wishes())
+def test_what_it_cannot_change_is_refused(settings: ClusterSettings, option: str, tmp_path: Path) -> None:
+    lay_out(tmp_path, ClusterSettings())
     with pytest.raises(ConfigError) as caught:
-        prepare(tmp_path, wishes)
+        prepare(tmp_path, settings)
     assert caught.value.path == option
     assert "another --dir" in str(caught.value)
 
 
 def test_the_idle_strategy_may_change(tmp_path: Path) -> None:
-    lay_out(tmp_path, Wishes())
-    prepare(tmp_path, Wishes(idle=Idle.YIELD))
+    lay_out(tmp_path, ClusterSettings())
+    prepare(tmp_path, ClusterSettings(idle=Idle.YIELD))
     for node in (1, 2, 3):
         config = parse_config(config_path(tmp_path, node).read_text(encoding="utf-8"))
         assert config.idle is Idle.YIELD
@@ -103,7 +106,7 @@ def test_ends_are_described() -> None:
 
 
 def test_stat_shows_all_nodes_of_a_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    lay_out(tmp_path, Wishes())
+    lay_out(tmp_path, ClusterSettings())
     for node in (1, 2):
         data_path(tmp_path, node).mkdir()
         (data_path(tmp_path, node) / "counters").write_bytes(
@@ -130,7 +133,7 @@ def test_stat_says_what_it_needs(
     has_cluster: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     if has_cluster:
-        lay_out(tmp_path, Wishes())
+        lay_out(tmp_path, ClusterSettings())
     assert run(["stat", str(tmp_path)]) == ExitCode.FAILED
     assert str(tmp_path) in capsys.readouterr().err
 

@@ -8,13 +8,12 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from sequencer._cluster_file import read_local_cluster
 from sequencer._text_files import EncodingError, decode_text, read_text_file
 from sequencer.admin.endpoint import read_token
 from sequencer.cli.connection import read_secret
-from sequencer.client._cluster_file import read_cluster_file
 from sequencer.errors import ConfigError, FailedError
 from sequencer.gateway.loader import read_config as read_gateway_config
-from sequencer.local.cluster import read_cluster
 from sequencer.node import read_config
 from sequencer.node.config_file import read_admin_token
 from support.fakes.node import CLUSTER, DATA
@@ -70,7 +69,7 @@ def test_the_place_counts_characters() -> None:
 def test_every_file_for_people_may_have_a_mark(tmp_path: Path) -> None:
     cluster = tmp_path / "cluster.json"
     cluster.write_text(CLUSTER_FILE, encoding=NOTEPAD)
-    assert read_cluster(tmp_path).cluster == read_cluster_file(tmp_path).cluster == CLUSTER
+    assert read_local_cluster(tmp_path).cluster == CLUSTER
     gateway = tmp_path / "gateway.toml"
     gateway.write_text('title = "Börse"\r\n', encoding=NOTEPAD)
     assert read_gateway_config(gateway, GatewayConfig) == GatewayConfig("Börse")
@@ -84,10 +83,8 @@ def test_every_file_for_people_may_have_a_mark(tmp_path: Path) -> None:
 
 def test_every_file_for_people_is_refused_as_utf_16(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").write_text(CLUSTER_FILE, encoding="utf-16")
-    with pytest.raises(FailedError, match="save it as UTF-8"):
-        read_cluster(tmp_path)
     with pytest.raises(ConfigError, match="save it as UTF-8"):
-        read_cluster_file(tmp_path)
+        read_local_cluster(tmp_path)
     with pytest.raises(ConfigError, match="save it as UTF-8"):
         read_gateway_config(tmp_path / "cluster.json", GatewayConfig)
     with pytest.raises(FailedError, match="save it as UTF-8"):

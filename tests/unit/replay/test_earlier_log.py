@@ -19,7 +19,8 @@ from sequencer._native import LogWriter, encode_frame, encode_new_term
 from sequencer.backup import LogArchive, restore_cluster
 from sequencer.cli.app import run
 from sequencer.errors import ConfigError
-from sequencer.local.cluster import LocalCluster, write_cluster
+from sequencer.local import LocalCluster
+from sequencer.local.cluster import write_cluster
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.state_machine import StateMachine, handles, message

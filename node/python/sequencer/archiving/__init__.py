@@ -1,4 +1,4 @@
-"""The process that copies the log of a cluster to object stores: `sequencer backup log`.
+"""The archiver, which copies the log of a cluster to object stores. `run_archiver` runs it.
 
 It reads the log like any other client, and tells the cluster how much is stored. `sequencer.backup` defines what is
 stored, and under which names.
@@ -6,6 +6,16 @@ stored, and under which names.
 
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import CommitWatch
+from sequencer.archiving._process import ArchiverSettings, run_archiver
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports, activating_bodies, archived_body
 
-__all__ = ["REPORT_BYTES", "ArchiveReports", "Archiver", "CommitWatch", "activating_bodies", "archived_body"]
+__all__ = [
+    "REPORT_BYTES",
+    "ArchiveReports",
+    "Archiver",
+    "ArchiverSettings",
+    "CommitWatch",
+    "activating_bodies",
+    "archived_body",
+    "run_archiver",
+]

@@ -174,7 +174,7 @@ class StoredCluster:
         return (
             f"The stored log of {self._cluster} ends at {self.end}, but went on at least to {newest.position}, where "
             f"a snapshot of {newest.name} was stored at {write_time(newest.stored_at)}. A restore lacks the rest. If "
-            "the cluster still runs, check its `sequencer backup log`."
+            "the cluster still runs, check its `sequencer backup archiver`."
         )
 
     def ranges(self, upto: Position | None = None) -> list[RestorableRange]:

@@ -4,7 +4,7 @@ from datetime import datetime
 
 import msgspec
 
-from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._log_archive import LogArchive, unbroken_runs
 from sequencer.backup._origin import read_origin
 from sequencer.backup._restorable import RestorableRange, StoredCluster
 
@@ -27,6 +27,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """All ranges, oldest first."""
     log_end: int = 0
     """End of the stored log. `latest` can be restored only if the newest range ends here."""
+    stored: tuple[tuple[int, int], ...] = ()
+    """Start and end of each stored range of the log without a gap, whether it can be restored or not."""
 
 
 def summarize(archive: LogArchive) -> Summary:
@@ -52,4 +54,5 @@ def summarize(archive: LogArchive) -> Summary:
         restored_at=None if origin is None else origin.position,
         ranges=tuple(ranges),
         log_end=stored.end,
+        stored=tuple((run[0].first, run[-1].end) for run in unbroken_runs(archive.parts())),
     )

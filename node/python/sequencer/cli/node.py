@@ -8,16 +8,17 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid, existing_stores
+from sequencer.admin._selection import check_stores
+from sequencer.cli.backup.stores import IgnoreOption, ReplaceOption, cluster_uuid
 from sequencer.cli.connection import secret_warning
 from sequencer.cli.log_level import LogLevelOption
+from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.option_groups import StdinOption
-from sequencer.cli.store_option import ReplaceOption
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_file import read_config
 from sequencer.node.logs import LogLevel, start_logging
-from sequencer.node.native import init_node, init_restored_node, is_initialised
+from sequencer.node.native import init_node, is_initialised
 
 _LOG = logging.getLogger(__name__)
 
@@ -43,16 +44,17 @@ def node(
             envvar="SEQUENCER_RESTORE",
         ),
     ] = None,
-    restore_from: Annotated[
+    restore_cluster: Annotated[
         str | None,
         typer.Option(
-            "--restore-from",
+            "--restore-cluster",
             metavar="UUID",
             parser=cluster_uuid,
             help="Cluster to restore.",
             envvar="SEQUENCER_RESTORE_FROM",
             show_default="the only one in the stores",
         ),
+        OldFlag("--restore-from"),
     ] = None,
     replace: ReplaceOption = False,
     ignored: IgnoreOption = None,
@@ -81,12 +83,14 @@ def node(
 
     On the first signal it transfers leadership, syncs its log and exits; on the second it exits at once.
     docs/reference/node-config.md explains the configuration.
+
+    Example: sequencer node --config /etc/sequencer/node.toml
     """
     settings = read_config(config)
-    if init and restore is None and (restore_from or replace or ignored) and not is_initialised(settings):
+    if init and restore is None and (restore_cluster or replace or ignored) and not is_initialised(settings):
         raise ConfigError(
             "Without --restore, the node would begin with an empty log. Add `--restore latest`, or leave out "
-            "--restore-from, --replace and --ignore-service.",
+            "--restore-cluster, --replace and --ignore-service.",
             path="--restore",
         )
     start_logging({"node": settings.node}, level=log_level)
@@ -95,11 +99,19 @@ def node(
     from sequencer.node.process import NodeEndedError, run_node
 
     def prepare() -> None:
-        if init and restore is not None:
-            _restore(
-                settings, restore, restore_from, stores or [], is_replacement=replace, ignored=ignored or []
+        if init and restore is not None and not is_initialised(settings):
+            from sequencer.node.restoring import restore_founder
+
+            check_stores(tuple(stores or ()))
+            restore_founder(
+                settings,
+                stores or (),
+                point=restore,
+                cluster=restore_cluster,
+                replace=replace,
+                ignored=ignored or (),
             )
-        elif init:
+        elif init and restore is None:
             init_node(settings)
 
     try:
@@ -107,37 +119,6 @@ def node(
         run_node(settings, stop_at_end_of=stdin, lifeline=lifeline, prepare=prepare)
     except NodeEndedError as error:
         raise FailedError(f"The node stopped unexpectedly: {error}") from error
-
-
-def _restore(
-    settings: NodeConfig,
-    point: str,
-    source: str | None,
-    urls: list[str],
-    *,
-    is_replacement: bool,
-    ignored: list[str],
-) -> None:
-    """Initialise the directory of a founder from object stores, unless it is initialised."""
-    from sequencer.backup import LogPoint, restore_cluster
-
-    if is_initialised(settings):
-        return
-    if not urls:
-        raise ConfigError("--restore needs an object store: use --store.", path="store")
-    restored = restore_cluster(
-        existing_stores(urls, None),
-        cluster=str(settings.cluster),
-        source=source,
-        point=LogPoint.parse(point),
-        is_replacement=is_replacement,
-        ignored=ignored,
-        # A founder does not listen yet, and its supervisor does not wait for the hours that this may take.
-        reads_all=False,
-        # A mistyped directory must show before the old cluster is closed.
-        on_checked=lambda: Path(settings.directory).mkdir(parents=True, exist_ok=True),
-    )
-    init_restored_node(settings, restored.snapshot)
 
 
 def _check_secrets(settings: NodeConfig) -> None:

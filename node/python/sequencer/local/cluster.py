@@ -13,29 +13,13 @@ from pathlib import Path
 
 import msgspec
 
-from sequencer._text_files import EncodingError, read_text_file
-from sequencer.errors import FailedError
-
-CLUSTER_FILE = "cluster.json"
-DEFAULT_DIRECTORY = Path(".sequencer")
+from sequencer._cluster_file import CLUSTER_FILE, LocalCluster
+from sequencer._cluster_file import LocalNode as LocalNode
 
 
-class LocalNode(msgspec.Struct, frozen=True, kw_only=True):
-    """One node of a local cluster."""
-
-    id: int
-    address: str
-    admin: str
-
-
-class LocalCluster(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of `cluster.json`."""
-
-    cluster: str
-    insecure: bool
-    nodes: tuple[LocalNode, ...]
-    stores: tuple[str, ...] = ()
-    """URLs of the object stores from which the cluster was restored."""
+def has_cluster(directory: Path) -> bool:
+    """Return whether a directory contains a local cluster."""
+    return (directory / CLUSTER_FILE).exists()
 
 
 def config_path(directory: Path, node: int) -> Path:
@@ -58,24 +42,3 @@ def write_cluster(directory: Path, cluster: LocalCluster) -> None:
     temporary = directory / f"{CLUSTER_FILE}-new"
     temporary.write_bytes(msgspec.json.format(msgspec.json.encode(cluster), indent=2) + b"\n")
     os.replace(temporary, directory / CLUSTER_FILE)  # noqa: PTH105  # the name expresses the replacement
-
-
-def read_cluster(directory: Path, *, options: str = "--dir or --node") -> LocalCluster:
-    """Read `cluster.json`.
-
-    Args:
-        options: Options of the calling command that select a cluster, for the error message.
-
-    Raises:
-        FailedError: The file does not exist, or is invalid.
-    """
-    path = directory / CLUSTER_FILE
-    try:
-        return msgspec.json.decode(read_text_file(path), type=LocalCluster)
-    except FileNotFoundError as error:
-        raise FailedError(
-            f"{path} does not exist. Start a cluster with `sequencer dev --dir {directory}`, or select another one "
-            f"with {options}."
-        ) from error
-    except (OSError, EncodingError, msgspec.DecodeError) as error:
-        raise FailedError(f"{path} cannot be read: {error}.") from error

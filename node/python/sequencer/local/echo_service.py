@@ -1,46 +1,38 @@
-"""Echo service for `sequencer bench`. Its replicas are ordinary processes of `sequencer service`.
+"""Echo service for benchmarks. Its replicas are ordinary processes of `sequencer service run`.
 
 This module registers the service, not its replicas, so that the service holds no more of the log than the nodes keep.
 """
 
-import contextlib
-import subprocess
-import sys
-import tempfile
-import time
-from collections.abc import Iterator
 from enum import StrEnum
-from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from sequencer.errors import FailedError
-from sequencer.local.cluster import LocalCluster
+from sequencer.local._running import RunningCluster
+from sequencer.local.processes import Process
 from sequencer.node.config import Idle
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, service_id
 
 NAME = "bench-echo"
-SNAPSHOT_MIB = 256
-STOP_WAIT_S = 10.0
+_SNAPSHOT_MIB = 256
 
 
-class BenchService(StrEnum):
-    """Service that answers the messages."""
+class Echo(StrEnum):
+    """Service that answers the messages of a benchmark."""
 
     NONE = "none"
     """No service: the client measures its own messages."""
-    ECHO_PYTHON = "echo-python"
+    PYTHON = "python"
     """Echo service in Python."""
-    ECHO_NATIVE = "echo-native"
+    NATIVE = "native"
     """Echo service in Rust."""
 
 
-MACHINES = {
-    BenchService.ECHO_PYTHON: "sequencer.service.echo:Echo",
-    BenchService.ECHO_NATIVE: "sequencer.service.native:Echo",
-}
+MACHINES = {Echo.PYTHON: "sequencer.service.echo:Echo", Echo.NATIVE: "sequencer.service.native:Echo"}
 
 
-def echo_load(kind: BenchService, size: int) -> dict[str, Any]:
+def echo_load(kind: Echo, size: int) -> dict[str, Any]:
     """Return the load settings for the service: none, or the encoding of a message and the service's id.
 
     Args:
@@ -49,11 +41,9 @@ def echo_load(kind: BenchService, size: int) -> dict[str, Any]:
     Raises:
         FailedError: No message has this size.
     """
-    if kind is BenchService.NONE:
+    if kind is Echo.NONE:
         return {}
-    import msgspec
-
-    from sequencer.service import service_id
+    # The SDK loads slowly.
     from sequencer.service.echo import ECHO_MESSAGE, EchoMessage
 
     # The header of a byte string in msgpack has 2, 3 or 5 bytes.
@@ -66,113 +56,35 @@ def echo_load(kind: BenchService, size: int) -> dict[str, Any]:
     raise FailedError(f"The echo service has no message of exactly {size} bytes. Use one byte more or less.")
 
 
-@contextlib.contextmanager
-def running_service(
-    kind: BenchService,
-    replicas: int,
-    *,
-    cluster: LocalCluster,
-    idle: Idle,
-    parent: Path | None,
-) -> Iterator[list[int]]:
-    """Run replicas of the service within the context.
-
-    Args:
-        parent: Parent directory of their files.
-
-    Yields:
-        The process ids of the replicas.
-
-    Raises:
-        FailedError: A replica has ended prematurely.
-    """
-    if kind is BenchService.NONE:
-        yield []
-        return
-    addresses = [node.address for node in cluster.nodes]
-    _register(cluster.cluster, addresses)
-    with tempfile.TemporaryDirectory(prefix="sequencer-bench-service-", dir=parent) as home:
-        processes = []
-        logs = [Path(home) / f"replica-{replica}.log" for replica in range(replicas)]
-        try:
-            for replica, path in enumerate(logs):
-                command = [
-                    *(sys.executable, "-m", "sequencer.cli", "service", MACHINES[kind], "--name", NAME),
-                    *("--connect", ",".join(addresses), "--cluster", cluster.cluster),
-                    *("--replica", str(replica), "--replicas", str(replicas), "--idle", idle.value),
-                    *("--state", str(Path(home) / f"replica-{replica}")),
-                    *("--snapshot-mib", str(SNAPSHOT_MIB), "--log-level", "warning"),
-                ]
-                with path.open("ab") as log:
-                    processes.append(
-                        # The command is this program itself.
-                        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)  # noqa: S603
-                    )
-            try:
-                yield [process.pid for process in processes]
-            except Exception as error:
-                _check_alive(processes, logs, error)
-                raise
-            _check_alive(processes, logs, None)
-        finally:
-            _stop(processes)
+def start_echo(cluster: RunningCluster, kind: Echo, replicas: int, *, idle: Idle) -> list[Process]:
+    """Register the service, and start its replicas; none for `Echo.NONE`."""
+    if kind is Echo.NONE:
+        return []
+    _register(cluster)
+    options = [
+        f"--replicas={replicas}",
+        f"--idle={idle}",
+        f"--snapshot-mib={_SNAPSHOT_MIB}",
+        "--log-level=warning",
+    ]
+    return [
+        cluster.start_replica([MACHINES[kind]], service=NAME, replica=replica, options=options)
+        for replica in range(replicas)
+    ]
 
 
-def _register(cluster: str, addresses: list[str]) -> None:
+def _register(cluster: RunningCluster) -> None:
     from sequencer._bodies import OwnerKind, schema_body, service_body
-    from sequencer.admin._command import send_command
-    from sequencer.service import service_id
     from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE
 
-    service = service_id(NAME)
-    bodies = (
-        (
-            FrameKind.SERVICE_REGISTRATION,
-            service,
-            service_body(name=NAME, version=1, hold_bytes=0, tick_ns=0, agree=1),
-        ),
-        (
+    log, service = cluster.admin.log, service_id(NAME)
+    registration = service_body(name=NAME, version=1, hold_bytes=0, tick_ns=0, agree=1)
+    log.send(FrameKind.SERVICE_REGISTRATION, registration, source_id=service)
+    for schema, kind, owner in (
+        (ECHO_MESSAGE, OwnerKind.CLASS, 0),
+        (ECHO_ANSWER, OwnerKind.SERVICE, service),
+    ):
+        log.send(
             FrameKind.SCHEMA_REGISTRATION,
-            0,
-            schema_body(schema_id=ECHO_MESSAGE, version=1, owner_kind=OwnerKind.CLASS, owner=0),
-        ),
-        (
-            FrameKind.SCHEMA_REGISTRATION,
-            0,
-            schema_body(schema_id=ECHO_ANSWER, version=1, owner_kind=OwnerKind.SERVICE, owner=service),
-        ),
-    )
-    for kind, source, body in bodies:
-        send_command(
-            cluster=cluster,
-            addresses=addresses,
-            identity="",
-            secret=None,
-            kind=kind,
-            body=body,
-            source_id=source,
+            schema_body(schema_id=schema, version=1, owner_kind=kind, owner=owner),
         )
-
-
-def _check_alive(processes: list[subprocess.Popen[bytes]], logs: list[Path], error: Exception | None) -> None:
-    """Check that all replicas are running.
-
-    Raises:
-        FailedError: A replica has ended.
-    """
-    for process, path in zip(processes, logs, strict=True):
-        if process.poll() is not None:
-            last = path.read_text(encoding="utf-8", errors="replace")[-800:]
-            raise FailedError(f"A replica has exited with status {process.returncode}: {last}") from error
-
-
-def _stop(processes: list[subprocess.Popen[bytes]]) -> None:
-    for process in processes:
-        process.terminate()
-    deadline = time.monotonic() + STOP_WAIT_S
-    for process in processes:
-        try:
-            process.wait(max(0.0, deadline - time.monotonic()))
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()

@@ -1,93 +1,133 @@
-"""Processes of nodes and replicas that `sequencer dev` starts, and stops when it ends."""
+"""Processes that run on this host and never outlive their parent: nodes, replicas, and programs of the user."""
 
+import os
 import signal
 import subprocess
 import sys
+import threading
 import time
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import IO, Final
 
-from sequencer.local.cluster import config_path, log_path
+from sequencer.errors import FailedError
 
-STOP_WAIT_S = 15.0
-RESTART_AFTER_S = 1.0
-QUICK_ENDS_MAX = 3
-QUICK_END_S = 5.0
+STOP_WAIT_S: Final = 30.0
 
 
-@dataclass
-class NodeProcess:
-    """Process of one node or replica.
+class Process:
+    """A Python program that runs from its creation on, and logs to a file.
 
-    The process has its own process group, so that Ctrl-C reaches only `sequencer dev`. It stops when its standard input
-    closes, and therefore never outlives `sequencer dev`.
+    It has its own process group, so Ctrl-C reaches only the parent, which can stop its processes in order. Its standard
+    input ends with the parent, so a program that stops then (`--stop-with-stdin`) never remains.
 
-    Attributes:
-        node: Id of the node, or number of the replica.
-        words: Arguments of `sequencer`.
-        quick_ends: Number of consecutive exits soon after a start.
+    Args:
+        name: What messages call the process, such as `node 1`.
+        arguments: A module and its arguments, as after `python -m`.
+        log: File for its standard error, and for its standard output unless `on_line` is given.
+        variables: Environment variables besides those of this process.
+        on_line: Called in a thread with each line of its standard output.
     """
 
-    node: int
-    words: list[str]
-    log: Path
-    process: subprocess.Popen[bytes]
-    started_at_s: float
-    ended_at_s: float | None = None
-    quick_ends: int = 0
-
-    @classmethod
-    def start(cls, directory: Path, node: int) -> "NodeProcess":
-        """Start a node with its configuration in the cluster's directory."""
-        return cls.run(
-            node, ["node", "--config", str(config_path(directory, node))], log_path(directory, node)
-        )
-
-    @classmethod
-    def run(cls, number: int, words: list[str], log: Path) -> "NodeProcess":
-        """Start a command of `sequencer` that writes to a log file."""
-        return cls(number, words, log, _spawn(words, log), time.monotonic())
-
-    def has_logged(self, text: str) -> bool:
-        """Return whether the log file contains a text."""
-        return text.encode() in self.log.read_bytes()
+    def __init__(
+        self,
+        name: str,
+        arguments: Sequence[str],
+        log: Path,
+        *,
+        variables: Mapping[str, str] | None = None,
+        on_line: Callable[[bytes], None] | None = None,
+    ) -> None:
+        self.name = name
+        self.log = log
+        self._command = [sys.executable, "-m", *arguments]
+        self._variables = dict(variables or {})
+        self._on_line = on_line
+        self._reader: threading.Thread | None = None
+        self._popen = self._start()
 
     @property
     def pid(self) -> int:
-        """Process id."""
-        return self.process.pid
+        """Process id; a restart changes it."""
+        return self._popen.pid
 
-    def poll(self) -> str | None:
-        """Return a description of the process's end, once. Return None while it runs and after the first report."""
-        if self.ended_at_s is not None or self.process.poll() is None:
-            return None
-        self.ended_at_s = time.monotonic()
-        is_quick = self.ended_at_s - self.started_at_s < QUICK_END_S
-        self.quick_ends = self.quick_ends + 1 if is_quick else 0
-        return describe_end(self.process.returncode)
+    def poll(self) -> int | None:
+        """Return the exit code, which is negative after a signal; None while the process runs."""
+        return self._popen.poll()
 
-    def is_due(self) -> bool:
-        """Return whether to restart an ended process now: after a delay, and not after too many quick exits."""
-        if self.ended_at_s is None or self.has_given_up():
-            return False
-        return time.monotonic() - self.ended_at_s >= RESTART_AFTER_S
+    def check(self, *, may_end: bool = False) -> None:
+        """Check that the process is running.
 
-    def has_given_up(self) -> bool:
-        """Return whether the process has exited soon after its start so often that another restart would not help."""
-        return self.quick_ends >= QUICK_ENDS_MAX
+        Raises:
+            FailedError: It has ended; with `may_end`, exit code 0 is accepted. The message shows the end of its log.
+        """
+        code = self.poll()
+        if code is not None and not (may_end and code == 0):
+            name = self.name[:1].upper() + self.name[1:]
+            raise FailedError(f"{name} has ended ({describe_end(code)}):\n{self.log_tail()}")
+
+    def send_signal(self, number: signal.Signals) -> None:
+        """Send a signal, unless the process has ended."""
+        self._popen.send_signal(number)
+
+    def stop(self) -> int:
+        """Stop the process with SIGTERM, kill it if that takes 30 s, and return its exit code."""
+        self.send_signal(signal.SIGTERM)
+        return self.wait()
+
+    def kill(self) -> None:
+        """Kill the process, like a crash."""
+        self.send_signal(signal.SIGKILL)
+        self.wait()
+
+    def wait(self, timeout_s: float = STOP_WAIT_S) -> int:
+        """Wait for the end of the process, kill it after the timeout, and return its exit code."""
+        try:
+            code = self._popen.wait(timeout_s)
+        except subprocess.TimeoutExpired:
+            self._popen.kill()
+            code = self._popen.wait()
+        if self._popen.stdin is not None:
+            self._popen.stdin.close()
+        if self._reader is not None:
+            self._reader.join()
+        return code
 
     def restart(self) -> None:
-        """Restart the process."""
-        self.process = _spawn(self.words, self.log)
-        self.started_at_s, self.ended_at_s = time.monotonic(), None
+        """Start the program again. If it is still running, stop it first."""
+        self.stop()
+        self._popen = self._start()
 
     def log_tail(self, lines: int = 5) -> str:
-        """Return the last lines of the node's log output."""
+        """Return the last lines of its log."""
         try:
             text = self.log.read_text(encoding="utf-8", errors="replace")
         except OSError:
             return ""
         return "\n".join(text.splitlines()[-lines:])
+
+    def _start(self) -> subprocess.Popen[bytes]:
+        with self.log.open("ab") as log:
+            popen = subprocess.Popen(  # noqa: S603  # this interpreter, with a module that the caller names
+                self._command,
+                stdin=subprocess.PIPE,
+                stdout=log if self._on_line is None else subprocess.PIPE,
+                stderr=log,
+                env=os.environ | self._variables,
+                # A separate process group, but not a separate session: Linux shares the CPU evenly among sessions, so
+                # a node that yields would not give time to the others.
+                process_group=0,
+            )
+        if self._on_line is not None:
+            self._reader = threading.Thread(target=_read_lines, args=(popen.stdout, self._on_line))
+            self._reader.start()
+        return popen
+
+
+def _read_lines(stream: IO[bytes], on_line: Callable[[bytes], None]) -> None:
+    with stream:
+        for line in stream:
+            on_line(line)
 
 
 def describe_end(code: int) -> str:
@@ -100,38 +140,28 @@ def describe_end(code: int) -> str:
         return f"signal {-code}"
 
 
-def stop_all(processes: list[NodeProcess], *, wait_s: float = STOP_WAIT_S) -> list[int]:
-    """Request all processes to stop, wait, and kill the remaining ones.
-
-    Returns:
-        Ids of the killed nodes.
-    """
-    running = [one for one in processes if one.process.poll() is None]
+def stop_all(processes: Iterable[Process], *, wait_s: float = 15.0) -> list[Process]:
+    """Stop processes at the same time, and return those that did not stop within `wait_s` and were killed."""
+    processes = list(processes)
+    running = [one for one in processes if one.poll() is None]
     for one in running:
-        one.process.send_signal(signal.SIGTERM)
-    deadline = time.monotonic() + wait_s
-    killed = []
-    for one in running:
-        try:
-            one.process.wait(max(0.0, deadline - time.monotonic()))
-        except subprocess.TimeoutExpired:
-            one.process.kill()
-            one.process.wait()
-            killed.append(one.node)
+        one.send_signal(signal.SIGTERM)
+    deadline_s = time.monotonic() + wait_s
     for one in processes:
-        if one.process.stdin is not None:
-            one.process.stdin.close()
-    return killed
+        one.wait(max(0.0, deadline_s - time.monotonic()))
+    return [one for one in running if one.poll() == -signal.SIGKILL]
 
 
-def _spawn(words: list[str], path: Path) -> subprocess.Popen[bytes]:
-    with path.open("ab") as log:
-        return subprocess.Popen(  # noqa: S603  # this program, with paths that it has created
-            [sys.executable, "-m", "sequencer.cli", *words, "--stop-with-stdin"],
-            stdin=subprocess.PIPE,
-            stdout=log,
-            stderr=log,
-            # A separate process group, but not a separate session: Linux shares the CPU evenly among sessions, so a
-            # node that yields would not give time to the others.
-            process_group=0,
-        )
+def cpu_s(pid: int) -> float:
+    """Return the CPU time of a process so far, in seconds."""
+    fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def rss_kib(pid: int) -> int:
+    """Return the anonymous memory of a process, in KiB; 0 after it has ended."""
+    try:
+        text = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
+    except (FileNotFoundError, ProcessLookupError):
+        return 0
+    return next((int(line.split()[1]) for line in text.splitlines() if line.startswith("RssAnon:")), 0)

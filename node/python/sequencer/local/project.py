@@ -37,32 +37,44 @@ def is_own(path: Path) -> bool:
 
 
 def project_files(imported: Iterable[str]) -> dict[Path, object]:
-    """Return the files that the code imports or could import, each with a value that changes when it is edited.
+    """Return the files that the code imports or could import, each with a value that changes when it is edited."""
+    stamps: dict[Path, object] = {}
+    for file in _search(imported)[0]:
+        with contextlib.suppress(OSError):
+            found = file.stat()
+            stamps[file] = (found.st_mtime_ns, found.st_size, found.st_ino)
+    return stamps
+
+
+def project_folders(imported: Iterable[str]) -> set[str]:
+    """Return the real paths of the directories in which the files of `project_files` lie, or may appear."""
+    files, folders = _search(imported)
+    targets = {Path(os.path.realpath(file)).parent for file in files if os.path.islink(file)}  # noqa: PTH114  # it never raises
+    return folders | {str(one) for one in targets if os.access(one, os.R_OK)}
+
+
+def _search(imported: Iterable[str]) -> tuple[list[Path], set[str]]:
+    """Return the Python files of the project, and the real paths of the directories that were searched.
 
     The search covers the current directory, those of the imported files and those on the module path, with the upper
     levels first. It follows links, as imports do.
     """
     files = [Path(one) for one in imported]
     roots = [Path.cwd(), *(one.parent for one in files), *(Path(one).absolute() for one in sys.path)]
-    folders, seen, left = deque(filter(is_own, roots)), set(), _ENTRIES_MAX
+    folders, seen, left = deque(filter(is_own, roots)), set[str](), _ENTRIES_MAX
     while folders and left > 0:
         folder = folders.popleft()
         with contextlib.suppress(OSError):
             if (real := os.path.realpath(folder)) in seen:
                 continue
-            seen.add(real)
             entries = list(os.scandir(folder))
+            seen.add(real)
             left -= len(entries)
             if folder in roots or all(one.name != "pyvenv.cfg" for one in entries):
                 files += [Path(one) for one in entries if one.name.endswith(".py")]
                 inner = (Path(one) for one in entries if not one.name.startswith(".") and os.path.isdir(one))  # noqa: PTH112  # it never raises
                 folders += filter(is_own, inner)
-    stamps: dict[Path, object] = {}
-    for file in files:
-        with contextlib.suppress(OSError):
-            found = file.stat()
-            stamps[file] = (found.st_mtime_ns, found.st_size, found.st_ino)
-    return stamps
+    return files, seen
 
 
 def emitters(files: Iterable[Path]) -> dict[str, str]:

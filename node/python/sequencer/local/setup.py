@@ -13,18 +13,20 @@ from uuid import UUID, uuid4
 
 import msgspec
 
+from sequencer._cluster_file import CLUSTER_FILE, LocalCluster, LocalNode, read_local_cluster
 from sequencer.errors import ConfigError, FailedError, StorageError
-from sequencer.local.cluster import (
-    CLUSTER_FILE,
-    LocalCluster,
-    LocalNode,
-    config_path,
-    data_path,
-    log_path,
-    read_cluster,
-    write_cluster,
+from sequencer.local.cluster import config_path, data_path, has_cluster, log_path, write_cluster
+from sequencer.node.config import (
+    MIB,
+    VOTERS_MAX,
+    Durability,
+    Founder,
+    Idle,
+    Limits,
+    NodeConfig,
+    PeerAddress,
+    Timing,
 )
-from sequencer.node.config import MIB, Durability, Founder, Idle, Limits, NodeConfig, PeerAddress, Timing
 from sequencer.node.config_file import config_to_toml, read_config, read_written_config
 from sequencer.node.native import init_node, init_restored_node
 
@@ -40,45 +42,52 @@ _UNFINISHED_FILE = "unfinished-cluster.json"
 _HEAD = "# Written by `sequencer dev`; docs/reference/node-config.md describes the fields.\n"
 
 
-class Wishes(msgspec.Struct, frozen=True, kw_only=True):
-    """Options of the command line; None where an option is missing."""
+class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """Settings of a local cluster. None leaves a setting to the existing cluster, or to the default for a new one.
+
+    Attributes:
+        nodes: Number of nodes; 3 by default.
+        durability: `fsync` by default.
+        idle: How nodes wait for work; `wait` by default. It may change between two runs.
+        base_port: First port; each node uses two. By default, free ports are chosen.
+        limits: Only used for a new cluster.
+        timing: Only used for a new cluster.
+    """
 
     nodes: int | None = None
     durability: Durability | None = None
     idle: Idle | None = None
     base_port: int | None = None
     limits: Limits | None = None
-    """Only used for a new cluster."""
     timing: Timing | None = None
-    """Only used for a new cluster."""
 
 
-class Beginning(NamedTuple):
+class RestoredState(NamedTuple):
     """State with which a restored cluster begins."""
 
     snapshot: bytes
     stores: tuple[str, ...]
 
 
-def prepare(directory: Path, wishes: Wishes) -> LocalCluster:
+def prepare(directory: Path, settings: ClusterSettings) -> LocalCluster:
     """Create a cluster in the directory, or return the existing one.
 
     Raises:
         ConfigError: The existing cluster contradicts an option, which is the error's path; or files are in the way.
         StorageError: The directory cannot be used.
     """
-    if not (directory / CLUSTER_FILE).exists():
-        new = NewCluster(directory, wishes, option="--dir")
+    if not has_cluster(directory):
+        new = NewCluster(directory, settings, option="--dir")
         new.begin(uuid4())
         return new.finish()
-    cluster = read_cluster(directory)
+    cluster = read_local_cluster(directory)
     # The nodes will run, so the note of a command that was killed in its last step must go.
     (directory / _UNFINISHED_FILE).unlink(missing_ok=True)
-    _check_wishes(directory, cluster, wishes)
+    _check_settings(directory, cluster, settings)
     return cluster
 
 
-def plan(wishes: Wishes, *, cluster: UUID, data: list[UUID], ports: list[int]) -> list[NodeConfig]:
+def plan(settings: ClusterSettings, *, cluster: UUID, data: list[UUID], ports: list[int]) -> list[NodeConfig]:
     """Return the configurations of all nodes. Each node needs two ports, the second one for its admin endpoint."""
     ids = range(1, len(data) + 1)
     founders = tuple(Founder(id=number, data=identity) for number, identity in zip(ids, data, strict=True))
@@ -92,13 +101,13 @@ def plan(wishes: Wishes, *, cluster: UUID, data: list[UUID], ports: list[int]) -
             directory=f"node-{number}",
             listen=addresses[2 * number - 2],
             admin=addresses[2 * number - 1],
-            durability=wishes.durability or Durability.FSYNC,
-            idle=wishes.idle or Idle.WAIT,
+            durability=settings.durability or Durability.FSYNC,
+            idle=settings.idle or Idle.WAIT,
             insecure=True,
             founders=founders,
             peers=peers,
-            limits=wishes.limits or Limits(reserve_bytes=RESERVE_BYTES),
-            timing=wishes.timing or Timing(),
+            limits=settings.limits or Limits(reserve_bytes=RESERVE_BYTES),
+            timing=settings.timing or Timing(),
         )
         for number in ids
     ]
@@ -129,15 +138,17 @@ class NewCluster:
         StorageError: The directory cannot be used. All methods may raise this.
     """
 
-    def __init__(self, directory: Path, wishes: Wishes, *, option: str) -> None:
+    def __init__(self, directory: Path, settings: ClusterSettings, *, option: str) -> None:
         self._directory = directory
-        self._wishes = wishes
-        self._count = wishes.nodes or 3
+        self._settings = settings
+        self._count = 3 if settings.nodes is None else settings.nodes
+        if not 1 <= self._count <= VOTERS_MAX:
+            raise ConfigError(f"A cluster has from 1 to {VOTERS_MAX} nodes.", path="--nodes")
         self._note = directory / _UNFINISHED_FILE
         self._configs: list[NodeConfig] = []
         self.unfinished: Unfinished | None = None
         with self._errors():
-            if (directory / CLUSTER_FILE).exists():
+            if has_cluster(directory):
                 raise ConfigError(f"{directory} contains a cluster. Choose another directory.", path=option)
             if directory.exists() and not directory.is_dir():
                 raise ConfigError(f"{directory} is not a directory. Choose another name.", path=option)
@@ -152,12 +163,12 @@ class NewCluster:
 
     def begin(self, cluster: UUID, request: str = "") -> None:
         """Create the directory, remove what an interrupted command has left, and leave a note of this one."""
-        if (base := self._wishes.base_port) is None:
+        if (base := self._settings.base_port) is None:
             ports = free_ports(2 * self._count)
         else:
             ports = list(range(base, base + 2 * self._count))
         self._configs = plan(
-            self._wishes, cluster=cluster, data=[uuid4() for _ in range(self._count)], ports=ports
+            self._settings, cluster=cluster, data=[uuid4() for _ in range(self._count)], ports=ports
         )
         with self._errors():
             self._directory.mkdir(parents=True, exist_ok=True)
@@ -173,22 +184,22 @@ class NewCluster:
             note = Unfinished(cluster=cluster, nodes=self._count, request=request)
             self._note.write_bytes(msgspec.json.encode(note))
 
-    def finish(self, beginning: Beginning | None = None) -> LocalCluster:
+    def finish(self, restored: RestoredState | None = None) -> LocalCluster:
         """Write the configurations and logs of the nodes: empty ones, or those of a restored cluster."""
         cluster = LocalCluster(
             cluster=str(self._configs[0].cluster),
             insecure=True,
             nodes=tuple(LocalNode(id=c.node, address=c.listen, admin=c.admin) for c in self._configs),
-            stores=() if beginning is None else beginning.stores,
+            stores=() if restored is None else restored.stores,
         )
         with self._errors():
             for config in self._configs:
                 path = config_path(self._directory, config.node)
                 path.write_text(_HEAD + config_to_toml(config), encoding="utf-8")
-                if beginning is None:
+                if restored is None:
                     init_node(read_config(path))
                 else:
-                    init_restored_node(read_config(path), beginning.snapshot)
+                    init_restored_node(read_config(path), restored.snapshot)
             write_cluster(self._directory, cluster)
             self._note.unlink()
         return cluster
@@ -205,22 +216,22 @@ class NewCluster:
             raise StorageError(f"{self._directory} cannot be used: {error.strerror}.") from error
 
 
-def _check_wishes(directory: Path, cluster: LocalCluster, wishes: Wishes) -> None:
+def _check_settings(directory: Path, cluster: LocalCluster, settings: ClusterSettings) -> None:
     hint = "omit the option, or use another --dir"
-    if wishes.nodes not in {None, len(cluster.nodes)}:
+    if settings.nodes not in {None, len(cluster.nodes)}:
         raise ConfigError(
             f"{directory} contains a cluster of {len(cluster.nodes)} nodes; {hint}.", path="--nodes"
         )
-    if wishes.base_port is not None:
+    if settings.base_port is not None:
         raise ConfigError(f"The cluster in {directory} already has its ports; {hint}.", path="--base-port")
     for node in cluster.nodes:
         path = config_path(directory, node.id)
         config = read_written_config(path)
-        if wishes.durability not in {None, config.durability}:
+        if settings.durability not in {None, config.durability}:
             text = f"The cluster in {directory} uses durability `{config.durability}`; {hint}."
             raise ConfigError(text, path="--durability")
-        if wishes.idle is not None and wishes.idle is not config.idle:
-            changed = msgspec.structs.replace(config, idle=wishes.idle)
+        if settings.idle is not None and settings.idle is not config.idle:
+            changed = msgspec.structs.replace(config, idle=settings.idle)
             path.write_text(_HEAD + config_to_toml(changed), encoding="utf-8")
 
 

@@ -7,6 +7,7 @@ docs/guides/replay.md describes what a replay proves.
 
 from sequencer.canary.differences import Answer, Difference, What
 from sequencer.replay._cluster_log import ClusterLog
+from sequencer.replay._drill import run_drill
 from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._recorded_log import RecordedLog
 from sequencer.replay._replayer import Replayer
@@ -29,4 +30,5 @@ __all__ = [
     "What",
     "choose_snapshot",
     "replay_service",
+    "run_drill",
 ]

@@ -1,4 +1,4 @@
-"""Echo service for `sequencer bench --service echo-python`, or `sequencer service sequencer.service.echo:Echo`.
+"""Echo service for `sequencer bench --echo python`, or `sequencer service sequencer.service.echo:Echo`.
 
 `sequencer.service.native:Echo` is the same service in Rust.
 """

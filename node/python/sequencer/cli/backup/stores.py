@@ -1,17 +1,19 @@
-"""What the commands that read a backup share: their stores, the cluster, and `--ignore-service`."""
+"""What the commands that read a backup share: their stores, the stored cluster, and the key."""
 
-from collections.abc import Sequence
-from pathlib import Path
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 from uuid import UUID
 
 import typer
 
-from sequencer.cli.store_option import stores_of
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.old_spellings import old_option
+from sequencer.cli.output import print_text
 
 if TYPE_CHECKING:
-    from sequencer.object_store import ObjectStore
+    from sequencer.backup import BackupStores
 
+OldClusterOption = Annotated[str | None, old_option("--from", now="--cluster")]
 IgnoreOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -19,6 +21,16 @@ IgnoreOption = Annotated[
         metavar="NAME",
         help="Service or gateway group whose state need not be restorable; may be repeated.",
         envvar="SEQUENCER_IGNORE_SERVICE",
+    ),
+]
+ReplaceOption = Annotated[
+    bool,
+    typer.Option(
+        "--replace",
+        help="Replace the old cluster. If it still runs, it refuses all messages as soon as its archiver reads this in "
+        "the store. Without this option, the restored cluster is a copy, whose gateways stay inactive until "
+        "`sequencer backup activate`.",
+        envvar="SEQUENCER_REPLACE",
     ),
 ]
 
@@ -29,21 +41,40 @@ def cluster_uuid(text: str) -> str:
         return str(UUID(text))
     except ValueError:
         raise typer.BadParameter(
-            f"{text!r} is no UUID. `sequencer backup show` lists the stored clusters."
+            f"{text!r} is no UUID. `sequencer backup status` lists the stored clusters."
         ) from None
 
 
-def existing_stores(given: list[str] | None, directory: Path | None) -> list["ObjectStore"]:
-    """Open the stores that `stores_of` names.
+def stored_cluster(
+    options: ConnectionOptions, old: str | None = None, *, default: str | None = None
+) -> str | None:
+    """Return the stored cluster that --cluster or its old spelling selects.
 
-    Raises:
-        ConfigError: A URL is invalid, or names a directory that does not exist.
+    The cluster of a profile or of variables does not count: its stores also contain the clusters that it was restored
+    from, and a check must not leave those out.
     """
-    from sequencer.object_store import ObjectStore
+    given = {cluster_uuid(text) for text in (options.cluster, old) if text is not None}
+    if len(given) > 1:
+        raise typer.BadParameter("two clusters are selected. Use only --cluster.")
+    return given.pop() if given else default and cluster_uuid(default)
 
-    return [ObjectStore(url, must_exist=True) for url in stores_of(given, directory)]
+
+def open_stores(options: ConnectionOptions) -> "BackupStores":
+    """Open the selected stores, whichever stored cluster --cluster names."""
+    # The libraries of the stores load slowly, and the help does not need them.
+    from sequencer.backup import BackupStores
+
+    return BackupStores(options.store or replace(options, cluster=None).stores())
 
 
-def places_text(stores: Sequence["ObjectStore"]) -> str:
-    """Return the URLs of stores, as part of a sentence."""
-    return ", ".join(str(store.location) for store in stores)
+def make_key() -> None:
+    """Print a new random key, for the variable SEQUENCER_STORE_KEY.
+
+    With this variable, all commands and replicas encrypt what they store. Several keys are separated by spaces: the
+    first one encrypts, and all of them decrypt.
+
+    Example: sequencer backup new-key
+    """
+    from sequencer.object_store import new_key
+
+    print_text(new_key())

@@ -1,15 +1,15 @@
-"""`sequencer backup verify`, `show` and `ranges`: find out what can be restored."""
+"""`sequencer backup status` and `verify`: find out what can be restored."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
 
-from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record, stored_snapshots
-from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid, existing_stores, places_text
-from sequencer.cli.connection import DirOption
+from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record
+from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_stores, stored_cluster
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
     Output,
     OutputOption,
@@ -20,176 +20,35 @@ from sequencer.cli.output import (
     print_text,
 )
 from sequencer.cli.progress import byte_progress
-from sequencer.cli.store_option import StoresOption
-from sequencer.errors import (
-    ConfigError,
-    CorruptionError,
-    FailedError,
-    SequencerError,
-    StorageError,
-    UnsupportedError,
-)
-from sequencer.local.cluster import DEFAULT_DIRECTORY
+from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
-    from sequencer.backup import LogArchive
-    from sequencer.object_store import ObjectStore
-
-_SHOWN_MAX: Final = 10
-"""Errors that are shown for one log. A missing key makes every part fail."""
+    from sequencer.backup import Verification
 
 
-def verify(
-    name: ServiceNameArgument = None,
-    source: Annotated[
-        str | None,
-        typer.Option("--from", metavar="UUID", parser=cluster_uuid, help="Cluster; all clusters by default."),
-    ] = None,
-    ignored: IgnoreOption = None,
-    stores: StoresOption = None,
-    directory: DirOption = DEFAULT_DIRECTORY,
-    output: OutputOption = Output.TEXT,
-) -> None:
-    """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
+def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
+    """Show the positions and times to which each stored cluster can be restored.
 
-    With NAME, only the snapshots of this service are read.
+    This relies on the listing of each store, so it is fast; `verify` also reads what is listed. --cluster selects one
+    of the stored clusters.
+
+    Example: sequencer backup status --store s3://backups/main
     """
-    places = existing_stores(stores, directory)
-    with byte_progress(snapshots="verifying snapshots", log="verifying the log") as show:
-        snapshots = _verify_snapshots(
-            places, name, source, lambda done, whole: show("snapshots", done, whole)
-        )
-        logs = [
-            _verify_log(archive, ignored or [], lambda done, whole: show("log", done, whole))
-            for place in (places if name is None else ())
-            for archive in _archives(place, source)
-        ]
-    for record in (*snapshots, *logs):
-        if output is Output.JSON:
-            print_json(record)
-        elif "name" in record and record["is_intact"]:
-            print_text(f"{record['name']} at {record['position']} in {record['store']}: intact")
-        elif record["is_intact"]:
-            print_text(f"The log of {record['cluster']} in {record['store']}: intact and restorable")
-        else:
-            print_text(record["error"])
-        if output is Output.TEXT and record.get("warning"):
-            print_note(record["warning"])
-    failures = []
-    if damaged := sum(not record["is_intact"] for record in snapshots):
-        failures.append(
-            f"{damaged} of {len(snapshots)} snapshots cannot be used. Replicas start from the next older one. Delete "
-            "a damaged one with `sequencer backup delete NAME POSITION`; the id of the service works as NAME."
-        )
-    if damaged := sum(not record["is_intact"] for record in logs):
-        failures.append(f"{damaged} of {len(logs)} logs are damaged or cannot be restored.")
-    used = {record["store"] for record in (*snapshots, *logs)}
-    if empty := [place for place in places if str(place.location) not in used]:
-        what = "no backup" if name is None else f"no snapshot of {name}"
-        failures.append(
-            f"There is {what}{'' if source is None else f' of {source}'} in {places_text(empty)}."
-        )
-    if failures:
-        raise FailedError(" ".join(failures))
-    if output is Output.TEXT:
-        rest = f"Restorable logs: {len(logs)}." if name is None else "The log was not checked."
-        print_text(f"Intact snapshots: {len(snapshots)}. {rest}")
-
-
-@contextmanager
-def _noting(errors: list[str]) -> Iterator[None]:
-    """Note why something that is stored cannot be used. A store that does not answer ends the command."""
-    try:
-        yield
-    except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
-        errors.append(str(error))
-
-
-def _verdict(errors: list[str]) -> dict[str, Any]:
-    more = [f"{len(errors) - _SHOWN_MAX} more errors follow."] if len(errors) > _SHOWN_MAX else []
-    return {"is_intact": not errors, "error": " ".join([*errors[:_SHOWN_MAX], *more]) or None}
-
-
-def _verify_snapshots(
-    places: list["ObjectStore"], name: str | None, source: str | None, show: Callable[[int, int], None]
-) -> list[dict[str, Any]]:
-    everything = list(stored_snapshots(places, name, cluster=source))
-    whole = sum(0 if isinstance(found, SequencerError) else found.bytes for _, found in everything)
-    records, done = [], 0
-    for store, found in everything:
-        errors: list[str] = []
-        if isinstance(found, SequencerError):
-            errors.append(str(found))
-        else:
-            with _noting(errors):
-                store.verify(found)
-            done += found.bytes
-            show(done, whole)
-        records.append(snapshot_record(store, found) | _verdict(errors))
-    return records
-
-
-def _archives(place: "ObjectStore", source: str | None) -> list["LogArchive"]:
-    """Return the logs of all clusters in a store, also of those that have nothing but snapshots there."""
-    from sequencer.backup import LogArchive, log_archives, snapshot_stores
-
-    clusters = {one.cluster for one in log_archives(place)} | {one.cluster for one in snapshot_stores(place)}
-    return [LogArchive(place, cluster=one) for one in sorted(clusters) if source in {None, one}]
-
-
-def _verify_log(
-    archive: "LogArchive", ignored: list[str], show: Callable[[int, int], None]
-) -> dict[str, Any]:
-    from sequencer.backup import CoreStates, LogPoint, StoredCluster
-
-    errors: list[str] = []
-    warning = None
-    with _noting(errors):
-        stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
-        stored.state_at(LogPoint(), show)
-        warning = stored.missing_end() or None
-    states, parts = CoreStates(archive.store, cluster=archive.cluster), archive.own_parts()
-    for state in states.all():
-        with _noting(errors):
-            states.load(state)
-    for part in parts:
-        with _noting(errors):
-            archive.fetch(part)
-        show(part.end - parts[0].first, parts[-1].end - parts[0].first)
-    if errors:
-        errors[0] = f"The log of {archive.cluster} in {archive.store.location}: {errors[0]}"
-    return {"cluster": archive.cluster, "store": str(archive.store.location), "warning": warning} | _verdict(
-        errors
-    )
-
-
-def show(
-    source: Annotated[
-        str | None,
-        typer.Argument(metavar="[UUID]", parser=cluster_uuid, help="Cluster; all clusters by default."),
-    ] = None,
-    stores: StoresOption = None,
-    directory: DirOption = DEFAULT_DIRECTORY,
-    output: OutputOption = Output.TEXT,
-) -> None:
-    """Show what can be restored: for each cluster, the ranges of its log in positions and times.
-
-    This relies on the listing of the store. `verify` also reads what is listed.
-    """
-    from sequencer.backup import log_archives, summarize
-
-    places = existing_stores(stores, directory)
-    archives = [archive for place in places for archive in log_archives(place)]
-    found = [summarize(one) for one in archives if source in {None, one.cluster}]
+    cluster, stores = stored_cluster(options), open_stores(options)
+    found = stores.status(cluster)
     if output is Output.JSON:
-        print_json([msgspec.to_builtins(one) for one in found])
+        print_json(found)
         return
     if not found:
-        raise FailedError(f"No log of this cluster in {places_text(places)}.")
+        raise FailedError(f"No log{'' if cluster is None else ' of this cluster'} in {stores}.")
     for one in found:
         print_text(f"Cluster {one.cluster} in {one.store}:")
         if one.restored_from is not None:
             print_text(f"  restored from {one.restored_from} at position {one.restored_at}")
+        if len(one.ranges) != 1 or one.end < one.log_end:
+            print_text(
+                f"  stored log: {', '.join(f'{start} to {end}' for start, end in one.stored) or 'none'}"
+            )
         if not one.ranges or one.end < one.log_end:
             print_text(
                 f"  cannot be restored to its end at {one.log_end}: `sequencer backup verify` says why"
@@ -198,36 +57,96 @@ def show(
             print_text(f"  can be restored to {points}")
 
 
-def ranges(
-    *,
-    must_verify: Annotated[
-        bool, typer.Option("--verify", help="Read all parts, and compare them with their hashes.")
-    ] = False,
-    stores: StoresOption = None,
-    directory: DirOption = DEFAULT_DIRECTORY,
+def verify(
+    options: ConnectionOptions,
+    name: ServiceNameArgument = None,
+    ignored: IgnoreOption = None,
+    old_cluster: OldClusterOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """List the ranges of the log that are stored, without a gap in each.
+    """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 
-    With --verify, the command also fails if there is no log, or if a cluster cannot be restored to its end.
+    With NAME, only the snapshots of this service are read. --cluster selects one of the stored clusters.
+
+    Example: sequencer backup verify --store s3://backups/main
     """
-    from sequencer.backup import log_archives, unbroken_runs
-
-    places = existing_stores(stores, directory)
-    archives = [archive for place in places for archive in log_archives(place)]
-    records = [
-        {"cluster": one.cluster, "from": run[0].first, "to": run[-1].end, "store": str(one.store.location)}
-        for one in archives
-        for run in unbroken_runs(one.parts())
-    ]
+    cluster, stores = stored_cluster(options, old_cluster), open_stores(options)
+    with byte_progress(snapshots="verifying snapshots", log="verifying the log") as show:
+        found = stores.verify(
+            name,
+            cluster=cluster,
+            ignored=ignored or (),
+            on_snapshots=partial(show, "snapshots"),
+            on_log=partial(show, "log"),
+        )
     if output is Output.JSON:
-        print_json(records)
-    elif records:
-        rows = [tuple(one.values()) for one in records]
+        for copy in found.snapshots:
+            print_json(snapshot_record(copy) | {"is_intact": copy.error is None, "error": copy.error})
+        for log in found.logs:
+            print_json(msgspec.to_builtins(log) | {"is_intact": log.error is None})
+    else:
+        _print_checks(found)
+    if not found.is_intact:
+        raise FailedError(_failures(found, name, cluster))
+    if output is Output.TEXT:
+        rest = f"Restorable logs: {len(found.logs)}." if name is None else "The log was not checked."
+        print_text(f"Intact snapshots: {len(found.snapshots)}. {rest}")
+
+
+def _print_checks(found: "Verification") -> None:
+    for copy in found.snapshots:
+        if copy.error is not None:
+            print_text(copy.error)
+        elif copy.snapshot is not None:
+            print_text(f"{copy.snapshot.name} at {copy.snapshot.position} in {copy.store}: intact")
+    for log in found.logs:
+        print_text(log.error or f"The log of {log.cluster} in {log.store}: intact and restorable")
+        if log.warning:
+            print_note(log.warning)
+
+
+def _failures(found: "Verification", name: str | None, cluster: str | None) -> str:
+    failures = []
+    if damaged := sum(one.error is not None for one in found.snapshots):
+        failures.append(
+            f"{damaged} of {len(found.snapshots)} snapshots cannot be used. Replicas start from the next older one. "
+            "Delete a damaged one with `sequencer backup delete NAME POSITION`; the id of the service works as NAME."
+        )
+    if damaged := sum(one.error is not None for one in found.logs):
+        failures.append(f"{damaged} of {len(found.logs)} logs are damaged or cannot be restored.")
+    if found.empty_stores:
+        what = "no backup" if name is None else f"no snapshot of {name}"
+        whose = "" if cluster is None else f" of {cluster}"
+        failures.append(f"There is {what}{whose} in {', '.join(found.empty_stores)}.")
+    return " ".join(failures)
+
+
+def show(
+    options: ConnectionOptions,
+    cluster_id: Annotated[str | None, typer.Argument(metavar="[UUID]", help="Cluster.")] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """The predecessor of `status`, which took the cluster as an argument."""
+    status(replace(options, cluster=stored_cluster(options, cluster_id)), output)
+
+
+def ranges(
+    options: ConnectionOptions,
+    *,
+    must_verify: Annotated[bool, typer.Option("--verify", help="Also read and check the log.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """List the stored ranges of the log. Scripts of earlier releases read this format."""
+    cluster, stores = stored_cluster(options), open_stores(options)
+    found = stores.ranges(cluster)
+    if output is Output.JSON:
+        print_json(found)
+    elif found:
+        rows = map(msgspec.structs.astuple, found)
         print_table(make_table(("cluster", "from", "to", "store"), rows, right=("from", "to")))
     elif not must_verify:
-        print_text(f"No log in {places_text(places)}.")
+        print_text(f"No log in {stores}.")
     if must_verify:
-        errors = [error for one in archives if (error := _verify_log(one, [], lambda *_: None)["error"])]
-        if errors or not records:
-            raise FailedError("\n".join(errors) or f"No log in {places_text(places)}.")
+        errors = [one.error for one in stores.verify_logs(cluster) if one.error]
+        if errors or not found:
+            raise FailedError("\n".join(errors) or f"No log in {stores}.")

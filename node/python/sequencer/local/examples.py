@@ -1,4 +1,4 @@
-"""`sequencer dev --example`: runs an example from a checkout of this repository.
+"""Runs an example from a checkout of this repository, for `sequencer dev --example`.
 
 An example is a directory `examples/NAME` with a package `NAME`, whose modules start their own cluster. `serve` runs
 until it is stopped. `run` executes a scenario, checks the result, and exits with 0 if all checks pass. `NAME` runs the
@@ -7,15 +7,25 @@ first of these modules that exists, and `NAME:MODULE` runs the given one.
 
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
 import sequencer
-from sequencer.cli.output import Output
 from sequencer.errors import FailedError
+from sequencer.local._new_project import LEDGER, write_project
+
+__all__ = ["LEDGER", "default_module", "find_example", "ledger_project", "run_example"]
 
 MODULES: Final = ("serve", "run")
 """Default modules of an example, in order of preference."""
+
+
+def ledger_project() -> str:
+    """Write the project ./ledger unless it exists, and return its state machine. This example needs no checkout."""
+    if not Path(LEDGER, f"{LEDGER}.py").exists():
+        write_project(Path(LEDGER))
+    return f"{LEDGER}:{LEDGER.title()}"
 
 
 def find_example(name: str, *, below: Path | None = None) -> Path:
@@ -45,14 +55,15 @@ def default_module(home: Path) -> str:
     return next(module for module in MODULES if (home / home.name / f"{module}.py").is_file())
 
 
-def run_example(name: str, *, directory: Path | None, output: Output) -> NoReturn:
+def run_example(name: str, arguments: Sequence[str] = ()) -> NoReturn:
     """Replace this process by the one that runs an example.
 
     Args:
-        directory: Directory for the example's cluster, which is kept; None uses a temporary one.
+        name: `NAME` or `NAME:MODULE`.
+        arguments: Command line of the example.
 
     Raises:
-        FailedError: As `find_example`.
+        FailedError: The example does not exist, or the package was not installed from a checkout.
     """
     name, _, module = name.partition(":")
     home = find_example(name)
@@ -61,7 +72,6 @@ def run_example(name: str, *, directory: Path | None, output: Output) -> NoRetur
         raise FailedError(f"Example {name!r} has no module {module!r}.")
     paths = [str(home), *filter(None, [os.environ.get("PYTHONPATH")])]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(paths)}
-    arguments = ["-o", output.value, *(("--dir", str(directory)) if directory is not None else ())]
     command = [sys.executable, "-m", f"{name}.{module}", *arguments]
     # Replace this process, so that signals and the exit code need no forwarding.
     os.execve(sys.executable, command, environment)  # noqa: S606  # this interpreter, and a module of this repository

@@ -1,0 +1,95 @@
+"""The operations on backups that need the running cluster."""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from sequencer.admin._log import Appended
+from sequencer.errors import ConfigError
+from sequencer.types import FrameKind
+
+if TYPE_CHECKING:
+    from sequencer.admin._admin import Admin
+    from sequencer.backup import BackupStores
+
+_TO_OPEN = "To open a replaced cluster, name the stores of its `sequencer backup archiver` with --store."
+
+
+@dataclass(frozen=True, kw_only=True)
+class Activation:
+    """Result of `BackupAdmin.activate`.
+
+    Attributes:
+        is_opened: Whether the stores have the cluster's log, so that it was also opened if it had been replaced.
+        frame: The frame that lets the gateways become active.
+    """
+
+    is_opened: bool
+    frame: Appended
+
+
+class BackupAdmin:
+    """The backup of one cluster: `Admin.backup`. Its stores are those of the connection."""
+
+    def __init__(self, admin: "Admin") -> None:
+        self._admin = admin
+
+    def stores(self) -> "BackupStores":
+        """Return the stores, for their status and to list, verify, fetch or delete what they have.
+
+        Raises:
+            ConfigError: The connection names no store, or a directory that does not exist.
+        """
+        # The libraries of the stores load slowly.
+        from sequencer.backup import BackupStores
+
+        return BackupStores(self._admin.connection.stores)
+
+    def release_hold(self) -> Appended:
+        """Let the nodes trim log that is not stored. Stop the archiver first, because it sets its hold again.
+
+        Each service then holds the log from its registration on, even if it has a stored snapshot.
+        """
+        from sequencer.archiving import archived_body
+
+        return self._admin.log.send(FrameKind.RETENTION, archived_body(None))
+
+    def activate(self) -> Activation:
+        """Let the gateways of a restored copy become active, or open a replaced cluster again.
+
+        To open a replaced cluster, the connection must name all stores of its archiver. The record of the replacement
+        is deleted there.
+
+        Raises:
+            ConfigError: Only some of the stores have the cluster's log; or none has, and the cluster is no copy with
+                inactive gateways. Nothing was changed.
+        """
+        from sequencer.archiving import activating_bodies
+        from sequencer.backup import LogArchive, forget_replacement, replacement_of
+        from sequencer.object_store import ObjectStore
+
+        connection, log = self._admin.resolved(), self._admin.log
+        cluster, (opening, gateways_on) = connection.cluster, activating_bodies()
+        stores = [ObjectStore(url) for url in connection.stores]
+        lacking = [
+            str(store.location)
+            for store in stores
+            if replacement_of(store, cluster) is None and not LogArchive(store, cluster=cluster).own_parts()
+        ]
+        is_known, unknown = len(lacking) < len(stores), ", ".join(lacking)
+        if is_known:
+            if lacking:
+                raise ConfigError(
+                    f"There is no log of cluster {cluster} in {unknown}. {_TO_OPEN}", path="store"
+                )
+            # Invariant: a cluster is opened only after the record is gone, or its archiver would close it again.
+            for store in stores:
+                forget_replacement(store, cluster)
+            log.send(FrameKind.RETENTION, opening)
+        frame = log.send(FrameKind.RETENTION, gateways_on)
+        if not is_known and frame.outcome != "admitted":
+            where = f"no log of it is in {unknown}" if stores else "no store is given"
+            raise ConfigError(
+                f"Nothing was changed: this cluster is no copy with inactive gateways, and {where}. {_TO_OPEN}",
+                path="store",
+            )
+        return Activation(is_opened=is_known, frame=frame)

@@ -1,0 +1,102 @@
+"""Runs the parts of the archiver together: one copy for each store, their status, and the reports to the cluster."""
+
+from base64 import b64decode
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from sequencer.admin import Admin, Connection
+from sequencer.archiving._archiver import DELAY_S, Archiver
+from sequencer.archiving._commit_watch import CommitWatch
+from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
+from sequencer.archiving.monitoring import BackupMonitor, serve_backup
+from sequencer.backup import LogArchive
+from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import ConfigError, SequencerError
+from sequencer.object_store import ObjectStore
+
+_TURN_S: Final = 0.1
+
+
+@dataclass(frozen=True, kw_only=True)
+class ArchiverSettings:
+    """Settings of `run_archiver`.
+
+    Attributes:
+        delay_s: Longest time until new log is stored.
+        report_bytes: Amount of log after which the nodes are told that they may trim what is stored.
+        keep_snapshots: Stored snapshots to keep of each version of a service; 0 keeps all.
+        metrics: host:port for metrics, probes and the status as JSON; None for none.
+    """
+
+    delay_s: float = DELAY_S
+    report_bytes: int = REPORT_BYTES
+    keep_snapshots: int = 24
+    metrics: str | None = None
+
+
+def run_archiver(
+    connection: Connection,
+    settings: ArchiverSettings | None = None,
+    *,
+    is_stopping: Callable[[], bool],
+    environment: Environment = SYSTEM,
+) -> None:
+    """Copy the committed log to the stores of the connection until asked to stop, and then store what was read.
+
+    Args:
+        connection: Its credentials need the role `operator`. Its admin endpoints are only needed if the nodes have
+            trimmed log that a store lacks.
+        is_stopping: Called about ten times per second, in the calling thread.
+
+    Raises:
+        ConfigError: The connection names no store.
+        SequencerError: The nodes or a store refuse the access, or the log does not continue the stored one.
+    """
+    if not connection.stores:
+        raise ConfigError("No object store is given: use --store.", path="store")
+    settings, admin = settings or ArchiverSettings(), Admin(connection, environment)
+    cluster, addresses = admin.resolved().cluster, list(admin.resolved().addresses)
+    stores = [ObjectStore(url) for url in connection.stores]
+    archivers = [
+        Archiver(
+            admin.log_client(),
+            addresses,
+            LogArchive(store, cluster=cluster),
+            delay_s=settings.delay_s,
+            saved_state=partial(_saved_state, admin),
+        )
+        for store in stores
+    ]
+    watch = CommitWatch(admin.log_client(), addresses)
+    monitor = BackupMonitor(archivers, stores, cluster=cluster, watch=watch, keep=settings.keep_snapshots)
+    monitor.start()
+    reports = ArchiveReports(admin.log_client(role="operator"), report_bytes=settings.report_bytes)
+    server = None if settings.metrics is None else serve_backup(monitor, settings.metrics)
+    has_ended = False
+    # Each store has a worker of its own, so that a slow one delays no other.
+    with environment.executor("archiver", len(archivers)) as workers:
+        running = [workers.submit(archiver.run, lambda: has_ended) for archiver in archivers]
+        try:
+            while not is_stopping() and not any(one.done() for one in running):
+                position = min(archiver.position for archiver in archivers)
+                reports.turn(position, _TURN_S, replaced_by=monitor.replaced_by)
+        finally:
+            has_ended = True
+            if server is not None:
+                server.shutdown()
+                server.server_close()
+    for one in running:
+        one.result()
+
+
+def _saved_state(admin: Admin) -> bytes | None:
+    """Return the newest snapshot of the core that a node has saved; None if no node returns one."""
+    found: list[dict[str, Any]] = []
+    for url in admin.connection.admin_endpoints:
+        with suppress(SequencerError):
+            found.append(admin.endpoint(url).send("GET", "/v1/saved-state", None))
+    newest = max(found, key=lambda one: int(one["position"]), default=None)
+    return None if newest is None else b64decode(newest["snapshot"])

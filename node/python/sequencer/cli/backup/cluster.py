@@ -1,0 +1,104 @@
+"""The commands of backups that need the running cluster: `archiver`, `release-hold` and `activate`."""
+
+import signal
+from typing import Annotated
+
+import typer
+
+from sequencer._stop_requests import Stopping
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.log_level import LogLevelOption
+from sequencer.cli.option_groups import StdinOption
+from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.node.logs import LogLevel, start_logging
+
+
+def archiver(
+    options: ConnectionOptions,
+    *,
+    delay: Annotated[
+        float,
+        typer.Option("--delay", metavar="SECONDS", help="Longest time until new log is stored.", min=0.1),
+    ] = 2.0,
+    report_mib: Annotated[
+        float,
+        typer.Option(
+            "--report-mib",
+            help="MiB of log after which the nodes are told that they may trim what is stored.",
+            min=0.01,
+        ),
+    ] = 16.0,
+    keep_snapshots: Annotated[
+        int,
+        typer.Option(
+            "--keep-snapshots",
+            help="Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. "
+            "0 keeps all. The log is never deleted.",
+            envvar="SEQUENCER_KEEP_SNAPSHOTS",
+            min=0,
+        ),
+    ] = 24,
+    metrics: Annotated[
+        str | None,
+        typer.Option(
+            "--metrics", metavar="HOST:PORT", help="Address for metrics, probes and the status as JSON."
+        ),
+    ] = None,
+    log_level: LogLevelOption = LogLevel.INFO,
+    stop_with_stdin: StdinOption = False,
+) -> None:
+    """Run the archiver, which copies the committed log to object stores, until SIGTERM or SIGINT.
+
+    It continues an earlier copy, and may run on any host. Once it has run, the nodes keep all log that is not stored
+    yet, also after it has stopped; `sequencer backup release-hold` ends that. Replicas with `--store` read older log
+    from the stores.
+
+    Example: sequencer backup archiver --store s3://backups/main --metrics 0.0.0.0:9100
+    """
+    # The libraries of stores and metrics load slowly, and other commands do not need them.
+    from sequencer.archiving import ArchiverSettings, run_archiver
+
+    connection = options.admin().resolved()
+    start_logging({"cluster": connection.cluster}, level=log_level)
+    settings = ArchiverSettings(
+        delay_s=delay, report_bytes=round(report_mib * 2**20), keep_snapshots=keep_snapshots, metrics=metrics
+    )
+    with Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
+        run_archiver(connection, settings, is_stopping=stopping.is_set)
+
+
+def release_hold(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
+    """Let the nodes trim log that is not stored, after the archiver was stopped for good.
+
+    This does not stop the archiver. Stop it first, because it sets its hold again. The stores keep what they have. Each
+    service then holds the log from its registration on, so this frees no space after the oldest registration.
+
+    Example: sequencer backup release-hold --node db1:7401
+    """
+    done = options.admin(changes=True).backup.release_hold()
+    if output is Output.JSON:
+        print_json(done.as_json())
+    else:
+        print_text(
+            "Trims of the log no longer wait for a copy. But each service now holds the log from its registration on, "
+            "so this may free no space: `sequencer status` names the holder."
+        )
+
+
+def activate(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
+    """Let the gateways of a restored copy become active, or open a replaced cluster again.
+
+    Before that, make sure that no gateway of the other cluster is connected to the same counterparties. To open a
+    replaced cluster, name all stores of its archiver: the command deletes the record of the replacement there.
+
+    Example: sequencer backup activate --node db1:7401 --store s3://backups/main
+    """
+    done = options.admin(changes=True).backup.activate()
+    if output is Output.JSON:
+        print_json(done.frame.as_json())
+    elif done.is_opened:
+        print_text("The cluster takes messages, and its gateways may become active.")
+    else:
+        print_text(
+            "The cluster is no longer a copy: its gateways may become active, unless it has been replaced."
+        )

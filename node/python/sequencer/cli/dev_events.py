@@ -1,0 +1,125 @@
+"""Prints the events of `sequencer dev`: as sentences for people, or as one line of JSON each for programs."""
+
+import contextlib
+import io
+import subprocess
+import sys
+from pathlib import Path
+from typing import assert_never
+
+from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
+from sequencer.cli.replay_report import print_difference
+from sequencer.local import (
+    ClusterStarted,
+    ClusterStopped,
+    CodeReplayed,
+    DevEvent,
+    LeaderElected,
+    NodeEnded,
+    NodeRestarted,
+    ReplicasStarted,
+    ServiceNotice,
+)
+from sequencer.local.cluster import config_path, log_path
+
+_DIFFERENCES_SHOWN = 3
+
+
+class EventPrinter:
+    """Prints events, and in text mode also runs the live view of the service's messages."""
+
+    def __init__(self, directory: Path, machines: list[str], output: Output) -> None:
+        self._directory, self._machines = directory, machines
+        self._is_json = output is Output.JSON
+        self._view: subprocess.Popen[bytes] | None = None
+
+    def print(self, event: DevEvent) -> None:
+        """Print one event."""
+        match event:
+            case ClusterStarted():
+                self._print_start(event)
+            case LeaderElected(node=node, term=term):
+                ready = " Ready; Ctrl-C stops the cluster." if event.is_first else ""
+                self._say("leader", f"Node {node} is the leader in term {term}.{ready}", node=node, term=term)
+            case NodeEnded(node=node, pid=pid, how=how, is_restarted=is_restarted):
+                text = f"Node {node} has exited ({how})" + (
+                    ", and will be restarted." if is_restarted else "."
+                )
+                if event.is_given_up:
+                    text += f"\nIt keeps exiting soon after its start. Last log lines:\n{event.log_tail}"
+                self._say("ended", text, node=node, pid=pid, how=how, is_restarted=is_restarted)
+            case NodeRestarted(node=node, pid=pid):
+                self._say("restarted", f"Node {node} was restarted as process {pid}.", node=node, pid=pid)
+            case ClusterStopped(killed=killed):
+                self.close()
+                text = "".join(f"Node {node} did not stop in time and was killed.\n" for node in killed)
+                text += "All nodes have stopped. Run the same command to continue with this cluster."
+                self._say("stopped", text, killed=killed)
+            case CodeReplayed(service=service, version=version):
+                text = _describe_replay(event)
+                self._say("replayed", text, service=service, version=version, text=text)
+            case ServiceNotice(kind=kind, service=service, version=version, text=text):
+                self._say(kind, text, service=service, version=version, text=text)
+            case ReplicasStarted(position=position):
+                self._restart_view(position)
+            case _:
+                assert_never(event)
+
+    def close(self) -> None:
+        """End the live view."""
+        if self._view is not None:
+            self._view.kill()
+            self._view.communicate()
+            self._view = None
+
+    def _say(self, event: str, sentences: str, /, **facts: object) -> None:
+        if self._is_json:
+            print_json({"event": event, **facts})
+        else:
+            print_text(*sentences.split("\n"))
+
+    def _print_start(self, event: ClusterStarted) -> None:
+        directory, cluster, pids = event.directory, event.cluster, event.pids
+        nodes = [
+            {"id": one.id, "pid": pids[one.id], "address": one.address, "admin": one.admin}
+            for one in cluster.nodes
+        ]
+        text = (
+            f"Cluster {cluster.cluster} in {directory}. It is insecure: clients need no credentials or TLS."
+        )
+        self._say("started", text, dir=str(directory), cluster=cluster.cluster, nodes=nodes)
+        if not self._is_json:
+            rows = [
+                (
+                    one.id,
+                    pids[one.id],
+                    one.address,
+                    f"http://{one.admin}",
+                    config_path(directory, one.id),
+                    log_path(directory, one.id),
+                )
+                for one in cluster.nodes
+            ]
+            print_table(
+                make_table(("node", "pid", "clients", "admin", "configuration", "log"), rows, right=("pid",))
+            )
+
+    def _restart_view(self, position: int) -> None:
+        """Show the messages in a new process, which imports the message classes as they are now."""
+        self.close()
+        if not self._is_json:
+            view = [sys.executable, "-m", "sequencer.cli.dev_view", str(self._directory), str(position)]
+            self._view = subprocess.Popen(  # noqa: S603  # this package
+                [*view, *self._machines], stdin=subprocess.PIPE, process_group=0
+            )
+
+
+def _describe_replay(event: CodeReplayed) -> str:
+    if (shadow := event.shadow) is None:
+        return f"The code was not replayed, because no store has the log before {event.log_start}."
+    # `run_dev` reports one event at a time, so no other thread prints meanwhile.
+    with contextlib.redirect_stdout(io.StringIO()) as text:
+        print_text(f"Replayed the log: {shadow.differing} of {shadow.causes} answers would differ.")
+        for difference in shadow.differences[:_DIFFERENCES_SHOWN]:
+            print_difference(difference, "difference")
+    return text.getvalue().rstrip()

@@ -1,0 +1,116 @@
+"""Keeps a local cluster and one service running, for `sequencer dev`."""
+
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+from sequencer.errors import FailedError
+from sequencer.local._dev_service import DevService, ServiceSupervisor
+from sequencer.local._restarts import SupervisedProcess
+from sequencer.local._running import LEADER_WAIT_S, RunningCluster, no_leader_error, run_cluster
+from sequencer.local.events import (
+    ClusterStarted,
+    ClusterStopped,
+    DevEvent,
+    LeaderElected,
+    NodeEnded,
+    NodeRestarted,
+)
+from sequencer.local.setup import ClusterSettings
+
+_LOOK_EVERY_S: Final = 0.2
+
+
+def run_dev(
+    directory: Path,
+    settings: ClusterSettings | None = None,
+    *,
+    service: DevService | None = None,
+    restart: bool = True,
+    stopping: threading.Event,
+    on_event: Callable[[DevEvent], None],
+) -> None:
+    """Run a cluster, and optionally a service, until `stopping` is set.
+
+    Args:
+        directory: Directory of the cluster; an existing cluster continues.
+        restart: Whether to restart nodes that have ended.
+        stopping: Also set by this function, when it ends with an error.
+        on_event: Called from several threads, but never from two at once.
+
+    Raises:
+        ConfigError, StorageError: As for `run_cluster`.
+        FailedError: Another process runs the cluster, no node became the leader in time, all nodes have ended, or the
+            code of the service cannot run and is not reloaded.
+    """
+    lock = threading.Lock()
+
+    def report(event: DevEvent) -> None:
+        with lock:
+            on_event(event)
+
+    with run_cluster(directory, settings) as cluster:
+        try:
+            pids = {node: process.pid for node, process in cluster.nodes.items()}
+            report(ClusterStarted(directory=directory, cluster=cluster.description, pids=pids))
+            with ThreadPoolExecutor(1) as pool:
+                supervisor = None if service is None else ServiceSupervisor(cluster, service, report)
+                serving = None if supervisor is None else pool.submit(supervisor.run, stopping)
+                try:
+                    _NodeSupervisor(cluster, report, restart=restart).run(stopping)
+                finally:
+                    stopping.set()
+                if serving is not None:
+                    serving.result()
+        finally:
+            report(ClusterStopped(killed=tuple(cluster.stop())))
+
+
+class _NodeSupervisor:
+    """Restarts nodes that have ended, and reports changes of leader."""
+
+    def __init__(self, cluster: RunningCluster, report: Callable[[DevEvent], None], *, restart: bool) -> None:
+        self._cluster = cluster
+        self._nodes = {node: SupervisedProcess(process) for node, process in cluster.nodes.items()}
+        self._report = report
+        self._restart = restart
+        self._leader: tuple[int, int] | None = None
+        self._deadline_s = time.monotonic() + LEADER_WAIT_S
+
+    def run(self, stopping: threading.Event) -> None:
+        while not stopping.is_set():
+            self._restart_ended()
+            self._look_for_leader()
+            stopping.wait(_LOOK_EVERY_S)
+
+    def _restart_ended(self) -> None:
+        for node, one in self._nodes.items():
+            if (how := one.poll()) is not None:
+                ended = NodeEnded(
+                    node=node,
+                    pid=one.process.pid,
+                    how=how,
+                    is_restarted=self._restarts(one),
+                    is_given_up=one.is_given_up,
+                    log_tail=one.process.log_tail(),
+                )
+                self._report(ended)
+            if self._restart and one.is_due:
+                one.restart()
+                self._report(NodeRestarted(node=node, pid=one.process.pid))
+        if all(one.has_ended and not self._restarts(one) for one in self._nodes.values()):
+            raise FailedError("All nodes have exited. See their logs.")
+
+    def _restarts(self, one: SupervisedProcess) -> bool:
+        return self._restart and not one.is_given_up
+
+    def _look_for_leader(self) -> None:
+        if (found := self._cluster.leader()) is not None:
+            if (found.node, found.term) != self._leader:
+                self._report(LeaderElected(node=found.node, term=found.term, is_first=self._leader is None))
+            self._leader = (found.node, found.term)
+        elif self._leader is None and time.monotonic() >= self._deadline_s:
+            raise no_leader_error(self._cluster, LEADER_WAIT_S)

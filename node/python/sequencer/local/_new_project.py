@@ -1,0 +1,46 @@
+"""Writes a small project with a state machine, tests, a client and a notebook."""
+
+import keyword
+import os
+import re
+import sys
+from pathlib import Path
+
+from sequencer.errors import FailedError
+
+LEDGER = "ledger"
+"""Name of the service in the template."""
+_TEMPLATE = Path(__file__).with_name("template")
+_TAKEN = {*sys.stdlib_module_names, *keyword.kwlist, "sequencer", "msgspec", "pytest", "conftest", "pay"}
+
+
+def write_project(directory: Path) -> str:
+    """Write a project whose service is named after the directory, and return its state machine as `module:Class`.
+
+    Raises:
+        FailedError: The name cannot be that of a module, or the directory is not empty.
+    """
+    module = Path(os.path.realpath(directory)).name.lower().replace("-", "_")
+    machine = module.title().replace("_", "")
+    files = {path.name: path.read_text(encoding="utf-8") for path in _TEMPLATE.iterdir() if path.is_file()}
+    is_used = module != LEDGER and re.search(rf"\b{re.escape(machine)}[(),]", "".join(files.values()))
+    if (
+        not re.fullmatch(r"[a-z][a-z0-9_]{0,63}", module)
+        or module in _TAKEN
+        or is_used
+        or keyword.iskeyword(machine)
+    ):
+        raise FailedError(
+            f"{module!r} is taken or cannot be imported. Choose a name like `ledger` or `order_book`."
+        )
+    names = {LEDGER: module, LEDGER.title(): machine}
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        if any(directory.iterdir()):
+            raise FailedError(f"{directory} is not empty. Choose another name.")
+        for name, text in (files | {".gitignore": ".sequencer/\n__pycache__/\n*.incident\n"}).items():
+            renamed = re.sub(r"\b[Ll]edger\b", lambda found: names[found[0]], text)
+            (directory / name.replace(LEDGER, module)).write_text(renamed, encoding="utf-8")
+    except OSError as error:
+        raise FailedError(f"{directory} cannot be written: {error.strerror}.") from error
+    return f"{module}:{machine}"

@@ -1,0 +1,185 @@
+"""A cluster whose nodes and replicas are processes on this host."""
+
+import contextlib
+import fcntl
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from sequencer import _tls
+from sequencer._cluster_file import LocalCluster
+from sequencer.admin import Admin, Connection, wait_for
+from sequencer.environment import SYSTEM
+from sequencer.errors import FailedError
+from sequencer.local.cluster import config_path, data_path, log_path
+from sequencer.local.processes import Process, stop_all
+from sequencer.local.setup import ClusterSettings, prepare
+from sequencer.node.status import NodeStatus
+
+LEADER_WAIT_S: Final = 30.0
+
+
+class RunningCluster:
+    """The processes of a cluster that `run_cluster` has started. Nothing restarts a process by itself.
+
+    Attributes:
+        directory: Directory with the files of the cluster.
+        description: UUID of the cluster, and addresses of its nodes.
+        connection: For clients: `connection.client()`.
+        admin: Administers the cluster.
+        nodes: Process of each node, by its id.
+    """
+
+    def __init__(self, directory: Path, description: LocalCluster) -> None:
+        self.directory = directory
+        self.description = description
+        # The nodes inherit the variables of this process, and so its certificates.
+        self.connection = replace(Connection.from_directory(directory), tls=_tls.own_directory())
+        self.admin = Admin(self.connection)
+        self.nodes: dict[int, Process] = {}
+        self._programs: list[Process] = []
+
+    def leader(self) -> NodeStatus | None:
+        """Return the status of the leader that accepts messages; None if there is none at the moment."""
+        return self.admin.status().leader
+
+    def wait_for_leader(self, timeout_s: float = LEADER_WAIT_S) -> NodeStatus:
+        """Return the status of the leader, as soon as there is one.
+
+        Raises:
+            FailedError: All nodes have ended, or none became the leader in time. The message shows their logs.
+        """
+
+        def look() -> NodeStatus | None:
+            if all(node.poll() is not None for node in self.nodes.values()):
+                self.check()
+            return self.leader()
+
+        leader = wait_for(look, clock=SYSTEM.clock, timeout_s=timeout_s, every_s=0.02)
+        if leader is None:
+            raise no_leader_error(self, timeout_s)
+        return leader
+
+    def is_caught_up(self) -> bool:
+        """Return whether all nodes answer, follow one leader and have caught up with it."""
+        found = [one for one in self.admin.status().statuses if one.is_caught_up]
+        return self.nodes.keys() <= {one.node for one in found} and len({one.leader for one in found}) == 1
+
+    def check(self) -> None:
+        """Check that all nodes are running.
+
+        Raises:
+            FailedError: A node has ended.
+        """
+        for node in self.nodes.values():
+            node.check()
+
+    def data_directory(self, node: int) -> Path:
+        """Return the directory with the log of a node, which `sequencer.replay.RecordedLog` reads."""
+        return data_path(self.directory, node)
+
+    def start_replica(
+        self,
+        machines: Sequence[str],
+        *,
+        service: str,
+        replica: int = 0,
+        options: Sequence[str] = (),
+        variables: Mapping[str, str] | None = None,
+    ) -> Process:
+        """Start a replica, which stops with the cluster at the latest. It answers once it has caught up.
+
+        Args:
+            machines: State machines as `module:Class`, which the current directory or PYTHONPATH must contain.
+            service: Name of the service.
+            replica: Number of the replica.
+            options: Further options of `sequencer service run`.
+            variables: Further environment variables.
+        """
+        words = [*machines, f"--dir={self.directory}", f"--name={service}", f"--replica={replica}", *options]
+        process = Process(
+            f"replica {replica} of {service}",
+            ["sequencer.cli", "service", "run", *words, "--stop-with-stdin"],
+            self.directory / f"{service}-{replica}.log",
+            variables=variables,
+        )
+        self._programs.append(process)
+        return process
+
+    def stop(self) -> list[int]:
+        """Stop the replicas and then the nodes. Return the ids of the nodes that took too long, and were killed."""
+        stop_all(self._programs)
+        killed = stop_all(self.nodes.values())
+        return [node for node, process in self.nodes.items() if process in killed]
+
+    def kill(self) -> None:
+        """Kill all processes, like a loss of power that spares the page cache."""
+        for process in (*self._programs, *self.nodes.values()):
+            process.kill()
+
+
+@contextlib.contextmanager
+def run_cluster(
+    directory: str | Path | None = None,
+    settings: ClusterSettings | None = None,
+    *,
+    parent: Path | None = None,
+) -> Iterator[RunningCluster]:
+    """Run a cluster during a `with` block. It listens on the loopback interface, and asks for no credentials.
+
+    The block begins when the processes have started; `wait_for_leader` waits until they accept messages.
+
+    Args:
+        directory: Directory for its files. If it contains a cluster, that one continues. None for a temporary one.
+        settings: None for three nodes with the defaults of `sequencer dev`.
+        parent: Parent of the temporary directory; None for that of the system.
+
+    Raises:
+        ConfigError: The cluster in the directory contradicts the settings, or other files are in the way.
+        FailedError, StorageError: Another process runs this cluster, or the directory cannot be used.
+    """
+    with contextlib.ExitStack() as stack:
+        if directory is None:
+            home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="sequencer-", dir=parent)))
+        else:
+            home = Path(directory)
+        stack.enter_context(_locked(home))
+        cluster = RunningCluster(home, prepare(home, settings or ClusterSettings()))
+        # An orderly stop would sync a temporary log that is deleted next.
+        stack.callback(cluster.kill if directory is None else cluster.stop)
+        for node in cluster.description.nodes:
+            words = [
+                "sequencer.cli",
+                "node",
+                "--config",
+                str(config_path(home, node.id)),
+                "--stop-with-stdin",
+            ]
+            cluster.nodes[node.id] = Process(f"node {node.id}", words, log_path(home, node.id))
+        yield cluster
+
+
+def no_leader_error(cluster: RunningCluster, waited_s: float) -> FailedError:
+    """Return the error for a cluster that has not elected a leader."""
+    tails = "\n".join(node.log_tail() for node in cluster.nodes.values())
+    return FailedError(
+        f"No leader was elected within {waited_s:.0f} s. Last log lines of the nodes:\n{tails}"
+    )
+
+
+@contextlib.contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Lock the directory, so that only one process runs its cluster."""
+    with contextlib.ExitStack() as stack:
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            lock = stack.enter_context((directory / "dev.lock").open("a"))
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            text = f"Another `sequencer dev` is running the cluster in {directory}. Stop it, or use another --dir."
+            raise FailedError(text) from error
+        except OSError as error:
+            raise FailedError(f"{directory} cannot be used: {error}.") from error
+        yield

@@ -1,0 +1,125 @@
+"""The events that `run_dev` reports."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Literal
+
+import msgspec
+
+from sequencer._cluster_file import LocalCluster
+
+if TYPE_CHECKING:
+    from sequencer.replay import ShadowReport
+
+
+class ClusterStarted(msgspec.Struct, frozen=True, kw_only=True):
+    """The processes of all nodes have started. There is no leader yet.
+
+    Attributes:
+        pids: Process ids, by the id of the node.
+    """
+
+    directory: Path
+    cluster: LocalCluster
+    pids: dict[int, int]
+
+
+class LeaderElected(msgspec.Struct, frozen=True, kw_only=True):
+    """A node is the leader, and accepts messages."""
+
+    node: int
+    term: int
+    is_first: bool
+
+
+class NodeEnded(msgspec.Struct, frozen=True, kw_only=True):
+    """The process of a node has ended.
+
+    Attributes:
+        how: Its exit status, or the name of the signal.
+        is_given_up: Whether it has ended soon after its start so often that it is not restarted again.
+        log_tail: Last lines of its log.
+    """
+
+    node: int
+    pid: int
+    how: str
+    is_restarted: bool
+    is_given_up: bool
+    log_tail: str
+
+
+class NodeRestarted(msgspec.Struct, frozen=True, kw_only=True):
+    """A node runs again, as a new process."""
+
+    node: int
+    pid: int
+
+
+class ClusterStopped(msgspec.Struct, frozen=True, kw_only=True):
+    """All processes have ended.
+
+    Attributes:
+        killed: Ids of the nodes that did not stop in time.
+    """
+
+    killed: tuple[int, ...]
+
+
+class CodeReplayed(msgspec.Struct, frozen=True, kw_only=True):
+    """Changed code has passed its check, and becomes the next version.
+
+    Attributes:
+        shadow: How its answers differ from those in the log; None if the log could not be replayed.
+        log_start: First position that the nodes or a store still have. A replay needs the log from 0.
+    """
+
+    service: str
+    version: int
+    shadow: "ShadowReport | None"
+    log_start: int
+
+
+class ReplicasStarted(msgspec.Struct, frozen=True, kw_only=True):
+    """The replicas of a version have started.
+
+    Attributes:
+        position: Commit position of the log at that time.
+    """
+
+    service: str
+    version: int
+    position: int
+
+
+NoticeKind = Literal[
+    "serving", "rejected", "halted", "diverged", "replica_ended", "not_handled", "left_to_service"
+]
+
+
+class ServiceNotice(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that the developer of the service should know.
+
+    Attributes:
+        kind: `serving`: the version answers. `rejected`: the changed code does not run. `halted`, `diverged`,
+            `replica_ended`: trouble of the replicas. `not_handled`, `left_to_service`: a schema is not registered for
+            clients.
+        text: Sentences for people, in one or more lines.
+    """
+
+    kind: NoticeKind
+    service: str
+    version: int
+    text: str
+
+
+DevEvent = (
+    ClusterStarted
+    | LeaderElected
+    | NodeEnded
+    | NodeRestarted
+    | ClusterStopped
+    | CodeReplayed
+    | ReplicasStarted
+    | ServiceNotice
+)
+"""Any event of `run_dev`."""
