@@ -167,9 +167,12 @@ class NewCluster:
             ports = free_ports(2 * self._count)
         else:
             ports = list(range(base, base + 2 * self._count))
-        self._configs = plan(
+        configs = plan(
             self._settings, cluster=cluster, data=[uuid4() for _ in range(self._count)], ports=ports
         )
+        # Each node then names the admin endpoints of the others, so that one --node reaches the leader.
+        peers = tuple(PeerAddress(id=one.node, address=one.listen, admin=one.admin) for one in configs)
+        self._configs = [msgspec.structs.replace(one, peers=peers) for one in configs]
         with self._errors():
             self._directory.mkdir(parents=True, exist_ok=True)
             if {path.name for path in self._directory.iterdir()} <= {"dev.lock"}:
