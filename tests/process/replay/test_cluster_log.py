@@ -11,7 +11,7 @@ import pytest
 from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import RefusedError, UnavailableError
+from sequencer.errors import UnavailableError
 from sequencer.replay import ClusterLog
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import SMALL, Cluster
@@ -56,7 +56,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
 
         archiver = CopyProcess(cluster, None, url=url)
         try:
-            wait_for(lambda: trim(connection, whole[len(whole) // 2]["position"]), "a trim")
+            trim(connection, last.end // 2)
         finally:
             archiver.stop()
         assert "--store" in printed("log", "dump", *nodes, code=ExitCode.FAILED)
@@ -77,15 +77,17 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
             ClusterLog(resolved, timeout_s=0.1)
 
 
-def trim(connection, floor):
-    """Return true once the leader has dropped the start of its log."""
+def trim(connection, least):
+    """Trim at least up to a position, as soon as the leader has a snapshot and the store has the log up to there."""
     admin = Admin(connection)
-    if admin.leader().retention.floor == 0:
-        try:
-            admin.trim(floor)
-        except RefusedError:
-            return None
-    return admin.leader().positions.start > 0 or None
+
+    def floor():
+        leader = admin.leader()
+        found = min(leader.positions.snapshot, leader.retention.archived or 0)
+        return found if found >= least else None
+
+    admin.trim(wait_for(floor, "a position to trim to"))
+    wait_for(lambda: admin.leader().positions.start or None, "a trimmed log")
 
 
 def cluster_frame(connection, frame):
