@@ -14,8 +14,8 @@ import sys
 import time
 from contextlib import ExitStack
 
+from sequencer.canary.report_file import REPORT, read_report
 from sequencer.local import cpu_s
-from sequencer.service.canary_report import REPORT, read_report
 
 from bench.cluster import CLI, Dev, cluster
 from bench.large_state import NAME, Asker, start_replica

@@ -12,7 +12,8 @@ import pytest
 from sequencer._bodies import ABANDON, continue_body, promote_body
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
-from sequencer.local.cluster import LocalCluster, LocalNode, write_cluster
+from sequencer.local import LocalCluster, LocalNode
+from sequencer.local.cluster import write_cluster
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 from support.processes.cluster import Cluster

@@ -46,6 +46,7 @@ _IDS = itertools.count(100, 10)
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
     with running(tmp_path_factory.mktemp("rollback") / "cluster", "--nodes", "1") as cluster:
+        cluster.event("leader")
         yield cluster
 
 

@@ -104,7 +104,3 @@ class ConnectionErrors:
         if not self._last:
             return f"{', '.join(self._addresses)}: no response, or no leader that accepts messages"
         return "; ".join(f"{address}: {message}" for address, (_, message) in self._last.items())
-
-
-Troubles = ConnectionErrors
-"""Former name, which `sequencer.admin` still uses."""

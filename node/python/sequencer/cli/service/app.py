@@ -7,9 +7,6 @@ from typer.core import TyperGroup
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.service import canary, change, run, status
-from sequencer.cli.service.options import PreviousOption, policy_of
-
-__all__ = ["PreviousOption", "app", "policy_of"]
 
 _RUN = "run"
 _START_HELP = """Run one replica of a new version beside the active one. This is the same command as `service run`.

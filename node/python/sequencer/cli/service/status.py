@@ -49,8 +49,3 @@ def print_health(services: list[ServiceHealth]) -> None:
     print_table(make_table(("service", "version", "state", "working replicas"), rows))
     for line in (line for one in services for line in one.lines()):
         print_text(line)
-
-
-def health_of(leader: NodeStatus | None, _: object) -> list[ServiceHealth]:
-    """Return `judge_services`, for callers that have not moved to it yet."""
-    return judge_services(leader)
