@@ -21,7 +21,7 @@ from sequencer.cli import exit_code, protect_streams
 from sequencer.client import Client
 from sequencer.errors import SequencerError
 from sequencer.local import Process, free_ports
-from sequencer.node.config import Timing
+from sequencer.node import Timing
 
 from exchange.fault_driver import NODES
 from exchange.opening import ACCOUNTS, open_for_trade

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 from sequencer._native import Frame, decode_frames, encode_frame
+from sequencer.admin._connection import read_secret
+from sequencer.admin._selection import split_addresses
 from sequencer.cli.app import run
-from sequencer.cli.connection import read_secret, split_addresses
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.frames import PAYLOAD_BYTES_SHOWN, time_text, to_json, to_text
 from sequencer.cli.input_lines import READ_BYTES, read_lines

@@ -11,7 +11,7 @@ import pytest
 from sequencer._cluster_file import read_local_cluster
 from sequencer._text_files import EncodingError, decode_text, read_text_file
 from sequencer.admin.endpoint import read_token
-from sequencer.cli.connection import read_secret
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.errors import ConfigError, FailedError
 from sequencer.gateway.loader import read_config as read_gateway_config
 from sequencer.node import read_config
@@ -94,6 +94,9 @@ def test_every_file_for_people_is_refused_as_utf_16(tmp_path: Path) -> None:
 def test_a_mark_stays_part_of_a_secret_and_is_named(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    def read_secret(path: Path) -> bytes | None:
+        return ConnectionOptions(node=["node:7401"], identity="desk", secret_file=path).connection().secret
+
     secret = tmp_path / "secret"
     secret.write_bytes(codecs.BOM_UTF8 + b"0123456789abcdef\r\n")
     # Nodes that read the same file also treat the mark as part of the secret.

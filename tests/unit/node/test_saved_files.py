@@ -1,8 +1,8 @@
 """Mistakes in a node's files and addresses, also invisible and huge ones, are refused with a sentence."""
 
 import pytest
+from sequencer.admin._connection import read_secret
 from sequencer.admin.endpoint import AdminClient, read_token
-from sequencer.cli.connection import read_secret
 from sequencer.cli.typed_messages import _project_types
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.access import parse_rules

@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 import pytest
-from sequencer.cli.store_option import stores_of
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.errors import ConfigError, NotAuthorizedError, StorageError, UnavailableError
 from sequencer.object_store import Location, ObjectStore
 from sequencer.object_store._sealing import PART_BYTES
@@ -124,7 +124,7 @@ def test_a_tilde_is_the_home_and_a_dot_makes_any_name_a_directory(tmp_path, monk
 
 @pytest.mark.parametrize("name", ["C# work", "why?", "100%25", "a b", "caf\udce9"])
 def test_the_default_store_is_in_the_directory_of_the_cluster(tmp_path, name):
-    (url,) = stores_of(None, tmp_path / name)
+    (url,) = ConnectionOptions(directory=tmp_path / name).stores()
     ObjectStore(url).create("one", b"1")
     assert (tmp_path / name / "store" / "one").read_bytes() == b"1"
 
@@ -132,7 +132,7 @@ def test_the_default_store_is_in_the_directory_of_the_cluster(tmp_path, name):
 def test_a_space_in_the_variable_makes_no_second_store(monkeypatch):
     def stores(value):
         monkeypatch.setenv("SEQUENCER_STORE", value)
-        return [Location.parse(url).folder for url in stores_of(value.split(), None)]
+        return [Location.parse(url).folder for url in ConnectionOptions().stores()]
 
     with pytest.raises(ConfigError, match="Write %20"):
         stores("file:///My Backups/main")

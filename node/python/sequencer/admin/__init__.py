@@ -13,8 +13,10 @@ from sequencer.admin._connection import Connection
 from sequencer.admin._profiles import Profile, Profiles
 from sequencer.admin._service_health import ServiceHealth, judge_services
 from sequencer.admin._waiting import wait_for
+from sequencer.admin.endpoint import AdminClient
 
 if TYPE_CHECKING:
+    from sequencer.admin._backup import Activation, BackupAdmin
     from sequencer.admin._canary import Canary, CanaryStatus, UnmetConditionsError
     from sequencer.admin._log import Appended, LogAccess
     from sequencer.admin._service import Service
@@ -22,9 +24,12 @@ if TYPE_CHECKING:
     from sequencer.admin._switch import EpochEnd, Switch, TakeOver
 
 __all__ = [
+    "Activation",
     "AddedMember",
     "Admin",
+    "AdminClient",
     "Appended",
+    "BackupAdmin",
     "Canary",
     "CanaryStatus",
     "Change",
@@ -47,7 +52,7 @@ __all__ = [
     "wait_for",
 ]
 
-_LOADED_ON_USE = ("_log", "_switch", "_service_snapshot", "_canary", "_service")
+_LOADED_ON_USE = ("_log", "_backup", "_switch", "_service_snapshot", "_canary", "_service")
 """Modules with the other public names. They load the client or the SDK, which most commands do not need."""
 
 if not TYPE_CHECKING:
