@@ -108,13 +108,15 @@ class Connection:
                 "--connect and --cluster must be used together. Or use --node, which needs neither."
             )
         check_stores(given.stores)
+        # A program that only uses the log may have the variable for the token without the right to read its file.
+        needs_token = given.token_file and (given.admin_endpoints or given.directory)
         fields: dict[str, Any] = {
             "admin_endpoints": given.admin_endpoints,
             "addresses": given.addresses,
             "cluster": given.cluster,
             "identity": given.identity,
             "secret": read_secret(Path(given.secret_file)) if given.secret_file else None,
-            "token": read_token(Path(given.token_file)) if given.token_file else None,
+            "token": read_token(Path(given.token_file)) if needs_token else None,
             "tls": given.tls,
             "stores": given.stores,
             "replica_addresses": given.replica_addresses,

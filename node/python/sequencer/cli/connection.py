@@ -14,11 +14,9 @@ import typer
 from sequencer._cluster_file import DEFAULT_DIRECTORY, default_stores
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
-from sequencer.admin._connection import read_secret as read_secret_file
 from sequencer.admin._selection import CONTRADICTION, Selection, check_stores, select_cluster, split_addresses
 from sequencer.cli.old_spellings import without_variable
 from sequencer.cli.output import print_note
-from sequencer.cli.store_option import stores_of
 from sequencer.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -248,103 +246,6 @@ def _is_typed() -> bool:
         with suppress(OSError):
             return os.tcgetpgrp(descriptor) == os.getpgrp() != os.getpgid(os.getppid())
     return False
-
-
-DirOption = Annotated[
-    Path,
-    typer.Option(
-        "--dir", help="Directory of a cluster that `sequencer dev` started.", envvar="SEQUENCER_DIR"
-    ),
-]
-ConnectOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--connect",
-        metavar="ADDRESS",
-        help="Address of a node, as host:port. Repeat it or separate several with commas. Replaces --dir.",
-    ),
-]
-ClusterOption = Annotated[
-    str | None,
-    typer.Option("--cluster", metavar="UUID", help="UUID of the cluster; required with --connect."),
-]
-IdentityOption = Annotated[
-    str, typer.Option("--identity", metavar="NAME", help="Name of the credentials; requires --secret-file.")
-]
-SecretFileOption = Annotated[
-    Path | None,
-    typer.Option(
-        "--secret-file", help="File with the secret of the credentials; surrounding white space is ignored."
-    ),
-]
-
-
-CLUSTER_OPTIONS = "--dir, or with --connect and --cluster"
-"""Names of these options in error messages."""
-
-
-@dataclass(frozen=True)
-class ClusterAccess:
-    """Options that select a cluster, with the credentials for it."""
-
-    directory: DirOption = DEFAULT_DIRECTORY
-    connect: ConnectOption = None
-    cluster: ClusterOption = None
-    identity: IdentityOption = ""
-    secret_file: SecretFileOption = None
-
-    def members(self) -> tuple[str, list[str]]:
-        """Return UUID and addresses of the cluster.
-
-        Raises:
-            FailedError: The directory contains no cluster.
-            typer.BadParameter: The options contradict each other.
-        """
-        addresses = split_addresses(self.connect or [])
-        if bool(addresses) != (self.cluster is not None):
-            raise typer.BadParameter("--connect and --cluster must be used together.")
-        if self.cluster is not None:
-            return self.cluster, addresses
-        found = Connection.from_directory(self.directory)
-        return found.cluster, list(found.addresses)
-
-    def secret(self) -> bytes | None:
-        """Return the secret of the credentials; None without credentials.
-
-        Raises:
-            FailedError: The secret cannot be read.
-            typer.BadParameter: The options contradict each other.
-        """
-        if bool(self.identity) != (self.secret_file is not None):
-            raise typer.BadParameter("--identity and --secret-file must be used together.")
-        return None if self.secret_file is None else read_secret(self.secret_file)
-
-    def client(self) -> "Client":
-        """Create a client of the cluster. The caller must enter its context.
-
-        The variable SEQUENCER_STORE names object stores with the older part of the log. A cluster of `sequencer dev`
-        has a default.
-
-        Raises:
-            ConfigError: An option has an invalid value.
-            FailedError, typer.BadParameter: As for `members` and `secret`.
-        """
-        from sequencer.client.blocking import Client
-
-        secret = self.secret()
-        cluster, addresses = self.members()
-        stores = stores_of(
-            os.environ.get("SEQUENCER_STORE", "").split(), None if self.connect else self.directory
-        )
-        return Client(addresses, cluster=cluster, identity=self.identity, secret=secret, stores=stores)
-
-
-def read_secret(path: Path) -> bytes:
-    """Read a secret, and warn of a byte-order mark."""
-    secret = read_secret_file(path)
-    if (warning := secret_warning(path, secret)) is not None:
-        print_note(warning)
-    return secret
 
 
 def secret_warning(path: Path, secret: bytes) -> str | None:
