@@ -19,11 +19,12 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.environment import Clock, Environment
 from sequencer.monitoring import Check, Thresholds, Verdict, diagnose
+from sequencer.node.config import Limits
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import Cluster, change_limits, frozen
 from support.processes.dev_cluster import wait_for
 from support.processes.secure_cluster import Certificates, SecureCluster
-from support.processes.services import ReplicaProcess
+from support.processes.services import Asker, ReplicaProcess
 
 PATIENT = Thresholds(sync_mean_s=60, sync_longest_s=60)
 """The disk of a busy test host is no subject of these tests."""
@@ -93,7 +94,7 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys):
 
 def test_faults_of_services_and_stores(tmp_path):
     url = (tmp_path / "store").as_uri()
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, limits=Limits(reserve_bytes=0, retain_bytes=64 << 10)) as cluster:
         connection = connection_to(cluster, stores=[url])
         expect(connection, "store_unreadable")
         (tmp_path / "store").mkdir()
@@ -114,6 +115,17 @@ def test_faults_of_services_and_stores(tmp_path):
             assert "sequencer service run" in down.advice
             replica.again()
             expect(connection, checks=[Check.SERVICES])
+
+            asker = Asker(cluster, "echo")
+            asker.begin()
+            asker.ask(2000)
+            asker.until_answered()
+        # The stopped archive and the service both hold the log; the advice names one after the other.
+        options = f" --node {connection.admin_endpoints[0]}"
+        for advised in ("backup release-hold", "service delete"):
+            (held,) = expect(connection, "trim_held", checks=[Check.DISKS], command_options=options)
+            assert run(shlex.split(re.findall(f"`sequencer ({advised}.*?)`", held.advice)[0])) == ExitCode.OK
+        expect(connection, checks=[Check.DISKS, Check.SERVICES])
 
         (tmp_path / "store" / "clusters" / cluster.name).rename(
             tmp_path / "store" / "clusters" / str(uuid4())

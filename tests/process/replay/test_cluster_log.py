@@ -32,7 +32,7 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
         connection = Connection(admin_endpoints=[config.admin for config in cluster.configs.values()])
         nodes = ("--node", ",".join(connection.admin_endpoints))
         asker = Asker(cluster, "echo")
-        with ReplicaProcess(cluster, "echo", 1):
+        with ReplicaProcess(cluster, "echo", 1, "--store", url):
             asker.begin()
             asker.ask(4000)
             asker.until_answered()

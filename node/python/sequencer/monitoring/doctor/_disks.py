@@ -95,13 +95,13 @@ def _release_advice(seen: Observations, holder: Holder) -> str:
     if holder.kind == "archive":
         return (
             "Check that `sequencer backup log` runs. If you want no backup any more, run "
-            f"{seen.command('backup end')}."
+            f"{seen.command('backup release-hold')}."
         )
     if holder.kind == "service":
         name = shlex.quote(holder.name or str(holder.id))
         return (
-            "Its hold moves with the snapshots that its replicas store (--store), or with the archive of `sequencer "
-            "backup log`. If the service is no longer needed, stop it and run "
+            "To let the archive keep this log instead, run `sequencer backup log`, and give its --store to the "
+            "replicas too. If the service is no longer needed, stop its replicas, and run "
             f"{seen.command(f'service delete {name}')}."
         )
     return "The program that has set this pin must move or release it."
