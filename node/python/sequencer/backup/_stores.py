@@ -75,6 +75,7 @@ class BackupStores:
         urls: URLs of the stores.
 
     Attributes:
+        urls: The URLs, as they were given.
         stores: The opened stores, in the order of `urls`.
 
     Raises:

@@ -104,7 +104,8 @@ def benchmark_cluster(admin: Admin, load: Load) -> BenchmarkResult:
         UnavailableError, RejectedError: No leader admits the messages.
     """
     leader = admin.leader(wait_s=20.0)
-    return _result(leader, load, _send(admin, leader, load, {}))
+    report = _send(admin, leader, load, {})
+    return _result(leader, load, report | {"service": "none", "replicas": 0, "keep_mib": None})
 
 
 def benchmark_new_cluster(
@@ -225,7 +226,7 @@ def _result(leader: NodeStatus, load: Load, figures: dict[str, Any]) -> Benchmar
         window=load.window,
         seconds=load.seconds,
         ok=figures["received"] == figures["sent"] and figures["damaged"] == 0,
-        **{"service": "none", "replicas": 0, "keep_mib": None} | figures,
+        **figures,
     )
 
 

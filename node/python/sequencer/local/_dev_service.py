@@ -76,7 +76,7 @@ class ServiceSupervisor:
             FailedError: The code cannot run, and is not reloaded.
         """
         try:
-            # Only a cluster with a service needs the library.
+            # `watchfiles` loads slowly, and only a cluster with a service needs it.
             from sequencer.local._project_watch import ProjectWatch
 
             with contextlib.closing(ProjectWatch(_LOOK_EVERY_S)) as watch:

@@ -92,7 +92,8 @@ class ProjectWatch:
             )
             # The first step of the generator sets the watches.
             self._next_changes()
-            if self._changes is None:
+            if not self._folders:
+                # It has failed, and `wait` tries again later.
                 return
 
     def _next_changes(self) -> list[str]:

@@ -7,7 +7,7 @@ from sequencer.local.processes import Process, describe_end
 
 _RESTART_AFTER_S: Final = 1.0
 _QUICK_END_S: Final = 5.0
-QUICK_ENDS_MAX: Final = 3
+_QUICK_ENDS_MAX: Final = 3
 
 
 class SupervisedProcess:
@@ -27,7 +27,7 @@ class SupervisedProcess:
     @property
     def is_given_up(self) -> bool:
         """Whether the process has ended soon after its start so often that another restart would not help."""
-        return self._quick_ends >= QUICK_ENDS_MAX
+        return self._quick_ends >= _QUICK_ENDS_MAX
 
     @property
     def is_due(self) -> bool:

@@ -62,10 +62,14 @@ def start_echo(cluster: RunningCluster, kind: Echo, replicas: int, *, idle: Idle
         return []
     _register(cluster)
     options = [
-        f"--replicas={replicas}",
-        f"--idle={idle}",
-        f"--snapshot-mib={_SNAPSHOT_MIB}",
-        "--log-level=warning",
+        # Replicas that get addresses have no default store, whose uploads would be measured too.
+        *(f"--connect={','.join(cluster.description.addresses)}", f"--cluster={cluster.description.cluster}"),
+        *(
+            f"--replicas={replicas}",
+            f"--idle={idle}",
+            f"--snapshot-mib={_SNAPSHOT_MIB}",
+            "--log-level=warning",
+        ),
     ]
     return [
         cluster.start_replica([MACHINES[kind]], service=NAME, replica=replica, options=options)

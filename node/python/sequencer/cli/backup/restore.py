@@ -57,9 +57,10 @@ def restore(
 
     start_logging({}, level=log_level)
     cluster, wanted = stored_cluster(options, old_cluster), LogPoint.parse(point)
+    stores = open_stores(options, changes=True)
     with byte_progress(log="reading the log") as show:
         made = restore_local_cluster(
-            open_stores(options),
+            stores,
             into,
             ClusterSettings(nodes=nodes),
             cluster=cluster,

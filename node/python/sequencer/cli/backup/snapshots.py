@@ -70,7 +70,7 @@ def delete(
 
     Example: sequencer backup delete ledger 1048576 --store s3://backups/main
     """
-    done = open_stores(options).delete_snapshot(name, position, cluster=stored_cluster(options))
+    done = open_stores(options, changes=True).delete_snapshot(name, position, cluster=stored_cluster(options))
     if output is Output.JSON:
         print_json(done)
         return

@@ -8,7 +8,7 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import old_option
-from sequencer.cli.output import print_text
+from sequencer.cli.output import print_note, print_text
 
 if TYPE_CHECKING:
     from sequencer.backup import BackupStores
@@ -59,12 +59,22 @@ def stored_cluster(
     return given.pop() if given else default and cluster_uuid(default)
 
 
-def open_stores(options: ConnectionOptions) -> "BackupStores":
-    """Open the selected stores, whichever stored cluster --cluster names."""
+def open_stores(options: ConnectionOptions, *, changes: bool = False) -> "BackupStores":
+    """Open the selected stores, whichever stored cluster --cluster names.
+
+    Args:
+        changes: Whether the command writes to them. If a profile has selected them, a note then says so.
+    """
     # The libraries of the stores load slowly, and the help does not need them.
     from sequencer.backup import BackupStores
 
-    return BackupStores(options.store or replace(options, cluster=None).stores())
+    if options.store:
+        return BackupStores(options.store)
+    options = replace(options, cluster=None)
+    stores = BackupStores(options.stores())
+    if changes and (profile := options.selection.profile):
+        print_note(f"This command is for {stores} (profile {profile}).")
+    return stores
 
 
 def make_key() -> None:
