@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from sequencer._native import Frame
+from sequencer.admin._selection import check_stores
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.frames import print_frames, print_headline, print_selected
@@ -25,7 +26,6 @@ from sequencer.cli.old_spellings import old_help
 from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
-from sequencer.cli.store_option import stores_of
 from sequencer.cli.streams import end_with_reader
 from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.replay.log_directory import LogDirectory, Verdict
@@ -129,7 +129,8 @@ def verify(
 
     Example: sequencer log verify /var/lib/sequencer
     """
-    log = LogDirectory(directory, stores_of(stores, None) or None)
+    check_stores(tuple(stores or ()))
+    log = LogDirectory(directory, stores or None)
     begin = Position(from_position or 0)
     if from_position is None and log.start > 0 and not log.earlier.stores:
         begin = log.start

@@ -37,7 +37,7 @@ BadInputOption = Annotated[
 def replay(
     machines: MachinesArgument,
     inspection: Inspection,
-    options: ConnectionOptions = ConnectionOptions(),  # noqa: B008  # frozen
+    options: ConnectionOptions,
     log: LogOption = None,
     service: Annotated[
         str | None,
@@ -92,7 +92,7 @@ def replay(
     bad_input: BadInputOption = "skip",
     previous: PreviousOption = None,
     output: OutputOption = Output.TEXT,
-) -> bool:
+) -> None:
     """Run recorded traffic through state machines, and compare their outputs with the log, byte for byte.
 
     The command changes nothing. It reads the log from the cluster, or with --log from a node's disk. A cluster of
@@ -135,10 +135,9 @@ def replay(
         )
     if not inspection.is_wanted:
         print_replay(found, output)
-        return found.is_active
+        return
     if found.report.difference is not None:
         print_note(f"This code differs from the log at {found.report.difference.position}.")
     elif not all(share.is_own for share in found.report.epochs) and not previous:
         print_note("Another version answered a part of this log, so it may have had another state.")
     inspection.run(found.kernel, history, output)
-    return found.is_active

@@ -191,9 +191,6 @@ def count(number: float) -> str:
     return f"{number:,.0f}"
 
 
-size = size_text
-
-
 def duration(us: float) -> str:
     """Format a duration in microseconds, milliseconds or seconds."""
     if us < 1000:

@@ -94,13 +94,13 @@ def _holds(holder: Holder) -> str:
 def _release_advice(seen: Observations, holder: Holder) -> str:
     if holder.kind == "archive":
         return (
-            "Check that `sequencer backup log` runs. If you want no backup any more, run "
+            "Check that `sequencer backup archiver` runs. If you want no backup any more, run "
             f"{seen.command('backup release-hold')}."
         )
     if holder.kind == "service":
         name = shlex.quote(holder.name or str(holder.id))
         return (
-            "To let the archive keep this log instead, run `sequencer backup log`, and give its --store to the "
+            "To let the archive keep this log instead, run `sequencer backup archiver`, and give its --store to the "
             "replicas too. If the service is no longer needed, stop its replicas, and run "
             f"{seen.command(f'service delete {name}')}."
         )

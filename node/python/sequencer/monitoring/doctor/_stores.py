@@ -25,13 +25,13 @@ def judge_stores(seen: Observations) -> Iterator[Finding]:
             Verdict.NOTE,
             "no_backup",
             "The log is not archived, so the cluster cannot be restored after the loss of a majority.",
-            "For a backup, run `sequencer backup log --store URL`; see docs/guides/backup-and-restore.md.",
+            "For a backup, run `sequencer backup archiver --store URL`; see docs/guides/backup-and-restore.md.",
         )
 
 
 def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
     where, newest = store.location, seen.newest
-    start = f"Start {seen.command('backup log')}, and read its log if it runs already."
+    start = f"Start {seen.command('backup archiver')}, and read its log if it runs already."
     if store.is_silent:
         advice = "Check the store's address and the network. A large store may need a longer --timeout."
         yield Finding(Verdict.UNKNOWN, "store_silent", f"{where} was not checked: {store.error}.", advice)
@@ -80,7 +80,7 @@ def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus, start:
             Verdict.FAILED,
             "store_not_written",
             f"{has}, but the cluster counts it as archived up to {leader.retention.archived}, and may trim it.",
-            "Add this store to the --store options of the running `sequencer backup log`.",
+            "Add this store to the --store options of the running `sequencer backup archiver`.",
         )
     if store.waiting_since_s is None:
         return Finding(
