@@ -14,7 +14,6 @@ from pathlib import Path
 import msgspec
 
 from sequencer._cluster_file import CLUSTER_FILE, LocalCluster
-from sequencer._cluster_file import LocalNode as LocalNode
 
 
 def has_cluster(directory: Path) -> bool:
