@@ -1,9 +1,8 @@
 """The events that `run_dev` reports."""
 
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
-
-import msgspec
 
 from sequencer._cluster_file import LocalCluster
 
@@ -11,7 +10,8 @@ if TYPE_CHECKING:
     from sequencer.replay import ShadowReport
 
 
-class ClusterStarted(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class ClusterStarted:
     """The processes of all nodes have started. There is no leader yet.
 
     Attributes:
@@ -23,7 +23,8 @@ class ClusterStarted(msgspec.Struct, frozen=True, kw_only=True):
     pids: dict[int, int]
 
 
-class LeaderElected(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class LeaderElected:
     """A node is the leader, and accepts messages."""
 
     node: int
@@ -31,7 +32,8 @@ class LeaderElected(msgspec.Struct, frozen=True, kw_only=True):
     is_first: bool
 
 
-class NodeEnded(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class NodeEnded:
     """The process of a node has ended.
 
     Attributes:
@@ -48,14 +50,16 @@ class NodeEnded(msgspec.Struct, frozen=True, kw_only=True):
     log_tail: str
 
 
-class NodeRestarted(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class NodeRestarted:
     """A node runs again, as a new process."""
 
     node: int
     pid: int
 
 
-class ClusterStopped(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class ClusterStopped:
     """All processes have ended.
 
     Attributes:
@@ -65,7 +69,8 @@ class ClusterStopped(msgspec.Struct, frozen=True, kw_only=True):
     killed: tuple[int, ...]
 
 
-class CodeReplayed(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class CodeReplayed:
     """Changed code has passed its check, and becomes the next version.
 
     Attributes:
@@ -79,7 +84,8 @@ class CodeReplayed(msgspec.Struct, frozen=True, kw_only=True):
     log_start: int
 
 
-class ReplicasStarted(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class ReplicasStarted:
     """The replicas of a version have started.
 
     Attributes:
@@ -96,7 +102,8 @@ NoticeKind = Literal[
 ]
 
 
-class ServiceNotice(msgspec.Struct, frozen=True, kw_only=True):
+@dataclass(frozen=True, kw_only=True)
+class ServiceNotice:
     """Something that the developer of the service should know.
 
     Attributes:
