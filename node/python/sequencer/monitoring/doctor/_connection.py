@@ -5,10 +5,9 @@ from collections.abc import Iterator, Sequence
 from sequencer._units import size_text
 from sequencer.monitoring.doctor._certificates import certificate_failures
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed, nodes_text
-from sequencer.monitoring.doctor._observations import AdminProbe, LogProbe, Observations, Problem
+from sequencer.monitoring.doctor._observations import AdminProbe, Observations, PortProbe, Problem
 from sequencer.node.status import MemberRole, Role
 
-_Probe = AdminProbe | LogProbe
 _REPLACE = "If its disk is lost, replace the member; see docs/guides/operate.md."
 
 
@@ -102,7 +101,7 @@ def _down_members(seen: Observations) -> list[int]:
     return [one.id for one in seen.members if one.id not in answering | heard]
 
 
-def _membership(seen: Observations, down: list[int], silent: Sequence[_Probe]) -> Iterator[Finding]:
+def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]) -> Iterator[Finding]:
     """Judge leader, majority and the state of each member."""
     if (newest := seen.newest) is None:
         return
@@ -233,13 +232,13 @@ def _coverage(seen: Observations, down: list[int]) -> Iterator[Finding]:
         )
 
 
-def _with(probes: Sequence[_Probe], problem: Problem) -> list[_Probe]:
+def _with(probes: Sequence[PortProbe], problem: Problem) -> list[PortProbe]:
     return [one for one in probes if one.problem is problem]
 
 
-def _addresses(probes: Sequence[_Probe]) -> str:
+def _addresses(probes: Sequence[PortProbe]) -> str:
     return listed(one.address for one in probes)
 
 
-def _reason(probe: _Probe) -> str:
+def _reason(probe: PortProbe) -> str:
     return probe.error if isinstance(probe, AdminProbe) else f"{probe.address}: {probe.error.rstrip('.')}."

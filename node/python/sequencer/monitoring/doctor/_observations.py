@@ -47,7 +47,15 @@ class Problem(Enum):
     """The address is invalid, or the answer is not that of a node."""
 
 
-class AdminProbe(Struct, frozen=True, kw_only=True):
+class PortProbe(Struct, frozen=True, kw_only=True):
+    """Result of a connection to one port. Without a `problem`, there is no `error`."""
+
+    address: str
+    problem: Problem | None = None
+    error: str = ""
+
+
+class AdminProbe(PortProbe, frozen=True, kw_only=True):
     """Answer of one admin endpoint.
 
     Attributes:
@@ -55,21 +63,15 @@ class AdminProbe(Struct, frozen=True, kw_only=True):
         uncertainty_s: Largest error of `offset_s`, which is half of the round trip.
     """
 
-    address: str
     status: NodeStatus | None = None
-    problem: Problem | None = None
-    error: str = ""
     offset_s: float | None = None
     uncertainty_s: float = 0.0
 
 
-class LogProbe(Struct, frozen=True, kw_only=True):
+class LogProbe(PortProbe, frozen=True, kw_only=True):
     """Result of a connection to the port at which a member serves the log."""
 
-    address: str
     node: int | None = None
-    problem: Problem | None = None
-    error: str = ""
 
 
 class OwnCertificate(Struct, frozen=True, kw_only=True):
