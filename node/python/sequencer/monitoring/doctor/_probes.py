@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from http.client import BadStatusLine
 from importlib.metadata import version
 from pathlib import Path
 from typing import Generic, TypeVar
@@ -167,8 +168,7 @@ def _probe_admins(
         try:
             found = [sample(url, lambda: admin.node_status(url, is_listed=is_listed, timeout_s=timeout_s))]
         except SequencerError as error:
-            problem = next((one for kind, one in _ADMIN_PROBLEMS.items() if isinstance(error, kind)), None)
-            return AdminProbe(address=url, problem=problem or Problem.INVALID, error=str(error))
+            return _failed_admin(url, error)
         # The shortest round trip gives the best bound for the node's clock.
         with suppress(SequencerError):
             while len(found) < _CLOCK_SAMPLES and clock.monotonic() - began_s < timeout_s / 3:
@@ -179,6 +179,16 @@ def _probe_admins(
         return AdminProbe(address=url, problem=Problem.SILENT, error=f"{url}: {why}.")
 
     return _Round(environment, urls, probe, late, timeout_s)
+
+
+def _failed_admin(url: str, error: SequencerError) -> AdminProbe:
+    cause: BaseException = error
+    while cause.__cause__ is not None:
+        cause = cause.__cause__
+    if isinstance(cause, BadStatusLine) and not isinstance(cause, ConnectionError):
+        return AdminProbe(address=url, problem=Problem.INVALID, error=f"{url} does not speak HTTP.")
+    problem = next((one for kind, one in _ADMIN_PROBLEMS.items() if isinstance(error, kind)), Problem.INVALID)
+    return AdminProbe(address=url, problem=problem, error=str(error))
 
 
 def _keep_one_cluster(

@@ -50,7 +50,7 @@ def judge_versions(seen: Observations) -> Iterator[Finding]:
         )
     elif (
         len(releases) == 1
-        and all(one.id in supported for one in seen.members)
+        and all(one.id in supported and one.is_connected for one in seen.members)
         and version < (possible := min(supported.values()))
     ):
         yield Finding(
