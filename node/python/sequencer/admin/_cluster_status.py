@@ -70,13 +70,14 @@ class ClusterStatus:
             return UnavailableError(f"No node responds: {' '.join(errors)}", retry_after_s=1.0)
         if self.unreached_leader is not None and not errors:
             return FailedError(
-                f"Node {self.unreached_leader} is the leader. Add its admin endpoint with --node. The other nodes do "
-                "not name it: that needs release 0.3.0, and `admin` in their `peers` if the ports differ."
+                f"Node {self.unreached_leader} is the leader. Add its admin endpoint with --node, or to the profile. "
+                "The other nodes do not name it: that needs release 0.3.0, and `admin` in their `peers` if the ports "
+                "differ."
             )
         if self.unreached_leader is not None:
             text = (
                 f"The nodes follow node {self.unreached_leader}, which has given no status. {' '.join(errors)} Try "
-                "again, or add its admin endpoint with --node."
+                "again, or add its admin endpoint with --node, or to the profile."
             )
             return UnavailableError(text, retry_after_s=1.0)
         text = f"{len(self.statuses)} of {len(self.nodes)} nodes respond, but none is the leader. A majority must run."

@@ -53,7 +53,7 @@ class Nodes:
         if not self._connection.admin_endpoints:
             raise ConfigError(
                 "This needs the admin endpoint of a node, but only addresses of the log are known. Add one with "
-                "--node.",
+                "--node, or to the profile.",
                 path="admin_endpoints",
             )
         listed = ClusterStatus(tuple(self._ask_all(self._ask_listed, self._connection.admin_endpoints)))
