@@ -72,7 +72,7 @@ def test_one_follower_leads_to_the_leader_and_the_log():
         ({"foreign": [2]}, "n2:7401 is not a node of cluster"),
         ({"released": [2]}, "n2:7401 got no token"),
         ({"silent": [2]}, "does not respond"),
-        ({"released": [1, 2, 3]}, "Node 2 is the leader. Add its admin endpoint with --node."),
+        ({"released": [1, 2, 3]}, "Node 2 is the leader. Add its admin endpoint with --node"),
     ],
 )
 def test_an_unlisted_endpoint_gets_the_token_only_after_it_has_named_the_cluster(network, said):
