@@ -16,6 +16,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
 from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
+from support.environment import ManualClock, immediate
 from support.processes.archiver import CopyProcess, run_backup
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
@@ -78,16 +79,16 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
 
 
 def test_the_commit_position_is_that_of_the_leader_or_is_known_to_be_old(tmp_path):
-    store, now_s = ObjectStore(str(tmp_path / "store")), 0.0
+    store, clock = ObjectStore(str(tmp_path / "store")), ManualClock()
     with Cluster(tmp_path / "old") as cluster:
         addresses = list(cluster.addresses.values())
         # It reads nothing, like one that waits for its store.
         archiver = Archiver(
             _native.Client(cluster.name, addresses), addresses, LogArchive(store, cluster=cluster.name)
         )
-        watch = CommitWatch(_native.Client(cluster.name, addresses), addresses, lambda: now_s)
+        watch = CommitWatch(_native.Client(cluster.name, addresses), addresses, environment=immediate(clock))
         monitor = BackupMonitor([archiver], [store], cluster=cluster.name, watch=watch)
-        now_s = 100.0
+        clock.sleep(100)
         status = monitor.status()
         assert (status.commit_age_s, status.stores[0].waiting_s) == (None, 100.0)
         assert "no leader answers" in status.stores[0].trouble
@@ -101,5 +102,5 @@ def test_the_commit_position_is_that_of_the_leader_or_is_known_to_be_old(tmp_pat
                 status = monitor.status()
                 assert status.commit > at
                 assert (status.stores[0].waiting_s, status.stores[0].trouble) == (waiting_s, "")
-                now_s += 100.0
+                clock.sleep(100)
         assert not monitor.is_ready().is_good

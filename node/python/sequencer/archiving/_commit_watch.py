@@ -1,11 +1,10 @@
 """Asks the leader for its commit position, whatever the archivers do: they stop reading while a store is down."""
 
-import time
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from sequencer import _native
 from sequencer.client.refusals import ConnectionErrors
+from sequencer.environment import SYSTEM, Environment
 from sequencer.types import Position
 
 _WAIT_S: Final = 2.0
@@ -26,22 +25,22 @@ class CommitWatch:
     Args:
         client: Client that is used for nothing else.
         addresses: Addresses of the nodes, for error messages.
-        clock: Monotonic clock, in seconds.
 
     Attributes:
+        clock: Monotonic clock, in seconds.
         newest: None until a leader has answered.
         why_silent: Why the last request got no answer.
     """
 
     def __init__(
-        self, client: _native.Client, addresses: list[str], clock: Callable[[], float] = time.monotonic
+        self, client: _native.Client, addresses: list[str], *, environment: Environment = SYSTEM
     ) -> None:
-        self.clock = clock
+        self.clock = environment.clock.monotonic
         self._client = client
-        self._troubles = ConnectionErrors(addresses)
-        self._began_s = clock()
+        self._connection_errors = ConnectionErrors(addresses)
+        self._began_s = self.clock()
         self.newest: Commit | None = None
-        self.why_silent = self._troubles.describe()
+        self.why_silent = self._connection_errors.describe()
 
     @property
     def silent_s(self) -> float:
@@ -51,21 +50,21 @@ class CommitWatch:
 
     def ask(self, wait_s: float = _WAIT_S) -> None:
         """Ask once. A subscription from the end of the log begins with the commit position."""
-        asked_s, until_s = self.clock(), time.monotonic() + wait_s
+        asked_s = self.clock()
         self._client.subscribe(None, at="leader")
         is_answered = False
-        while not is_answered and (left_s := until_s - time.monotonic()) > 0:
+        while not is_answered and (left_s := asked_s + wait_s - self.clock()) > 0:
             for event in self._client.poll(left_s):
                 match event:
                     case ("frames", _, _, commit, _):
                         self.newest, is_answered = Commit(commit, asked_s), True
                     case ("connected", _, _, address):
-                        self._troubles.connected(address)
+                        self._connection_errors.connected(address)
                     case ("disconnected", _, address, kind, message):
-                        self._troubles.note(address, kind, message)
+                        self._connection_errors.note(address, kind, message)
                     case _:
                         pass
-        self.why_silent = self._troubles.describe()
+        self.why_silent = self._connection_errors.describe()
         # Otherwise the leader would send the whole log a second time.
         self._client.unsubscribe()
         self._client.poll(0)

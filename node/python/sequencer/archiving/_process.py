@@ -37,6 +37,62 @@ class ArchiverSettings:
     metrics: str | None = None
 
 
+class ArchiverProcess:
+    """The parts of one archiver. `run_archiver` runs them in threads; a test calls `turn` instead.
+
+    Arguments and errors are those of `run_archiver`.
+
+    Attributes:
+        archivers: Copy of the log in each store.
+        monitor: Their status.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        settings: ArchiverSettings | None = None,
+        *,
+        environment: Environment = SYSTEM,
+    ) -> None:
+        if not connection.stores:
+            raise ConfigError("No object store is given: use --store.", path="store")
+        settings, admin = settings or ArchiverSettings(), Admin(connection, environment)
+        cluster, addresses = admin.resolved().cluster, list(admin.resolved().addresses)
+        stores = [ObjectStore(url) for url in connection.stores]
+        self.archivers = [
+            Archiver(
+                admin.log_client(),
+                addresses,
+                LogArchive(store, cluster=cluster),
+                delay_s=settings.delay_s,
+                saved_state=partial(_saved_state, admin),
+                environment=environment,
+            )
+            for store in stores
+        ]
+        self.monitor = BackupMonitor(
+            self.archivers,
+            stores,
+            cluster=cluster,
+            watch=CommitWatch(admin.log_client(), addresses, environment=environment),
+            keep=settings.keep_snapshots,
+            environment=environment,
+        )
+        self._reports = ArchiveReports(admin.log_client(role="operator"), report_bytes=settings.report_bytes)
+
+    def turn(self) -> None:
+        """Run one turn of every part, in the calling thread. Each waits for at most a tenth of a second."""
+        for archiver in self.archivers:
+            archiver.turn()
+        self.report()
+
+    def report(self) -> None:
+        """Keep the status current, and tell the cluster how much of its log all stores have."""
+        self.monitor.turn()
+        position = min(archiver.position for archiver in self.archivers)
+        self._reports.turn(position, _TURN_S, replaced_by=self.monitor.replaced_by)
+
+
 def run_archiver(
     connection: Connection,
     settings: ArchiverSettings | None = None,
@@ -55,34 +111,17 @@ def run_archiver(
         ConfigError: The connection names no store.
         SequencerError: The nodes or a store refuse the access, or the log does not continue the stored one.
     """
-    if not connection.stores:
-        raise ConfigError("No object store is given: use --store.", path="store")
-    settings, admin = settings or ArchiverSettings(), Admin(connection, environment)
-    cluster, addresses = admin.resolved().cluster, list(admin.resolved().addresses)
-    stores = [ObjectStore(url) for url in connection.stores]
-    archivers = [
-        Archiver(
-            admin.log_client(),
-            addresses,
-            LogArchive(store, cluster=cluster),
-            delay_s=settings.delay_s,
-            saved_state=partial(_saved_state, admin),
-        )
-        for store in stores
-    ]
-    watch = CommitWatch(admin.log_client(), addresses)
-    monitor = BackupMonitor(archivers, stores, cluster=cluster, watch=watch, keep=settings.keep_snapshots)
-    monitor.start()
-    reports = ArchiveReports(admin.log_client(role="operator"), report_bytes=settings.report_bytes)
-    server = None if settings.metrics is None else serve_backup(monitor, settings.metrics)
+    process = ArchiverProcess(connection, settings, environment=environment)
+    archivers, server = process.archivers, None
+    if settings is not None and settings.metrics is not None:
+        server = serve_backup(process.monitor, settings.metrics, tls=connection.tls)
     has_ended = False
     # Each store has a worker of its own, so that a slow one delays no other.
     with environment.executor("archiver", len(archivers)) as workers:
         running = [workers.submit(archiver.run, lambda: has_ended) for archiver in archivers]
         try:
             while not is_stopping() and not any(one.done() for one in running):
-                position = min(archiver.position for archiver in archivers)
-                reports.turn(position, _TURN_S, replaced_by=monitor.replaced_by)
+                process.report()
         finally:
             has_ended = True
             if server is not None:

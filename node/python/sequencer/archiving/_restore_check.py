@@ -1,15 +1,15 @@
 """Checks again and again that a cluster could be restored from what an archiver has stored."""
 
 import logging
-import threading
-import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Final
 
 from sequencer import _native
 from sequencer.backup import CoreStates, LogArchive, StoredCluster
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
+from sequencer.hosting.recurring import RecurringTask
 
 _LOG = logging.getLogger(__name__)
 _UNCHECKED: Final = "The store has not been checked yet."
@@ -32,11 +32,17 @@ class RestoreCheck:
         checked_at: Time at which the last check began; None before the first one.
     """
 
-    def __init__(self, archive: LogArchive, state: Callable[[], _native.CoreState | None]) -> None:
+    def __init__(
+        self,
+        archive: LogArchive,
+        state: Callable[[], _native.CoreState | None],
+        environment: Environment = SYSTEM,
+    ) -> None:
         self._archive = archive
         self._state = state
         self._result: tuple[_native.CoreState | None, str] = (None, _UNCHECKED)
-        self._wake = threading.Event()
+        self._clock = environment.clock
+        self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
         self.checked_at: datetime | None = None
 
     @property
@@ -52,28 +58,29 @@ class RestoreCheck:
 
     def wake(self) -> None:
         """End the pause."""
-        self._wake.set()
+        self._checks.wake()
 
-    def run(self, is_stopping: Callable[[], bool]) -> None:
-        """Check until asked to stop."""
-        while not is_stopping():
-            self._wake.clear()
-            began_s = time.monotonic()
-            self.check()
-            is_good = not self.obstacle
-            self._wake.wait(max(_PAUSE_S[is_good], _PAUSE_FACTOR[is_good] * (time.monotonic() - began_s)))
+    def turn(self) -> None:
+        """Start a check on the executor if one is due."""
+        self._checks.turn()
+
+    def _check_and_choose_pause(self) -> float:
+        began_s = self._clock.monotonic()
+        self.check()
+        is_good = not self.obstacle
+        return max(_PAUSE_S[is_good], _PAUSE_FACTOR[is_good] * (self._clock.monotonic() - began_s))
 
     def check(self) -> None:
         """Check once. A check that cannot run has failed."""
         if (state := self._state()) is None:
             return
-        began_at = datetime.now(UTC)
+        began_at = datetime.fromtimestamp(self._clock.time(), UTC)
         try:
             # The archiver goes on changing its state.
             obstacle = self._judge(_native.CoreState(state.encode()))
         except SequencerError as error:
             obstacle = str(error)
-        except Exception as error:  # noqa: BLE001  # the last result must not outlive this thread
+        except Exception as error:  # noqa: BLE001  # the last result must not outlive this check
             _LOG.exception("the check of a store failed")
             obstacle = f"The check of the store failed: {error!r}."
         before, self._result, self.checked_at = self._result[1], (state, obstacle), began_at

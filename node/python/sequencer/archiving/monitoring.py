@@ -9,8 +9,6 @@
 """
 
 import logging
-import threading
-import time
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from functools import partial
@@ -26,7 +24,9 @@ from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import SILENT_S, Commit, CommitWatch
 from sequencer.backup import StoredSnapshot, replacement_of, snapshot_stores
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
+from sequencer.hosting.recurring import RecurringTask
 from sequencer.object_store import ObjectStore
 
 _LOG = logging.getLogger(__name__)
@@ -80,7 +80,7 @@ class BackupMonitor(Collector):
 
     Args:
         cluster: UUID of the cluster.
-        stores: Stores whose snapshots are listed regularly, in a separate thread.
+        stores: Stores whose snapshots are listed regularly, on the executor.
         watch: Source of the commit position.
         keep: Number of snapshots to keep of each version of a service; 0 keeps all.
     """
@@ -93,6 +93,7 @@ class BackupMonitor(Collector):
         cluster: str,
         watch: CommitWatch,
         keep: int = 0,
+        environment: Environment = SYSTEM,
     ) -> None:
         self._archivers = archivers
         self._keep = keep
@@ -103,6 +104,14 @@ class BackupMonitor(Collector):
         self._awaited: dict[Archiver, Commit] = {}
         """For each archiver, the commit position that it has to reach next."""
         self._replacements: dict[ObjectStore, str | None] = dict.fromkeys(stores)
+        self._requests = [
+            _recurring("commit", self.ask_leader, _ASK_EVERY_S, environment),
+            _recurring("snapshots", self.list_snapshots, _LIST_EVERY_S, environment),
+            *(
+                _recurring("replacement", partial(self.look_for_replacement, one), _LOOK_EVERY_S, environment)
+                for one in stores
+            ),
+        ]
 
     @property
     def replaced_by(self) -> str | None:
@@ -180,17 +189,10 @@ class BackupMonitor(Collector):
             if all(name in one for one in found)
         }
 
-    def start(self) -> None:
-        """Ask the leader and the stores regularly, until the process ends. A store that is down delays no other."""
-        for name, work, every_s in (
-            ("commit", self.ask_leader, _ASK_EVERY_S),
-            ("snapshots", self.list_snapshots, _LIST_EVERY_S),
-            *(
-                ("replacement", partial(self.look_for_replacement, one), _LOOK_EVERY_S)
-                for one in self._stores
-            ),
-        ):
-            threading.Thread(target=_repeat, args=(work, every_s), name=name, daemon=True).start()
+    def turn(self) -> None:
+        """Start the requests to the leader and the stores that are due. A store that is down delays no other."""
+        for request in self._requests:
+            request.turn()
 
     def look_for_replacement(self, store: ObjectStore) -> None:
         """Read whether one store names a replacement."""
@@ -239,23 +241,35 @@ class BackupMonitor(Collector):
         yield from (position, age)
 
 
-def _repeat(work: Callable[[], None], every_s: float) -> None:
-    """Repeat a request to the stores for ever; an outage is logged once."""
+def _recurring(
+    name: str, work: Callable[[], None], every_s: float, environment: Environment
+) -> RecurringTask[[]]:
+    """Return a task that repeats a request for ever; an outage is logged once."""
     is_failing = False
-    while True:
+
+    def attempt() -> float:
+        nonlocal is_failing
         try:
             work()
             is_failing = False
-        except SequencerError as error:
+        except Exception as error:  # noqa: BLE001  # the log must be copied, whatever happens to its status
             if not is_failing:
                 facts = {"why": str(error)}
-                _LOG.warning("a store cannot be read; trying again", extra={"facts": facts})
+                unexpected = None if isinstance(error, SequencerError) else error
+                _LOG.warning(
+                    "a store cannot be read; trying again", extra={"facts": facts}, exc_info=unexpected
+                )
             is_failing = True
-        time.sleep(every_s)
+        return every_s
+
+    return RecurringTask(name, attempt, environment)
 
 
-def serve_backup(monitor: BackupMonitor, address: str) -> WSGIServer:
+def serve_backup(monitor: BackupMonitor, address: str, *, tls: str | None = None) -> WSGIServer:
     """Serve status, probes and metrics at host:port, in separate threads, until the process ends.
+
+    Args:
+        tls: Directory with the certificates; empty for no TLS. None takes it from SEQUENCER_TLS_DIR.
 
     Raises:
         StartError: The port is in use, or the address is invalid.
@@ -268,5 +282,5 @@ def serve_backup(monitor: BackupMonitor, address: str) -> WSGIServer:
         "/readyz": monitor.is_ready,
     }
     return serve_probes(
-        registry, probes, address, {"/v1/backup": lambda _: msgspec.json.encode(monitor.status())}
+        registry, probes, address, {"/v1/backup": lambda _: msgspec.json.encode(monitor.status())}, tls=tls
     )

@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
 from sequencer.errors import ConfigError
-from sequencer.hosting.loading import load_module as load_module
 from sequencer.hosting.loading import load_object
 from sequencer.service._native_kernel import NativeMachine, is_native
 from sequencer.state_machine import StateMachine, schema_of
