@@ -691,8 +691,11 @@ class Client:
     def report_halt(self, position: int, reason: str) -> None:
         """Report to every leader that the replica of `open_queries` has halted at an input; 0 if it runs again."""
 
-    def open_queries(self, version: int) -> None:
+    def open_queries(self, version: int, *, metrics_port: int = 0) -> None:
         """Register the replica of `open_outputs` with every leader, to answer queries. Events `query_wanted` follow.
+
+        Args:
+            metrics_port: Port of the replica's metrics and reports, which the leader's status shows; 0 for none.
 
         Raises:
             RejectedError: `open_outputs` was not called.

@@ -62,7 +62,7 @@ class FakeLeader:
         """Record where the replica has halted."""
         self.halt = (position, reason)
 
-    def open_queries(self, version: int) -> None:
+    def open_queries(self, version: int, *, metrics_port: int = 0) -> None:
         """Accept answers to queries from now on."""
         self.offered = version
 

@@ -153,12 +153,12 @@ impl<S: System> Client<S> {
     }
 
     /// Offers to answer queries, for the replica whose outputs are open and that runs this version. Each new leader receives the offer;
-    /// [`Event::QueryWanted`] follows for each query.
+    /// [`Event::QueryWanted`] follows for each query. The leader's status shows `metrics_port`, which is 0 for none.
     ///
     /// # Errors
     /// [`ClientError::NoOutputs`].
-    pub fn open_queries(&mut self, version: u64) -> Result<(), ClientError> {
-        self.engine.open_queries(version)
+    pub fn open_queries(&mut self, version: u64, metrics_port: u16) -> Result<(), ClientError> {
+        self.engine.open_queries(version, metrics_port)
     }
 
     /// Reports to each leader that the replica of [`Client::open_queries`] has halted at an input; position 0 if it runs again.

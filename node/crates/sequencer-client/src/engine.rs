@@ -147,10 +147,10 @@ impl Engine {
         self.queries.push(query, timeout, now_ns, &mut self.tags)
     }
 
-    pub(crate) fn open_queries(&mut self, version: u64) -> Result<(), ClientError> {
+    pub(crate) fn open_queries(&mut self, version: u64, metrics_port: u16) -> Result<(), ClientError> {
         let Some(outputs) = &self.outputs else { return Err(ClientError::NoOutputs) };
         let (service, replica) = (outputs.settings.service, self.offering_replica);
-        self.serving = Some(Serving::new(Serve { service, replica, version, is_open: true }));
+        self.serving = Some(Serving::new(Serve { service, replica, version, is_open: true, metrics_port }));
         Ok(())
     }
 

@@ -61,6 +61,8 @@ pub struct Serve {
     pub version: u64,
     /// Whether the replica answers queries.
     pub is_open: bool,
+    /// Port of the replica's metrics and reports; 0 for none. Earlier releases send 0, and ignore it.
+    pub metrics_port: u16,
 }
 
 /// Result of a query at a replica; the numbers are those on the wire.
@@ -205,6 +207,7 @@ impl Serve {
         put(into, at + 4, self.replica.to_le_bytes());
         put(into, at + 8, self.version.to_le_bytes());
         into[at + 16] = u8::from(self.is_open);
+        put(into, at + 18, self.metrics_port.to_le_bytes());
     }
 
     pub(crate) fn decode(body: &Reader<'_>) -> Result<Self, LinkError> {
@@ -215,6 +218,7 @@ impl Serve {
             replica: u32_at(bytes, 4),
             version: u64_at(bytes, 8),
             is_open: flag(body, 16, "the flag for an open service")?,
+            metrics_port: u16_at(bytes, 18),
         })
     }
 }

@@ -74,6 +74,7 @@ impl OwnedAsk {
                 replica: *replica,
                 version: *version,
                 is_open: *is_open,
+                metrics_port: !*replica as u16,
             }),
             Self::QueryAnswer([id, position, applied], outcome, schema, text) => {
                 Ask::QueryAnswer(QueryAnswer {

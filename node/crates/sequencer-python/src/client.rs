@@ -204,8 +204,9 @@ impl Client {
         Ok(())
     }
 
-    fn open_queries(&self, version: u64) -> Result<(), Error> {
-        Ok(self.state()?.client.open_queries(version)?)
+    #[pyo3(signature = (version, *, metrics_port = 0))]
+    fn open_queries(&self, version: u64, metrics_port: u16) -> Result<(), Error> {
+        Ok(self.state()?.client.open_queries(version, metrics_port)?)
     }
 
     #[pyo3(signature = (query_id, position, payload, *, applied, schema_id = 0, schema_version = 0))]

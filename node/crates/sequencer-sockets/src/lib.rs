@@ -13,7 +13,7 @@ mod tls;
 mod validity;
 
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub use crate::certificates::{CertificateError, Certificates, MEMBERS};
@@ -52,6 +52,11 @@ pub trait Stream: Read + Write {
     /// # Errors
     /// The attempt has failed.
     fn is_connected(&self) -> io::Result<bool>;
+
+    /// Returns the address of the other side; `None` for a Unix socket, whose other side is on this host.
+    fn peer_host(&self) -> Option<IpAddr> {
+        None
+    }
 
     /// Returns the protection of the connection.
     fn transport(&self) -> Transport {

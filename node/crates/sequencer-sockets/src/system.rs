@@ -82,6 +82,11 @@ impl Write for Socket {
 }
 
 impl Stream for Socket {
+    fn peer_host(&self) -> Option<std::net::IpAddr> {
+        let Self::Tcp(stream) = self else { return None };
+        stream.peer_addr().ok().map(|address| address.ip().to_canonical())
+    }
+
     fn take_error(&self) -> io::Result<Option<io::Error>> {
         either!(self, stream => stream.take_error())
     }

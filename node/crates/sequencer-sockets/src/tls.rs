@@ -168,6 +168,10 @@ impl Write for Connection {
 }
 
 impl Stream for Connection {
+    fn peer_host(&self) -> Option<std::net::IpAddr> {
+        self.socket.peer_host()
+    }
+
     fn take_error(&self) -> io::Result<Option<io::Error>> {
         self.socket.take_error()
     }

@@ -96,9 +96,9 @@ fn a_leader_that_has_died_is_noticed_by_who_waits_for_an_answer() {
 #[test]
 fn each_leader_is_made_the_offer_and_answered_for_itself() {
     let mut bench = Bench::new();
-    assert!(matches!(bench.engine.open_queries(3), Err(ClientError::NoOutputs)));
+    assert!(matches!(bench.engine.open_queries(3, 0), Err(ClientError::NoOutputs)));
     bench.engine.open_outputs(OutputSettings::new(9, 2)).expect("good settings");
-    bench.engine.open_queries(3).expect("outputs are open");
+    bench.engine.open_queries(3, 0).expect("outputs are open");
     bench.connect(Purpose::Leader);
     wanted(&mut bench, 1);
     bench.leader(1, 1, "", true);

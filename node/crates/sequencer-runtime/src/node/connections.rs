@@ -5,7 +5,7 @@
 //! Invariant: the messages of one connection leave in the order in which they were sent.
 
 use std::io::{ErrorKind, IoSlice, Read};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use sequencer_protocol::{Acceptor, Initiator, InputBuffer, OutputBuffer, Role};
@@ -327,6 +327,10 @@ impl<N: Listener> Links<N> {
 }
 
 impl<T: Stream> Link<T> {
+    pub(crate) fn peer_host(&self) -> Option<IpAddr> {
+        self.stream.peer_host()
+    }
+
     pub(crate) fn on_ready(&mut self, ready: &Ready) {
         // The other side has accepted part of the blocked output.
         self.traffic.is_heard |= ready.is_writable && !self.is_writable;

@@ -122,7 +122,9 @@ pub(crate) fn take_in<D: Disk>(
                 }
             }
             Ask::Halted { at, reason } => desk.queries.note_halt(Place { index, generation }, at, reason),
-            Ask::Serve(serve) if permitted.is_ok() => desk.queries.serve(Place { index, generation }, serve),
+            Ask::Serve(serve) if permitted.is_ok() => {
+                desk.queries.serve(Place { index, generation }, serve, link.peer_host());
+            }
             Ask::QueryAnswer(answer) => {
                 if let Err(error) = desk.queries.answer(Place { index, generation }, &answer) {
                     outcome = Err(error);

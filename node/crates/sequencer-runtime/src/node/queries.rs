@@ -81,6 +81,8 @@ pub(crate) struct QueryCounts {
 struct Offer {
     place: Place,
     serve: Serve,
+    /// Address from which the replica has connected; `None` for a Unix socket.
+    host: Option<std::net::IpAddr>,
     /// Number of unanswered queries at the replica.
     asked: usize,
     halt: Option<(Position, Box<str>)>,
@@ -225,10 +227,10 @@ impl Queries {
     }
 
     /// Handles the offer of a replica, or its withdrawal.
-    pub(crate) fn serve(&mut self, place: Place, serve: Serve) {
+    pub(crate) fn serve(&mut self, place: Place, serve: Serve, host: Option<std::net::IpAddr>) {
         self.withdraw(place);
         if serve.is_open {
-            self.offers.push(Offer { place, serve, asked: 0, halt: None });
+            self.offers.push(Offer { place, serve, host, asked: 0, halt: None });
         }
     }
 

@@ -33,10 +33,13 @@ impl Queries {
 
     /// Adds the fields that only a leader knows to the status of a service.
     pub(crate) fn add_health(&self, status: &mut Value, id: u32, service: &ServiceState, now: Now) {
-        let describe = |Offer { serve, halt, .. }: &Offer| {
+        let describe = |Offer { serve, host, halt, .. }: &Offer| {
             json!({
                 "replica": serve.replica,
                 "is_active": serve.version == service.current.version,
+                "version": serve.version,
+                "host": host.map(|host| host.to_string()),
+                "metrics_port": serve.metrics_port,
                 "halted_at": halt.as_ref().map(|(at, _)| at),
                 "reason": halt.as_ref().map_or("", |(_, reason)| reason),
             })

@@ -120,7 +120,11 @@ impl LeaderRequests {
 
     fn offer(&mut self, index: usize, version: u64) -> Place {
         let at = self.client(index);
-        self.queries.serve(at, Serve { service: SERVICE, replica: index as u32, version, is_open: true });
+        self.queries.serve(
+            at,
+            Serve { service: SERVICE, replica: index as u32, version, is_open: true, metrics_port: 0 },
+            None,
+        );
         at
     }
 
@@ -351,7 +355,11 @@ fn a_replica_that_goes_away_is_made_up_for_by_another() {
     desk.pass(MS);
     assert_eq!(desk.wanted(second).len(), 1);
     // The replica withdraws its offer, and no other one is left.
-    desk.queries.serve(second, Serve { service: SERVICE, replica: 3, version: 1, is_open: false });
+    desk.queries.serve(
+        second,
+        Serve { service: SERVICE, replica: 3, version: 1, is_open: false, metrics_port: 0 },
+        None,
+    );
     desk.turn();
     assert_eq!(desk.told(client), [refused(1, "no_replica")]);
     // The queries of a disconnected client are dropped.
