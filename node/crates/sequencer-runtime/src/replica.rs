@@ -266,6 +266,11 @@ impl<D: Disk> Replica<D> {
         Ok(())
     }
 
+    /// Durations of the recent syncs of the log.
+    pub fn sync_times(&self) -> sequencer_storage::SyncTimes {
+        self.log.sync_times()
+    }
+
     /// The consensus state.
     pub fn core(&self) -> &Core {
         &self.core

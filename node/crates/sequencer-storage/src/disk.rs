@@ -237,4 +237,9 @@ pub trait Disk {
 
     /// Blocks until the running sync has finished, and reports it; `None` when no sync is running.
     fn wait_sync(&mut self) -> Result<Option<SyncId>, DiskError>;
+
+    /// Returns how long the recent syncs of `start_sync` took. A simulated disk measures nothing.
+    fn sync_times(&self) -> crate::SyncTimes {
+        crate::SyncTimes::default()
+    }
 }

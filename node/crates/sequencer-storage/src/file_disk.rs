@@ -455,6 +455,10 @@ impl Disk for FileDisk {
         self.final_error(outcome)
     }
 
+    fn sync_times(&self) -> crate::SyncTimes {
+        self.syncs.times()
+    }
+
     fn wait_sync(&mut self) -> Result<Option<SyncId>, DiskError> {
         self.check_failed()?;
         let outcome = self.syncs.wait();

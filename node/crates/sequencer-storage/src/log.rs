@@ -119,6 +119,11 @@ pub(crate) struct RunningSync {
 }
 
 impl<D: Disk> Log<D> {
+    /// Durations of the recent syncs.
+    pub fn sync_times(&self) -> crate::SyncTimes {
+        self.disk.sync_times()
+    }
+
     /// End of the log, where the next frame is appended.
     pub fn end(&self) -> Position {
         self.end

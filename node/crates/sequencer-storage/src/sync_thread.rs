@@ -5,9 +5,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use crate::disk::{DiskError, Operation, SyncId};
 use crate::file_disk::FileHandle;
+use crate::sync_times::{SyncTimer, SyncTimes};
 
 /// One sync, and later its result. The job returns to the owner together with its list of files, so a sync does not allocate.
 struct Job {
@@ -15,6 +17,7 @@ struct Job {
     directory: Option<Arc<File>>,
     files: Vec<FileHandle>,
     outcome: Result<(), DiskError>,
+    ended: Instant,
 }
 
 /// At most one job is in progress, so each channel needs room for only one.
@@ -25,6 +28,9 @@ pub(crate) struct SyncThread {
     running: Option<SyncId>,
     files: Vec<FileHandle>,
     next: u64,
+    /// Start of the newest sync.
+    began: Instant,
+    timer: SyncTimer,
 }
 
 impl SyncThread {
@@ -35,6 +41,7 @@ impl SyncThread {
         let run = move || {
             while let Ok(mut job) = taken.recv() {
                 job.outcome = job.run();
+                job.ended = Instant::now();
                 if give.send(job).is_err() {
                     return;
                 }
@@ -42,7 +49,21 @@ impl SyncThread {
             }
         };
         let thread = std::thread::Builder::new().name("log-sync".to_owned()).spawn(run)?;
-        Ok(Self { jobs: Some(jobs), done, thread: Some(thread), running: None, files: Vec::new(), next: 1 })
+        let now = Instant::now();
+        Ok(Self {
+            jobs: Some(jobs),
+            done,
+            thread: Some(thread),
+            running: None,
+            files: Vec::new(),
+            next: 1,
+            began: now,
+            timer: SyncTimer::new(now),
+        })
+    }
+
+    pub(crate) fn times(&self) -> SyncTimes {
+        self.timer.recent(Instant::now(), self.running.map(|_| self.began))
     }
 
     pub(crate) fn submit(
@@ -54,7 +75,8 @@ impl SyncThread {
         let id = SyncId(self.next);
         let mut list = std::mem::take(&mut self.files);
         list.extend_from_slice(files);
-        let job = Job { id, directory, files: list, outcome: Ok(()) };
+        self.began = Instant::now();
+        let job = Job { id, directory, files: list, outcome: Ok(()), ended: self.began };
         let sent = self.jobs.as_ref().is_some_and(|jobs| jobs.send(job).is_ok());
         if !sent {
             return Err(thread_died());
@@ -89,6 +111,7 @@ impl SyncThread {
 
     fn take(&mut self, job: Job) -> Result<Option<SyncId>, DiskError> {
         self.running = None;
+        self.timer.record(self.began, job.ended);
         self.files = job.files;
         self.files.clear();
         job.outcome.map(|()| Some(job.id))

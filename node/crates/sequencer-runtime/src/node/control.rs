@@ -260,6 +260,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
     };
     let services: Vec<Value> = core.ledger().services().map(service).collect();
     let unattributed = shares.others();
+    let syncs = replica.sync_times();
     let is_client =
         |link: &&crate::node::connections::Link<N::Stream>| matches!(link.stage, Stage::Client(_));
     let subscribers = links
@@ -312,6 +313,11 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
             "free_bytes": disk.0,
             "is_low": disk.1,
             "is_full": replica.is_full(),
+            "syncs": {
+                "count": syncs.count,
+                "total_s": syncs.total.as_secs_f64(),
+                "longest_s": syncs.longest.as_secs_f64(),
+            },
             "is_filling": retention::is_disk_filling(&config.limits, core, disk.0),
         },
         "retention": retention::status(core),
