@@ -873,7 +873,13 @@ class LogWriter:
 # load.rs
 
 def run_load(
-    cluster: str, addresses: list[str], load: bytes, *, identity: str = "", secret: bytes | None = None
+    cluster: str,
+    addresses: list[str],
+    load: bytes,
+    *,
+    identity: str = "",
+    secret: bytes | None = None,
+    tls: str | None = None,
 ) -> bytes:
     """Put a cluster under load and measure the latency and throughput. Blocks until the end, without the GIL.
 
@@ -885,6 +891,7 @@ def run_load(
             message.
         identity: Name of the credentials.
         secret: Secret of the credentials; None if the nodes require none.
+        tls: Directory with certificates; empty for none. Default: the variable SEQUENCER_TLS_DIR.
 
     Returns:
         JSON: `due`, `sent`, `received`, `damaged`, `throughput_per_s`, `rtt_us`, `longest_gap_ms`, `interruptions`.
