@@ -439,6 +439,76 @@ class Node:
     def stop(self, hand_over: bool) -> None:
         """Request the node to stop, see `wait`. With `hand_over`, a leader first transfers its leadership."""
 
+# stepped.rs
+
+@final
+class SteppedNode:
+    """For tests: the only voter of a cluster, with its disk, network and clock in memory.
+
+    It works only within its methods, and starts no thread. The same seed and the same calls give the same log. The
+    constructor takes the JSON of a `sequencer.node.NodeConfig` and formats the disk; `start` opens the log.
+
+    Raises:
+        ConfigError: A setting is invalid.
+    """
+
+    ADDRESS: Final[str]
+    """The only address that its clients can reach."""
+
+    def __new__(cls, config: bytes, seed: int) -> SteppedNode: ...
+    def start(self) -> None:
+        """Start the node, after killing a running one."""
+
+    def kill(self) -> None:
+        """End the node as `kill -9` does."""
+
+    def cut_connections(self) -> None:
+        """Cut all connections. Bytes that were not read yet are lost."""
+
+    def set_free_bytes(self, free_bytes: int | None) -> None:
+        """Limit the free space of the disk; None removes the limit."""
+
+    def connect(
+        self,
+        cluster: str,
+        addresses: Sequence[str],
+        *,
+        identity: str = "",
+        secret: bytes | None = None,
+        role: str = "client",
+    ) -> Client:
+        """Return a client on the network and clock of this node. It has no `fileno`, and its `poll` never waits."""
+
+    @property
+    def monotonic_ns(self) -> int:
+        """Reading of the monotonic clock."""
+    @property
+    def wall_ns(self) -> int:
+        """Nanoseconds since 1970, by the wall clock."""
+    @property
+    def traffic(self) -> int:
+        """A number that grows whenever a connection begins or ends, and whenever bytes are written or read."""
+    def jump(self, span_ns: int) -> None:
+        """Advance the clocks without running the node."""
+
+    def run(self, span_ns: int) -> None:
+        """Run the node for this long, but only until it has used the network. With 0, it does the work that is due."""
+
+    def status(self) -> bytes:
+        """Return the status, as `Node.status` does."""
+
+    def command(self, command: bytes, timeout_s: float) -> bytes:
+        """Execute a command, as `Node.command` does. No time passes: one voter commits at once, or not at all."""
+
+    def committed(self, start: int) -> bytes:
+        """Return the committed frames from a position on, including those that the node has trimmed."""
+
+    def file_names(self) -> list[str]:
+        """Return the names of the files of the log."""
+
+    def file(self, name: str) -> bytes | None:
+        """Return the content of a file of the log; None if it does not exist."""
+
 # client.rs
 
 _Payload: TypeAlias = bytes | bytearray | memoryview

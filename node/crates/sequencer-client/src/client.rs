@@ -67,12 +67,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::Setting`], [`ClientError::System`].
     pub fn new(settings: Settings) -> Result<Self, ClientError> {
-        settings.validate()?;
-        let os = Os::new(settings.tcp_only)
-            .map_err(|source| ClientError::System { what: "cannot create epoll", source })?;
-        let wake = Arc::clone(&os.waker);
-        // Waking fails only when the poll is gone, and then no thread waits for it.
-        let names = Names::new(move || drop(wake.wake()));
+        let (os, names) = Os::new(&settings)?;
         Self::with_system(settings, os, names)
     }
 
@@ -107,6 +102,11 @@ impl<S: System> Client<S> {
             system,
             settings,
         })
+    }
+
+    /// The system on which the client runs.
+    pub fn system(&self) -> &S {
+        &self.system
     }
 
     /// Starts to open a session; [`Event::Opened`] follows. A client has one session at a time.
@@ -482,7 +482,7 @@ impl AsFd for Client {
 
 impl AsRawFd for Client {
     fn as_raw_fd(&self) -> RawFd {
-        self.system.poll.as_raw_fd()
+        self.system.as_raw_fd()
     }
 }
 

@@ -1,13 +1,17 @@
 //! Environment of a client: connections, a poll, a clock and randomness. The simulator provides its own.
 
 use std::io::{self, ErrorKind};
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token, Waker};
+use sequencer_names::Names;
 use sequencer_sockets::{Network, Ready, Sockets, is_local_enabled};
 
+use crate::error::ClientError;
 use crate::local_log::LocalLog;
+use crate::settings::Settings;
 
 const WAKER: Token = Token(0);
 
@@ -51,7 +55,19 @@ pub struct Os {
 }
 
 impl Os {
-    pub(crate) fn new(tcp_only: bool) -> io::Result<Self> {
+    /// Creates the poll of a client, and a resolver that wakes it.
+    ///
+    /// # Errors
+    /// [`ClientError::System`].
+    pub fn new(settings: &Settings) -> Result<(Self, Names), ClientError> {
+        let os = Self::open(settings.tcp_only)
+            .map_err(|source| ClientError::System { what: "cannot create epoll", source })?;
+        let wake = Arc::clone(&os.waker);
+        // Waking fails only when the poll is gone, and then no thread waits for it.
+        Ok((os, Names::new(move || drop(wake.wake()))))
+    }
+
+    fn open(tcp_only: bool) -> io::Result<Self> {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
         let registry = poll.registry().try_clone()?;
@@ -59,6 +75,12 @@ impl Os {
             if tcp_only || !is_local_enabled() { None } else { Some(LocalLog::new(registry.try_clone()?)) };
         let sockets = if tcp_only { Sockets::tcp(registry) } else { Sockets::nearest(registry) };
         Ok(Self { sockets, local_log, poll, waker, events: Events::with_capacity(16), start: Instant::now() })
+    }
+}
+
+impl AsRawFd for Os {
+    fn as_raw_fd(&self) -> RawFd {
+        self.poll.as_raw_fd()
     }
 }
 

@@ -9,7 +9,7 @@ use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PySequence, PyString, PyTuple};
 use sequencer_client::{
-    ClientError, Command, Content, OutputSettings, Query, QueryAnswer, QueryOutcome, Record, Role,
+    ClientError, Command, Content, Os, OutputSettings, Query, QueryAnswer, QueryOutcome, Record, Role,
     SessionSettings, Settings, SubscribeAt, split_record,
 };
 use sequencer_wire::{ClusterId, Position};
@@ -17,13 +17,16 @@ use sequencer_wire::{ClusterId, Position};
 use crate::client_event::Heard;
 use crate::error::Error;
 use crate::node::seconds;
+use crate::system::{AnySystem, Either};
 
 /// Client with one session, one subscription, and the outputs of one replica. It works only inside its methods, and starts no threads.
 #[pyclass(frozen, module = "sequencer._native")]
 pub(crate) struct Client(Mutex<State>);
 
+type AnyClient = sequencer_client::Client<AnySystem>;
+
 struct State {
-    client: sequencer_client::Client,
+    client: AnyClient,
     heard: Heard,
 }
 
@@ -39,19 +42,10 @@ impl Client {
         role: &str,
         tls: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        let mut settings = Settings {
-            identity: identity.to_owned(),
-            secret,
-            role: match role {
-                "client" => Role::Client,
-                "operator" => Role::Operator,
-                _ => return Err(Error::Choice { field: "role", expected: "client or operator" }),
-            },
-            ..Settings::new(cluster_id(cluster)?, addresses)
-        };
+        let mut settings = settings(cluster, addresses, identity, secret, role)?;
         settings.tls = tls.or(settings.tls).filter(|path| !path.as_os_str().is_empty());
-        let client = sequencer_client::Client::new(settings)?;
-        Ok(Self(Mutex::new(State { client, heard: Heard::default() })))
+        let (os, names) = Os::new(&settings)?;
+        Ok(AnyClient::with_system(settings, Either::Os(os), names)?.into())
     }
 
     #[pyo3(signature = (name, *, timeout_s, window_messages, window_bytes, group = 0, resume = 0))]
@@ -297,7 +291,10 @@ impl Client {
     }
 
     fn fileno(&self) -> Result<i32, Error> {
-        Ok(self.state()?.client.as_raw_fd())
+        match self.state()?.client.system() {
+            Either::Os(os) => Ok(os.as_raw_fd()),
+            Either::Memory(_) => Err(Error::NoDescriptor),
+        }
     }
 
     fn due_s(&self) -> Result<Option<f64>, Error> {
@@ -326,6 +323,33 @@ impl Client {
     }
 }
 
+impl From<AnyClient> for Client {
+    fn from(client: AnyClient) -> Self {
+        Self(Mutex::new(State { client, heard: Heard::default() }))
+    }
+}
+
+/// Converts the arguments with which a client is created.
+pub(crate) fn settings(
+    cluster: &str,
+    addresses: Vec<String>,
+    identity: &str,
+    secret: Option<Vec<u8>>,
+    role: &str,
+) -> Result<Settings, Error> {
+    let role = match role {
+        "client" => Role::Client,
+        "operator" => Role::Operator,
+        _ => return Err(Error::Choice { field: "role", expected: "client or operator" }),
+    };
+    Ok(Settings {
+        identity: identity.to_owned(),
+        secret,
+        role,
+        ..Settings::new(cluster_id(cluster)?, addresses)
+    })
+}
+
 /// Check a directory of certificates, and return identity and domain.
 #[pyfunction]
 #[pyo3(signature = (directory, *, is_renewal = false))]
@@ -338,7 +362,7 @@ pub(crate) fn certified_name(directory: PathBuf, is_renewal: bool) -> Result<(St
 
 /// Polls repeatedly until there is an event or the timeout has passed.
 fn look_again(
-    client: &mut sequencer_client::Client,
+    client: &mut AnyClient,
     heard: &mut Heard,
     timeout: Option<Duration>,
     rest: fn(),
@@ -355,7 +379,7 @@ fn look_again(
 
 /// Sends outputs that a native kernel has encoded. Returns the number of accepted outputs, and whether all were accepted.
 fn send_records(
-    client: &mut sequencer_client::Client,
+    client: &mut AnyClient,
     epoch: u32,
     first_k: u64,
     records: &[u8],
@@ -374,7 +398,7 @@ fn send_records(
 
 /// Sends outputs from Python records; see `send_records`.
 fn send_tuples(
-    client: &mut sequencer_client::Client,
+    client: &mut AnyClient,
     epoch: u32,
     first_k: u64,
     records: &Bound<'_, PyList>,
@@ -388,12 +412,7 @@ fn send_tuples(
 }
 
 /// Sends one output: schema id, schema version, cause, payload.
-fn send_output(
-    client: &mut sequencer_client::Client,
-    epoch: u32,
-    k: u64,
-    record: &Bound<'_, PyTuple>,
-) -> PyResult<bool> {
+fn send_output(client: &mut AnyClient, epoch: u32, k: u64, record: &Bound<'_, PyTuple>) -> PyResult<bool> {
     let payload = record.get_item(3)?;
     let record = Record {
         schema_id: record.get_item(0)?.extract()?,

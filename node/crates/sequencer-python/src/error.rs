@@ -42,6 +42,9 @@ pub(crate) enum Error {
     /// The client failed earlier, in the middle of an operation.
     #[error("The client has failed in an earlier call, which reported the reason. Create a new client.")]
     Broken,
+    /// An event loop asks for the descriptor of a client in memory.
+    #[error("A client of a stepped node has no file descriptor. Call its method `poll` instead.")]
+    NoDescriptor,
     /// An argument has none of the allowed values.
     #[error("{field} must be {expected}.")]
     Choice {
@@ -98,6 +101,7 @@ fn exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         | Error::Seconds { .. }
         | Error::Load { .. }
         | Error::InUse
+        | Error::NoDescriptor
         | Error::Node(NodeError::Command(_)) => "RejectedError",
         Error::Choice { field, .. } => {
             facts.set_item("path", field)?;

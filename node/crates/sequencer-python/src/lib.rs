@@ -16,6 +16,8 @@ mod load;
 mod log;
 mod node;
 mod sealing;
+mod stepped;
+mod system;
 
 /// Functions and classes of the Rust crates, exported by `sequencer-python`.
 #[pyo3::pymodule]
@@ -37,6 +39,9 @@ mod _native {
 
     #[pymodule_export]
     use super::node::Node;
+
+    #[pymodule_export]
+    use super::stepped::SteppedNode;
 
     #[pymodule_export]
     use super::sealing::{seal, unseal};

@@ -47,8 +47,9 @@ use crate::node::timing::Timing;
 use crate::node::waits::{self, Timed, Waits};
 use crate::replica::Replica;
 
-/// Tokens of the node itself: a connection waits to be accepted; another thread has something for the loop.
-pub(crate) const LISTENER: usize = 0;
+/// Token which reports that a connection waits to be accepted.
+pub const LISTENER: usize = 0;
+/// Token which reports that another thread has something for the loop.
 pub(crate) const WAKER: usize = 1;
 /// Interval of the work that is not needed in each turn.
 const HOUSEKEEPING_NS: u64 = 20_000_000;

@@ -1,7 +1,7 @@
 //! A node without threads, poll and clocks. The caller passes in the time and the readiness of the connections, and runs each turn. In this way the simulator
-//! runs the real connection handling of a node.
+//! and the Python tests run the real connection handling of a node.
 
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
 
 use sequencer_core::Now;
 use sequencer_names::Names;
@@ -11,10 +11,10 @@ use sequencer_storage::{Disk, Log, StorageError};
 use crate::error::ReplicaError;
 use crate::node::catch_up::{CatchUp, ReadLog};
 use crate::node::config::NodeConfig;
-use crate::node::control::Control;
+use crate::node::control::{self, Command, Control};
 use crate::node::egress::Egress;
 use crate::node::error::NodeError;
-use crate::node::hot_loop::{Hot, Parts, Turn};
+use crate::node::hot_loop::{Hot, Parts, Turn, WAKER};
 use crate::replica::Replica;
 
 /// Environment of a stepped node.
@@ -35,7 +35,7 @@ pub struct Surroundings<N, D> {
 pub struct SteppedNode<N: Listener, D: Disk> {
     hot: Hot<N, D>,
     /// The node stops when the sender is dropped.
-    _controls: Sender<Control>,
+    controls: Sender<Control>,
 }
 
 impl<N: Listener, D: Disk> SteppedNode<N, D> {
@@ -51,7 +51,7 @@ impl<N: Listener, D: Disk> SteppedNode<N, D> {
         formatted.map_err(|error| ReplicaError::from(error).into())
     }
 
-    /// Opens the log. The configuration equals that of a node's process. Its idle strategy must be `spin`, so that each turn checks everything.
+    /// Opens the log. The configuration equals that of a node's process.
     ///
     /// # Errors
     /// [`NodeError`]: the node is not running.
@@ -73,7 +73,7 @@ impl<N: Listener, D: Disk> SteppedNode<N, D> {
             controls: taken,
             counters: None,
         };
-        Ok(Self { hot: Hot::new(parts, now), _controls: controls })
+        Ok(Self { hot: Hot::new(parts, now), controls })
     }
 
     /// Processes the input, makes decisions, and sends messages.
@@ -81,7 +81,24 @@ impl<N: Listener, D: Disk> SteppedNode<N, D> {
     /// # Errors
     /// [`ReplicaError`]: the node has ended.
     pub fn turn(&mut self, ready: impl Iterator<Item = Ready>, now: Now) -> Result<Turn, ReplicaError> {
-        self.hot.turn(ready, now)
+        // No thread wakes this node, so each turn looks for commands and finished reads.
+        self.hot.turn(ready.chain([Ready { token: WAKER, ..Ready::default() }]), now)
+    }
+
+    /// Status of the node, as JSON.
+    pub fn status(&self, now: Now) -> Vec<u8> {
+        control::status(&self.hot, now)
+    }
+
+    /// Queues a command for the next turn, and returns the receiver of its reply. Both are JSON.
+    ///
+    /// # Errors
+    /// `Command` when the command is invalid.
+    pub fn command(&self, json: &[u8]) -> Result<Receiver<Vec<u8>>, NodeError> {
+        let (reply, answer) = sync_channel(1);
+        let command = Control::Command(Box::new(Command::parse(json)?), reply);
+        self.controls.send(command).map_err(|_| NodeError::Stopped)?;
+        Ok(answer)
     }
 
     /// Monotonic time at which the next turn is due even if no message arrives.
