@@ -572,6 +572,7 @@ class Client:
         secret: Secret of the credentials; None only for nodes that require none.
         role: `client`, or `operator` to send commands.
         tls: Directory with certificates; empty for none. Default: the variable SEQUENCER_TLS_DIR.
+        tunnel: Unix socket that carries all connections; empty for none. Default: the variable SEQUENCER_TUNNEL.
 
     Raises:
         ConfigError: A setting is out of bounds.
@@ -586,6 +587,7 @@ class Client:
         secret: bytes | None = None,
         role: str = "client",
         tls: str | None = None,
+        tunnel: str | None = None,
     ) -> Client: ...
     def open_session(
         self,

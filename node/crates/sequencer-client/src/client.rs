@@ -360,6 +360,10 @@ impl<S: System> Client<S> {
     /// Connects to the planned address as soon as its host name is resolved.
     fn dial(&mut self, purpose: Purpose, now_ns: u64) -> Result<(), Disconnect> {
         let Some(lookup) = &mut self.lookups[purpose as usize] else { return Ok(()) };
+        if let Some(tunnel) = self.settings.tunnel.clone() {
+            let address = std::mem::take(&mut lookup.address);
+            return self.dial_by(purpose, |network| network.connect_through(&tunnel, &address));
+        }
         let place = match self.names.find(&lookup.address, self.attempts[purpose as usize], now_ns) {
             Found::Address(place) => place,
             Found::Pending { until_ns } => {
@@ -368,11 +372,20 @@ impl<S: System> Client<S> {
             }
             Found::Failed(error) => return Err(Disconnect::Resolve(error)),
         };
+        self.dial_by(purpose, |network| network.connect(place))
+    }
+
+    /// Starts to connect, with the current certificates.
+    fn dial_by(
+        &mut self,
+        purpose: Purpose,
+        connect: impl FnOnce(&mut S::Network) -> std::io::Result<<S::Network as Network>::Stream>,
+    ) -> Result<(), Disconnect> {
         self.lookups[purpose as usize] = None;
         if let Some(Ok(renewed)) = self.settings.tls.as_deref().map(Certificates::current) {
             self.system.network().secure(renewed);
         }
-        self.links[purpose as usize].dial(place, self.system.network())
+        self.links[purpose as usize].dial(self.system.network(), connect)
     }
 
     /// Sends everything that is due, on both connections.

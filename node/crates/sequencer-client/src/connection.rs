@@ -3,7 +3,6 @@
 //! The socket never blocks. The poll reports readiness only once, so the connection remembers it until a call finds nothing more to do.
 
 use std::io::{ErrorKind, IoSlice};
-use std::net::SocketAddr;
 
 use sequencer_protocol::{
     Hello, Initiator, InputBuffer, MESSAGE_BYTES_MAX, OutputBuffer, RefusalCode, Refused, Welcomed,
@@ -58,13 +57,13 @@ impl<T: Stream> Link<T> {
     }
 
     /// Starts to connect.
-    pub(crate) fn dial(
+    pub(crate) fn dial<N: Network<Stream = T>>(
         &mut self,
-        place: SocketAddr,
-        network: &mut impl Network<Stream = T>,
+        network: &mut N,
+        connect: impl FnOnce(&mut N) -> std::io::Result<T>,
     ) -> Result<(), Disconnect> {
         self.close(network);
-        let mut stream = network.connect(place).map_err(Disconnect::Connect)?;
+        let mut stream = connect(network).map_err(Disconnect::Connect)?;
         network.watch(&mut stream, self.token).map_err(Disconnect::Connect)?;
         self.socket = Some(Socket {
             stream,

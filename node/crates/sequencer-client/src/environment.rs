@@ -60,7 +60,7 @@ impl Os {
     /// # Errors
     /// [`ClientError::System`].
     pub fn new(settings: &Settings) -> Result<(Self, Names), ClientError> {
-        let os = Self::open(settings.tcp_only)
+        let os = Self::open(settings.tcp_only || settings.tunnel.is_some())
             .map_err(|source| ClientError::System { what: "cannot create epoll", source })?;
         let wake = Arc::clone(&os.waker);
         // Waking fails only when the poll is gone, and then no thread waits for it.

@@ -26,6 +26,8 @@ pub struct Settings {
     /// Directory with `ca.crt`, `tls.crt` and `tls.key`, which each new connection reads again. With it, the client uses only TLS, and the certificate
     /// replaces `identity` and `secret`.
     pub tls: Option<PathBuf>,
+    /// Unix socket of a tunnel that carries all connections, such as that of `kubectl sequencer`. The far end of the tunnel resolves host names.
+    pub tunnel: Option<PathBuf>,
     /// Name of the credentials.
     pub identity: String,
     /// Secret of the credentials; `None` only for nodes that require none.
@@ -37,13 +39,15 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Settings with the certificates in `SEQUENCER_TLS_DIR`, or without credentials, and with a timeout of 2 s.
+    /// Settings with the certificates in `SEQUENCER_TLS_DIR`, or without credentials, with the tunnel in `SEQUENCER_TUNNEL`, and with a timeout of 2 s.
     pub fn new(cluster: ClusterId, addresses: Vec<String>) -> Self {
+        let path_in = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
         Self {
             cluster,
             addresses,
             tcp_only: false,
-            tls: std::env::var_os("SEQUENCER_TLS_DIR").filter(|path| !path.is_empty()).map(PathBuf::from),
+            tls: path_in("SEQUENCER_TLS_DIR"),
+            tunnel: path_in("SEQUENCER_TUNNEL"),
             identity: String::new(),
             secret: None,
             role: Role::Client,

@@ -33,7 +33,7 @@ struct State {
 #[pymethods]
 impl Client {
     #[new]
-    #[pyo3(signature = (cluster, addresses, *, identity = "", secret = None, role = "client", tls = None))]
+    #[pyo3(signature = (cluster, addresses, *, identity = "", secret = None, role = "client", tls = None, tunnel = None))]
     fn new(
         cluster: &str,
         addresses: Vec<String>,
@@ -41,9 +41,11 @@ impl Client {
         secret: Option<Vec<u8>>,
         role: &str,
         tls: Option<PathBuf>,
+        tunnel: Option<PathBuf>,
     ) -> Result<Self, Error> {
         let mut settings = settings(cluster, addresses, identity, secret, role)?;
         settings.tls = tls.or(settings.tls).filter(|path| !path.as_os_str().is_empty());
+        settings.tunnel = tunnel.or(settings.tunnel).filter(|path| !path.as_os_str().is_empty());
         let (os, names) = Os::new(&settings)?;
         Ok(AnyClient::with_system(settings, Either::Os(os), names)?.into())
     }

@@ -51,7 +51,8 @@ impl SteppedNode {
         secret: Option<Vec<u8>>,
         role: &str,
     ) -> Result<Client, Error> {
-        let settings = Settings { tls: None, ..settings(cluster, addresses, identity, secret, role)? };
+        let settings =
+            Settings { tls: None, tunnel: None, ..settings(cluster, addresses, identity, secret, role)? };
         let system = Either::Memory(self.node().client_system());
         Ok(sequencer_client::Client::with_system(settings, system, MemorySystem::names())?.into())
     }

@@ -3,6 +3,7 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,6 +81,13 @@ impl Network for AnySystem {
         match self {
             Self::Os(os) => os.network().connect_plain(to).map(Either::Os),
             Self::Memory(memory) => memory.connect_plain(to).map(Either::Memory),
+        }
+    }
+
+    fn connect_through(&mut self, tunnel: &Path, to: &str) -> io::Result<AnyStream> {
+        match self {
+            Self::Os(os) => os.network().connect_through(tunnel, to).map(Either::Os),
+            Self::Memory(memory) => memory.connect_through(tunnel, to).map(Either::Memory),
         }
     }
 

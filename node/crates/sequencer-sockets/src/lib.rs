@@ -14,6 +14,7 @@ mod validity;
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 pub use crate::certificates::{CertificateError, Certificates, MEMBERS};
@@ -86,6 +87,14 @@ pub trait Network {
     /// Same as [`Network::connect`].
     fn connect_plain(&mut self, to: SocketAddr) -> io::Result<Self::Stream> {
         self.connect(to)
+    }
+
+    /// Like [`Network::connect`], but through a tunnel: a Unix socket that takes the line `host:port`, and then carries the bytes of a connection to there.
+    ///
+    /// # Errors
+    /// Nobody listens on the socket, or this network has no tunnels.
+    fn connect_through(&mut self, _tunnel: &Path, _to: &str) -> io::Result<Self::Stream> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Uses TLS with these certificates for new connections. The simulator's network has no TLS.

@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use mio::event::Event;
@@ -25,7 +26,7 @@ pub struct Sockets {
 pub enum Socket {
     /// Between any two hosts.
     Tcp(TcpStream),
-    /// Between a client and a node on its host.
+    /// Between a client and a node or a tunnel on its host.
     Local(UnixStream),
 }
 
@@ -113,6 +114,13 @@ impl Network for Sockets {
             None => Socket::Tcp(TcpStream::connect(to)?),
         };
         Connection::dialed(socket, None)
+    }
+
+    fn connect_through(&mut self, tunnel: &Path, to: &str) -> io::Result<Connection> {
+        // A Unix socket connects at once, and its empty buffer takes the whole line.
+        let mut socket = Socket::Local(UnixStream::connect(tunnel)?);
+        socket.write_all(format!("{to}\n").as_bytes())?;
+        Connection::dialed(socket, self.certificates.as_deref())
     }
 
     fn secure(&mut self, certificates: Arc<Certificates>) {
