@@ -3,6 +3,7 @@
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 
 import pytest
 from sequencer.archiving import ArchiverSettings, run_archiver
@@ -11,9 +12,11 @@ from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError
 from sequencer.local import ClusterSettings, restore_local_cluster, run_cluster
 from sequencer.node.config import Durability
+from sequencer_operator.certificates import issue, new_authority
 from support.processes.dev_cluster import is_running, wait_for
 
 ONE_NODE = ClusterSettings(nodes=1, durability=Durability.MEMORY)
+SHORT_BENCH = ["bench", "--seconds", "0.1", "--warmup", "0", "--rate", "1000", "--idle", "wait", "-o", "json"]
 
 
 def test_a_script_runs_backs_up_and_restores_a_cluster(tmp_path):
@@ -58,19 +61,34 @@ def test_a_script_runs_backs_up_and_restores_a_cluster(tmp_path):
 
 
 def test_bench_loads_a_running_cluster_only_on_request(tmp_path, capsys, monkeypatch):
-    short = ["bench", "--seconds", "0.1", "--warmup", "0", "--rate", "1000", "--idle", "wait", "-o", "json"]
     with run_cluster(None, ONE_NODE, parent=tmp_path) as cluster:
         before = cluster.wait_for_leader().positions.commit
         (endpoint,) = cluster.connection.admin_endpoints
         monkeypatch.setenv("SEQUENCER_ADMIN", endpoint)
-        assert run([*short, "--nodes", "1", "--parent", str(tmp_path)]) == ExitCode.OK
+        assert run([*SHORT_BENCH, "--nodes", "1", "--parent", str(tmp_path)]) == ExitCode.OK
         assert "rss_mib_max" in json.loads(capsys.readouterr().out)
-        assert run([*short, "--existing", "--echo", "python"]) == ExitCode.USAGE
+        assert run([*SHORT_BENCH, "--existing", "--echo", "python"]) == ExitCode.USAGE
         assert cluster.wait_for_leader().positions.commit < before + 288 * 10
         for selection in (["--node", endpoint], ["--existing"], ["-d", str(cluster.directory)]):
             before = cluster.wait_for_leader().positions.commit
-            assert run([*short, *selection]) == ExitCode.OK
+            assert run([*SHORT_BENCH, *selection]) == ExitCode.OK
             figures = json.loads(capsys.readouterr().out)
             assert (figures["nodes"], figures["keep_mib"], "rss_mib_max" in figures) == (1, None, False)
             assert cluster.wait_for_leader().positions.commit >= before + 288 * figures["sent"] > before
     assert not list(tmp_path.iterdir())
+
+
+def test_bench_reaches_a_cluster_with_the_certificates_of_its_flag(tmp_path, monkeypatch):
+    now = datetime.now(UTC)
+    for name, text in (
+        issue(new_authority(now, 1), ["members.bench"], now, 1).files | {"access.toml": ""}
+    ).items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.setenv("SEQUENCER_TCP_ONLY", "1")
+    for variable in ("SEQUENCER_TLS_DIR", "SEQUENCER_NODE_TLS_DIR"):
+        monkeypatch.setenv(variable, str(tmp_path))
+    with run_cluster(None, ONE_NODE) as cluster:
+        assert cluster.wait_for_leader().tls
+        monkeypatch.delenv("SEQUENCER_TLS_DIR")
+        (endpoint,) = cluster.connection.admin_endpoints
+        assert run([*SHORT_BENCH, "--node", endpoint, "--tls-dir", str(tmp_path)]) == ExitCode.OK

@@ -193,6 +193,7 @@ def _send(admin: Admin, leader: NodeStatus, load: Load, extra: Mapping[str, Any]
         msgspec.json.encode({**msgspec.to_builtins(load), **extra}),
         identity=found.identity,
         secret=found.secret,
+        tls=found.tls,
     )
     return dict(json.loads(_interruptibly(run)))
 
