@@ -51,6 +51,7 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
         cluster = stack.enter_context(Cluster(tmp_path / "old"))
         copy = CopyProcess(cluster, None, "--store", str(second), "--metrics", address, url=str(first))
         stack.callback(copy.kill)
+        cluster.leader()
         with (
             Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
             client.open_session("writer") as session,

@@ -157,7 +157,6 @@ def _measure(
     # Importing it takes time that other users of this package need not spend.
     from sequencer.monitoring.waits import waited_between
 
-    status = cluster.admin.leader_endpoint().status
     send = partial(_send, cluster.admin, leader, extra=extra)
     measured = replace(load, warmup_seconds=0)
     if load.warmup_seconds:
@@ -166,17 +165,22 @@ def _measure(
         if load.rate == 0 and load.window >= _FILL_WINDOW_MIN:
             # Write until the nodes reuse their segments, as in a cluster that has run for a while. New pages cost more.
             for _ in range(_FILL_STEPS_MAX):
-                if status().positions.commit >= 3 * keep_mib * MIB:
+                if cluster.wait_for_leader().positions.commit >= 3 * keep_mib * MIB:
                     break
                 send(replace(measured, seconds=_FILL_STEP_S))
+    # On a busy host, another node may lead by now.
+    leader = cluster.wait_for_leader()
+    endpoint = cluster.admin.endpoint(
+        next(one.admin for one in cluster.description.nodes if one.id == leader.node)
+    )
     processes = [cluster.nodes[leader.node], *services]
-    waits, before = status().waits, [cpu_s(one.pid) for one in processes]
+    before = [cpu_s(one.pid) for one in processes]
     report = send(measured)
     spent = [cpu_s(one.pid) - then for one, then in zip(processes, before, strict=True)]
     leader_ns, *service_ns = (round(one * 1e9 / max(1, report["received"])) for one in spent)
     return report | {
         "rss_mib_max": max(rss_kib(one.pid) // 1024 for one in cluster.nodes.values()),
-        "waits": msgspec.to_builtins(list(waited_between(waits, status().waits))),
+        "waits": msgspec.to_builtins(list(waited_between(leader.waits, endpoint.status().waits))),
         "leader_cpu_ns_per_message": leader_ns,
         "service_cpu_ns_per_message": max(service_ns, default=None),
     }
