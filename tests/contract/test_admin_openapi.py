@@ -11,15 +11,12 @@ import msgspec
 import pytest
 from generate_reference import REFERENCE, admin_document
 from sequencer import _native
-from sequencer.node.admin import make_admin
-from sequencer.node.admin_routes import Surface
 from sequencer.node.config_file import config_to_json, parse_config
-from sequencer.node.health_log import Watch
-from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, decode_status
 from starlette.testclient import TestClient
-from support.fakes.node import CLUSTER, DATA, FakeNode, status_tree
+from support.fakes.node import CLUSTER, DATA, status_tree
+from support.stepped.cluster import SteppedCluster
 
 DOCUMENT = json.loads((REFERENCE / "admin-openapi.json").read_text(encoding="utf-8"))
 PROMISED = {
@@ -55,10 +52,7 @@ def test_the_document_holds_what_is_promised_and_no_more() -> None:
 
 
 def test_the_document_is_served() -> None:
-    node = FakeNode()
-    collector = NodeCollector(status=lambda: None, counters=dict)
-    surface = Surface(node=node, watch=Watch(node), registry=make_registry(collector))
-    with TestClient(make_admin(surface, token=None)) as client:
+    with TestClient(SteppedCluster().application) as client:
         assert client.get("/openapi/v1.json").json() == DOCUMENT
 
 
@@ -104,12 +98,14 @@ def test_a_native_node_takes_the_configuration_and_has_the_declared_status(tmp_p
         node.stop(hand_over=False)
         assert node.wait(30.0) == ""
     declared = {field.encode_name for field in msgspec.structs.fields(NodeStatus)}
-    # The Python part of the node adds `process`.
+    # The Python part of the node adds `process`, and the admin endpoint of each member.
     assert tree.keys() == declared - {"process"}
     assert set(DOCUMENT["components"]["schemas"]["NodeStatus"]["properties"]) == declared
     # Decoding and encoding with the declared type must keep every field, and `status_tree` must have them all.
     passed_on = json.loads(msgspec.json.encode(decode_status(json.dumps(tree).encode())))
-    assert shape(passed_on) == shape(tree | {"process": None})
+    assert shape(passed_on) == shape(
+        tree | {"process": None, "members": [tree["members"][0] | {"admin": None}]}
+    )
     assert shape({**status_tree(), "a_field_of_the_next_release": None}) == shape(
         {**tree, "a_field_of_the_next_release": None}
     )

@@ -4,21 +4,17 @@ import contextlib
 import json
 import os
 import re
-from pathlib import Path
 from uuid import UUID
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from prometheus_client import CollectorRegistry
 from sequencer.errors import ConfigError
 from sequencer.local.setup import ClusterSettings, plan
 from sequencer.node.access import parse_rules
-from sequencer.node.admin import make_admin
-from sequencer.node.admin_routes import ROUTES, Surface
+from sequencer.node.admin_routes import ROUTES
 from sequencer.node.config_file import config_to_toml, parse_config
-from sequencer.node.health_log import Watch
 from starlette.testclient import TestClient
-from support.fakes.node import FakeNode
+from support.stepped.cluster import SteppedCluster
 
 EXAMPLES = os.environ.get("FUZZ_EXAMPLES")
 FUZZ = settings(max_examples=int(EXAMPLES or 300), deadline=None, derandomize=EXAMPLES is None)
@@ -77,9 +73,7 @@ def test_files_raise_nothing_but_a_config_error(config: str, rules: str) -> None
             one.to_native(name)
 
 
-def test_no_body_causes_an_internal_error(tmp_path: Path) -> None:
-    node = FakeNode()
-    surface = Surface(node=node, watch=Watch(node), registry=CollectorRegistry(), directory=tmp_path)
+def test_no_body_causes_an_internal_error() -> None:
     routes = [(one.method, re.sub(r"{\w+}", "2", one.path)) for one in ROUTES if one.method != "GET"]
 
     @FUZZ
@@ -90,5 +84,5 @@ def test_no_body_causes_an_internal_error(tmp_path: Path) -> None:
             < 500
         )
 
-    with TestClient(make_admin(surface, token=None)) as client:
+    with TestClient(SteppedCluster().application) as client:
         send()

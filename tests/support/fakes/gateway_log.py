@@ -1,4 +1,9 @@
-"""Connects a gateway under test to an in-memory log without nodes; real state machines answer its messages."""
+"""Connects a gateway under test to an in-memory log without nodes; real state machines answer its messages.
+
+This link replaces the gateway's host, not the leader: `MemoryLog` appends the messages. A real core cannot take its
+place, because the tests change the role, the lease or the fate of one message between two steps of the event loop,
+while real clients use real sockets. The processes in tests/process/gateway get their roles from a real cluster.
+"""
 
 import asyncio
 import socket

@@ -1,4 +1,8 @@
-"""A fake of the native node: it returns prepared answers and records the commands it receives."""
+"""A scripted native node, and the status and counters of a cluster of three, as plain values.
+
+The script has no rules of admission; tests of those use `SteppedCluster`. It is only for what one real voter cannot
+produce: followers and transfers, the answers of other releases, and an event loop that hangs or ends on request.
+"""
 
 import json
 import threading
@@ -47,7 +51,13 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
         ],
         "handing_over_to": None,
         "clock": {"held_back_ns": 0, "ahead_ns": 1_500_000},
-        "disk": {"free_bytes": 2**33, "is_low": False, "is_full": False, "is_filling": False},
+        "disk": {
+            "free_bytes": 2**33,
+            "is_low": False,
+            "is_full": False,
+            "is_filling": False,
+            "syncs": {"count": 1, "total_s": 0.001, "longest_s": 0.001},
+        },
         "retention": {
             "floor": 0,
             "holder": None,
@@ -113,7 +123,7 @@ def encode_counters(values: dict[str, int], *, pid: int = 1, start_ns: int = 2, 
 
 
 class FakeNode:
-    """Replaces `sequencer._native.Node`.
+    """Replaces `sequencer._native.Node` with prepared answers.
 
     Attributes:
         tree: Answer to `status`; None if the event loop does not respond.
@@ -124,7 +134,7 @@ class FakeNode:
 
     def __init__(self) -> None:
         self.tree: dict[str, Any] | None = status_tree()
-        self.answer: dict[str, Any] | Exception = {"outcome": "admitted", "position": 4096, "timestamp_ns": 7}
+        self.answer: dict[str, Any] | Exception = {"outcome": "transfer_begun", "to": 2}
         self.commands: list[dict[str, Any]] = []
         self.stops: list[bool] = []
         self._end: str | None = None

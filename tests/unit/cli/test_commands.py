@@ -1,7 +1,7 @@
 """Commands for a cluster: their requests, their output and their exit codes.
 
-Input: command lines. The parser, the HTTP client and the admin endpoint are real, on the loopback interface. The native
-node behind the endpoint is a fake.
+Input: command lines. The parser, the HTTP client and the admin endpoint are real, on the loopback interface. The node
+behind the endpoint is a stepped one, or a script where several members are needed.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import uvicorn
+from sequencer._native import SteppedNode
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.local import LocalCluster, LocalNode
@@ -22,19 +23,18 @@ from sequencer.node.admin_routes import Surface
 from sequencer.node.health_log import Watch
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.process import bind_admin
+from sequencer.types import FrameKind
 from support.fakes.node import CLUSTER, DATA, FakeNode, status_tree
+from support.stepped.cluster import SteppedCluster
 
 TOKEN = 32 * "t"
 
 
 @contextlib.contextmanager
-def served(node: FakeNode, token: str | None = None) -> Iterator[str]:
-    """Serve the admin endpoint of a fake node, and yield host:port."""
-    surface = Surface(
-        node=node,
-        watch=Watch(node),
-        registry=make_registry(NodeCollector(status=lambda: None, counters=dict)),
-    )
+def served(node: FakeNode | SteppedNode, token: str | None = None) -> Iterator[str]:
+    """Serve the admin endpoint of a node, and yield host:port."""
+    registry = make_registry(NodeCollector(status=lambda: None, counters=dict))
+    surface = Surface(node=node, watch=Watch(node), registry=registry)
     bound = bind_admin("127.0.0.1:0")
     bound.listen()
     host, port = bound.getsockname()
@@ -51,8 +51,21 @@ def served(node: FakeNode, token: str | None = None) -> Iterator[str]:
 
 
 @pytest.fixture
+def cluster() -> SteppedCluster:
+    """Return a cluster of one voter."""
+    return SteppedCluster()
+
+
+@pytest.fixture
+def leader(cluster: SteppedCluster) -> Iterator[str]:
+    """Serve its endpoint."""
+    with served(cluster.node) as place:
+        yield place
+
+
+@pytest.fixture
 def node() -> FakeNode:
-    """Return a fake leader."""
+    """Return a scripted leader of three nodes."""
     return FakeNode()
 
 
@@ -126,61 +139,32 @@ def test_a_directory_without_a_cluster_says_what_to_do(
     assert "sequencer dev --dir" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(
-    ("arguments", "command"),
-    [
-        (["member", "add", "4", "--data", DATA[0]], {"do": "member_add", "id": 4, "data": DATA[0]}),
-        (["member", "promote", "4"], {"do": "member_promote", "id": 4}),
-        (["member", "remove", "2"], {"do": "member_remove", "id": 2}),
-        (["trim", "64"], {"do": "trim", "floor": 64}),
-    ],
-)
-def test_changes_are_sent_to_the_leader(
-    arguments: list[str],
-    command: dict[str, object],
-    admin: str,
-    node: FakeNode,
-    capsys: pytest.CaptureFixture[str],
+@pytest.mark.parametrize("options", [[], ["--take-lease"]])
+def test_changes_take_effect_with_and_without_a_lease(
+    options: list[str], leader: str, cluster: SteppedCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run([*arguments, "--node", admin]) == ExitCode.OK
-    assert node.commands == [{**command, "lease": None}]
+    assert run(["member", "add", "4", "--data", DATA[0], *options, "--node", leader]) == ExitCode.OK
     assert capsys.readouterr().out.endswith(".\n")
-    assert run([*arguments, "--node", admin, "-o", "json"]) == ExitCode.OK
-    found = json.loads(capsys.readouterr().out)
-    assert (found["ok"], found["outcome"]) == (True, "admitted")
+    assert [(one.id, str(one.data)) for one in cluster.status().members[1:]] == [(4, DATA[0])]
+    assert run(["member", "promote", "4", *options, "--node", leader]) == ExitCode.REFUSED
+    assert "(not_caught_up)" in capsys.readouterr().err
+    floor = cluster.end_segment()
+    fillers = len(cluster.log.frames(kind=FrameKind.MESSAGE))
+    for arguments in (["member", "remove", "4"], ["trim", str(floor)]):
+        assert run([*arguments, *options, "--node", leader, "-o", "json"]) == ExitCode.OK
+        found = json.loads(capsys.readouterr().out)
+        assert (found["ok"], found["outcome"]) == (True, "admitted")
+    assert (len(cluster.status().members), cluster.status().retention.floor) == (1, floor)
+    # The log has one message of the lease for each change that was made under it.
+    assert len(cluster.log.frames(kind=FrameKind.MESSAGE)) - fillers == 2 * len(options)
 
 
-def test_a_lease_is_taken_before_the_change(admin: str, node: FakeNode) -> None:
-    node.answer = {
-        "outcome": "opened",
-        "session": 7,
-        "epoch": 2,
-        "last_sequence": 11,
-        "is_resumed": True,
-        "position": 8,
-    }
-    lease = {"session": 7, "epoch": 2, "operation": 12}
-    for arguments in (["trim", "64"], ["member", "remove", "2"]):
-        assert run([*arguments, "--take-lease", "--node", admin]) == ExitCode.OK
-        taking, changing = node.commands
-        assert taking["do"] == "lease_take"
-        assert changing["lease"] == lease
-        node.commands.clear()
-
-
-def test_a_refusal_has_its_own_exit_code(
-    admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]
-) -> None:
-    node.answer = {
-        "refusal": "trim_held",
-        "message": "a pin needs it",
-        "is_retryable": True,
-        "facts": {"limit": 8},
-    }
-    assert run(["trim", "64", "--node", admin]) == ExitCode.REFUSED
-    assert capsys.readouterr() == ("", "a pin needs it (trim_held)\n")
-    assert run(["trim", "64", "--node", admin, "-o", "json"]) == ExitCode.REFUSED
-    assert json.loads(capsys.readouterr().out)["facts"] == {"limit": 8}
+def test_a_refusal_has_its_own_exit_code(leader: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["trim", "64", "--node", leader]) == ExitCode.REFUSED
+    out, err = capsys.readouterr()
+    assert (out, err.endswith(" (trim_held)\n")) == ("", True)
+    assert run(["trim", "64", "--node", leader, "-o", "json"]) == ExitCode.REFUSED
+    assert json.loads(capsys.readouterr().out)["facts"] == {"floor": 64, "limit": 0, "holder": "snapshot"}
 
 
 def test_a_follower_says_who_leads(admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,127 +1,108 @@
-"""The admin endpoint: the node commands behind each path, the answers, and authorization.
+"""The admin endpoint: the effect of each path, the answers, and authorization.
 
-Input: requests to the real application with a fake node; no socket is opened.
+Input: requests to the real application of a stepped node; no socket is opened. A scripted node provides the states and
+refusals that need several members or another release.
 """
 
-from base64 import b64encode
+import json
+from base64 import b64decode
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from sequencer.errors import RejectedError, UnavailableError
+from sequencer._native import CoreState
+from sequencer.errors import RejectedError
 from sequencer.node import logs
 from sequencer.node.admin import make_admin
-from sequencer.node.admin_routes import Surface
-from sequencer.node.health_log import SILENCE_S_MAX, Watch
+from sequencer.node.health_log import SILENCE_S_MAX
 from sequencer.node.metrics import NodeCollector, make_registry
-from sequencer.node.native import read_status
-from starlette.applications import Starlette
+from sequencer.node.saved_state import read_saved_state
 from starlette.testclient import TestClient
 from support.fakes.node import DATA, FakeNode, status_tree
+from support.stepped.cluster import SteppedCluster
 
 TOKEN = 32 * "t"
-LEASE = {"session": 7, "epoch": 2, "operation": 12}
 
 
-class Clock:
-    """A clock that the test sets."""
+@pytest.fixture
+def cluster() -> SteppedCluster:
+    """Return a cluster of one voter."""
+    return SteppedCluster()
 
-    def __init__(self) -> None:
-        self.now_s = 100.0
 
-    def __call__(self) -> float:
-        """Return the time."""
-        return self.now_s
+@pytest.fixture
+def client(cluster: SteppedCluster) -> Iterator[TestClient]:
+    """Return a client without a token."""
+    with TestClient(make_admin(cluster.surface, token=None)) as client:
+        yield client
 
 
 @pytest.fixture
 def node() -> FakeNode:
-    """Return a fake leader."""
+    """Return a scripted leader of three nodes."""
     return FakeNode()
 
 
 @pytest.fixture
-def clock() -> Clock:
-    """Return the clock of the health log."""
-    return Clock()
-
-
-def make(node: FakeNode, clock: Clock, token: str | None = None, directory: Path = Path()) -> Starlette:
-    """Create the application for a node."""
-    collector = NodeCollector(status=lambda: read_status(node), counters=lambda: {"turns": 5})
-    surface = Surface(
-        node=node, watch=Watch(node, clock=clock), registry=make_registry(collector), directory=directory
-    )
-    return make_admin(surface, token=token)
-
-
-@pytest.fixture
-def client(node: FakeNode, clock: Clock) -> Iterator[TestClient]:
-    """Return a client without a token."""
-    with TestClient(make(node, clock)) as client:
+def scripted(cluster: SteppedCluster, node: FakeNode) -> Iterator[TestClient]:
+    """Return a client of the scripted node."""
+    with TestClient(make_admin(replace(cluster.surface, node=node), token=None)) as client:
         yield client
 
 
+def take_lease(client: TestClient) -> dict[str, int]:
+    taken = client.post("/v1/lease", json={}).json()
+    return {"session": taken["session"], "epoch": taken["epoch"], "operation": taken["next_operation"]}
+
+
 @pytest.mark.parametrize(
-    ("method", "path", "body", "command"),
+    ("path", "body", "result"),
     [
-        ("POST", "/v1/leader/transfer", {}, {"do": "transfer", "to": None}),
-        ("POST", "/v1/leader/transfer", {"to": 2}, {"do": "transfer", "to": 2}),
-        ("POST", "/v1/members", {"id": 4, "data": DATA[0]}, {"do": "member_add", "id": 4, "data": DATA[0]}),
-        ("POST", "/v1/members/4/promote", {}, {"do": "member_promote", "id": 4}),
-        ("POST", "/v1/trim", {"floor": 123}, {"do": "trim", "floor": 123}),
-        (
-            "POST",
-            "/v1/claim/give-up",
-            {"term": 2, "position": 64},
-            {"do": "give_up_claim", "term": 2, "position": 64},
-        ),
+        ("/v1/leader/transfer", {"to": 2}, "not_a_member"),
+        ("/v1/members", {"id": 4, "data": DATA[0]}, "admitted"),
+        ("/v1/members/4/promote", {}, "not_a_member"),
+        ("/v1/trim", {"floor": 123}, "trim_held"),
+        ("/v1/claim/give-up", {"term": 2, "position": 64}, "claim_mismatch"),
+        ("/v1/checkpoint", {}, "admitted"),
+        ("/v1/services/7/promote", {"version": 2, "epoch": 1}, "unknown_service"),
     ],
 )
-def test_changes_become_commands_with_their_lease(
-    method: str,
-    path: str,
-    body: dict[str, Any],
-    command: dict[str, Any],
-    client: TestClient,
-    node: FakeNode,
+def test_a_change_reaches_the_core_only_with_the_newest_lease(
+    path: str, body: dict[str, Any], result: str, client: TestClient, cluster: SteppedCluster
 ) -> None:
-    for lease in (None, LEASE):
-        response = client.request(method, path, json={**body, "lease": lease})
-        assert response.status_code == 200, response.text
-        assert response.json() == {
-            "ok": True,
-            "outcome": "admitted",
-            "facts": {"position": 4096, "timestamp_ns": 7},
-        }
-        assert node.commands.pop() == {**command, "lease": lease}
+    stale, lease = take_lease(client), take_lease(client)
+    end = cluster.log.end
+    refused = client.post(path, json={**body, "lease": stale})
+    assert (refused.status_code, refused.json()["kind"], cluster.log.end) == (409, "stale_epoch", end)
+    answer = client.post(path, json={**body, "lease": lease}).json()
+    assert answer["outcome" if answer["ok"] else "kind"] == result
+    assert (cluster.log.end > end) == answer["ok"]
 
 
-def test_a_removal_takes_its_lease_from_the_query(client: TestClient, node: FakeNode) -> None:
-    assert client.delete("/v1/members/2").status_code == 200
-    assert client.delete("/v1/members/2?session=7&epoch=2&operation=12").status_code == 200
-    assert node.commands == [
-        {"do": "member_remove", "id": 2, "lease": None},
-        {"do": "member_remove", "id": 2, "lease": LEASE},
-    ]
+def test_a_removal_takes_its_lease_from_the_query(client: TestClient, cluster: SteppedCluster) -> None:
+    added = client.post("/v1/members", json={"id": 2, "data": DATA[1]}).json()
+    frame = cluster.log.frames()[-1]
+    assert added == {
+        "ok": True,
+        "outcome": "admitted",
+        "facts": {"position": frame.at, "timestamp_ns": frame.timestamp_ns},
+    }
+    stale, lease = take_lease(client), take_lease(client)
+    assert client.delete("/v1/members/2", params=stale).json()["kind"] == "stale_epoch"
     response = client.delete("/v1/members/2?session=7&epoch=2")
     assert response.status_code == 400
     assert "Send all three, or none" in response.json()["message"]
+    assert [(one.id, str(one.data)) for one in cluster.status().members[1:]] == [(2, DATA[1])]
+    assert client.delete("/v1/members/2", params=lease).status_code == 200
+    assert [one.id for one in cluster.status().members] == [1]
 
 
-def test_a_lease_says_which_operation_is_next(client: TestClient, node: FakeNode) -> None:
-    node.answer = {
-        "outcome": "opened",
-        "session": 7,
-        "epoch": 2,
-        "last_sequence": 11,
-        "is_resumed": True,
-        "position": 64,
-    }
-    response = client.post("/v1/lease", json={})
-    assert response.json() == {"ok": True, "session": 7, "epoch": 2, "next_operation": 12}
-    assert node.commands == [{"do": "lease_take", "name": "operator", "timeout_ms": 60_000}]
+def test_a_lease_says_which_operation_is_next(client: TestClient) -> None:
+    first = take_lease(client)
+    assert client.post("/v1/members", json={"id": 2, "data": DATA[1], "lease": first}).status_code == 200
+    assert take_lease(client) == first | {"epoch": first["epoch"] + 1, "operation": first["operation"] + 1}
 
 
 @pytest.mark.parametrize(
@@ -140,10 +121,10 @@ def test_a_lease_says_which_operation_is_next(client: TestClient, node: FakeNode
     ],
 )
 def test_refusals_keep_their_facts(
-    kind: str, is_retryable: bool, status: int, client: TestClient, node: FakeNode
+    kind: str, is_retryable: bool, status: int, scripted: TestClient, node: FakeNode
 ) -> None:
     node.answer = {"refusal": kind, "message": "no", "is_retryable": is_retryable, "facts": {"leader": 2}}
-    response = client.post("/v1/trim", json={"floor": 1})
+    response = scripted.post("/v1/trim", json={"floor": 1})
     assert response.status_code == status
     expected = {
         "ok": False,
@@ -155,8 +136,8 @@ def test_refusals_keep_their_facts(
     assert response.json() == expected
 
 
-def test_a_node_that_does_not_answer_is_unavailable(client: TestClient, node: FakeNode) -> None:
-    node.tree, node.answer = None, UnavailableError("too slow", retry_after_s=1.0)
+def test_a_node_that_does_not_answer_is_unavailable(client: TestClient, cluster: SteppedCluster) -> None:
+    cluster.kill_node()
     for response in (client.get("/v1/status"), client.post("/v1/trim", json={"floor": 1})):
         assert response.status_code == 503
         assert response.headers["retry-after"] == "1"
@@ -164,9 +145,9 @@ def test_a_node_that_does_not_answer_is_unavailable(client: TestClient, node: Fa
         assert response.json()["is_retryable"] is True
 
 
-def test_a_command_that_the_node_does_not_know_is_malformed(client: TestClient, node: FakeNode) -> None:
+def test_a_command_that_the_node_does_not_know_is_malformed(scripted: TestClient, node: FakeNode) -> None:
     node.answer = RejectedError("the command is not understood")
-    response = client.post("/v1/trim", json={"floor": 1})
+    response = scripted.post("/v1/trim", json={"floor": 1})
     assert (response.status_code, response.json()["kind"]) == (400, "malformed")
 
 
@@ -181,12 +162,11 @@ def test_a_command_that_the_node_does_not_know_is_malformed(client: TestClient, 
         [],
     ],
 )
-def test_wrong_bodies_are_refused_in_the_same_form(body: object, client: TestClient, node: FakeNode) -> None:
+def test_wrong_bodies_are_refused_in_the_same_form(body: object, client: TestClient) -> None:
     response = client.post("/v1/trim", json=body)
     assert response.status_code == 400
     assert response.json()["kind"] == "malformed"
     assert response.json().keys() == {"ok", "kind", "message", "is_retryable", "facts"}
-    assert node.commands == []
 
 
 def test_what_is_not_there_is_refused_in_the_same_form(client: TestClient) -> None:
@@ -198,33 +178,37 @@ def test_what_is_not_there_is_refused_in_the_same_form(client: TestClient) -> No
         assert response.json()["kind"] == kind, response.text
 
 
-def test_the_status_is_passed_on(client: TestClient) -> None:
-    tree = status_tree()
-    del tree["a_field_of_the_next_release"]
-    served = client.get("/v1/status").json()
-    assert served == tree | {"process": None, "disk": {"syncs": None} | tree["disk"]}
+def test_the_status_is_passed_on(client: TestClient, cluster: SteppedCluster) -> None:
+    tree = json.loads(cluster.node.status())
+    members = [one | {"admin": None} for one in tree["members"]]
+    assert client.get("/v1/status").json() == tree | {"members": members, "process": None}
 
 
-def test_the_newest_saved_state_is_passed_on_without_its_header(
-    tmp_path: Path, node: FakeNode, clock: Clock
+def test_the_saved_state_is_the_snapshot_of_the_core(client: TestClient, cluster: SteppedCluster) -> None:
+    refused = client.get("/v1/saved-state")
+    assert (refused.status_code, refused.json()["kind"]) == (503, "unavailable")
+    position = cluster.end_segment()
+    found = client.get("/v1/saved-state").json()
+    assert found["position"] == CoreState(b64decode(found["snapshot"])).position == position
+
+
+def test_the_newest_saved_state_is_read_without_its_header(tmp_path: Path) -> None:
+    (tmp_path / "log").mkdir()
+    for position in (640, 1280):
+        path = tmp_path / "log" / f"snapshot-{position:020}"
+        path.write_bytes(bytes(512) + f"state at {position}".encode())
+    (tmp_path / "log" / "snapshot-00000000000000009999.tmp").write_bytes(b"half a file")
+    found = read_saved_state(tmp_path)
+    assert (found.position, found.snapshot) == (1280, b"state at 1280")
+
+
+def test_health_is_about_this_process_alone(
+    scripted: TestClient, node: FakeNode, cluster: SteppedCluster
 ) -> None:
-    with TestClient(make(node, clock, directory=tmp_path)) as client:
-        refused = client.get("/v1/saved-state")
-        assert (refused.status_code, refused.json()["kind"]) == (503, "unavailable")
-        (tmp_path / "log").mkdir()
-        for position in (640, 1280):
-            path = tmp_path / "log" / f"snapshot-{position:020}"
-            path.write_bytes(bytes(512) + f"state at {position}".encode())
-        (tmp_path / "log" / "snapshot-00000000000000009999.tmp").write_bytes(b"half a file")
-        found = client.get("/v1/saved-state").json()
-    assert found == {"position": 1280, "snapshot": b64encode(b"state at 1280").decode()}
-
-
-def test_health_is_about_this_process_alone(client: TestClient, node: FakeNode, clock: Clock) -> None:
     node.tree = status_tree(role="follower", leader=None, is_caught_up=False)
-    assert client.get("/healthz").text == "ok\n"
-    clock.now_s += SILENCE_S_MAX
-    assert client.get("/healthz").status_code == 503
+    assert scripted.get("/healthz").text == "ok\n"
+    cluster.jump(SILENCE_S_MAX + 0.1)
+    assert scripted.get("/healthz").status_code == 503
 
 
 @pytest.mark.parametrize(
@@ -241,18 +225,18 @@ def test_health_is_about_this_process_alone(client: TestClient, node: FakeNode, 
     ],
 )
 def test_readiness_is_about_serving(
-    changes: dict[str, object], status: int, client: TestClient, node: FakeNode
+    changes: dict[str, object], status: int, scripted: TestClient, node: FakeNode
 ) -> None:
     node.tree = status_tree(**changes)
-    response = client.get("/readyz")
+    response = scripted.get("/readyz")
     assert response.status_code == status
     assert response.json()["is_ready"] is (status == 200)
     node.tree = None
-    assert client.get("/readyz").status_code == 503
+    assert scripted.get("/readyz").status_code == 503
 
 
-def test_a_token_is_asked_for_but_by_probes(node: FakeNode, clock: Clock) -> None:
-    with TestClient(make(node, clock, TOKEN)) as client:
+def test_a_token_is_asked_for_but_by_probes(cluster: SteppedCluster) -> None:
+    with TestClient(make_admin(cluster.surface, token=TOKEN)) as client:
         assert client.get("/healthz").status_code == 200
         assert client.get("/readyz").status_code == 200
         for headers in ({}, {"authorization": "Bearer wrong"}, {"authorization": TOKEN}):
@@ -266,13 +250,14 @@ def test_a_token_is_asked_for_but_by_probes(node: FakeNode, clock: Clock) -> Non
                 assert response.json()["kind"] == "not_authorized"
         good = {"authorization": f"Bearer {TOKEN}"}
         assert client.get("/v1/status", headers=good).status_code == 200
-        assert client.post("/v1/trim", json={"floor": 1}, headers=good).status_code == 200
+        assert client.post("/v1/checkpoint", json={}, headers=good).status_code == 200
 
 
-def test_without_a_token_web_pages_give_no_orders(client: TestClient, node: FakeNode) -> None:
-    response = client.post("/v1/trim", json={"floor": 1}, headers={"origin": "https://example.com"})
+def test_without_a_token_web_pages_give_no_orders(client: TestClient, cluster: SteppedCluster) -> None:
+    end = cluster.log.end
+    response = client.post("/v1/checkpoint", json={}, headers={"origin": "https://example.com"})
     assert (response.status_code, response.json()["kind"]) == (403, "forbidden")
-    assert node.commands == []
+    assert cluster.log.end == end
 
 
 def test_the_log_level_is_set(client: TestClient) -> None:
@@ -285,8 +270,10 @@ def test_the_log_level_is_set(client: TestClient) -> None:
         logs.set_level(before)
 
 
-def test_metrics_are_served_as_text(client: TestClient) -> None:
-    response = client.get("/metrics")
+def test_metrics_are_served_as_text(cluster: SteppedCluster) -> None:
+    registry = make_registry(NodeCollector(status=cluster.status, counters=lambda: {"turns": 5}))
+    with TestClient(make_admin(replace(cluster.surface, registry=registry), token=None)) as client:
+        response = client.get("/metrics")
     assert response.headers["content-type"].startswith("text/plain; version=0.0.4")
     assert "sequencer_turns_total 5.0" in response.text.splitlines()
-    assert "sequencer_commit_position_bytes 4096.0" in response.text.splitlines()
+    assert f"sequencer_commit_position_bytes {cluster.log.end}.0" in response.text.splitlines()

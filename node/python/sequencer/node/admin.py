@@ -45,7 +45,13 @@ _KINDS: dict[int, str] = {
 }
 
 
-def make_admin(surface: Surface, *, token: str | None, access: Access | None = None) -> Starlette:
+def make_admin(
+    surface: Surface,
+    *,
+    token: str | None,
+    access: Access | None = None,
+    run_handler: Callable[..., Awaitable[Any]] = run_in_threadpool,
+) -> Starlette:
     """Create the application.
 
     Args:
@@ -53,6 +59,7 @@ def make_admin(surface: Surface, *, token: str | None, access: Access | None = N
         token: Bearer token for all requests except the two probes; None if only this host can connect, or if the node
             is configured `insecure`.
         access: Rules for callers with and without certificates; None without TLS.
+        run_handler: Calls a handler, which may block, with its arguments; by default in another thread.
     """
 
     async def get_description(request: Request) -> Response:
@@ -62,7 +69,7 @@ def make_admin(surface: Surface, *, token: str | None, access: Access | None = N
     return Starlette(
         routes=[
             *(
-                HttpRoute(one.path, _serve(one, surface, token, access), methods=[one.method])
+                HttpRoute(one.path, _serve(one, surface, token, access, run_handler), methods=[one.method])
                 for one in ROUTES
             ),
             HttpRoute("/openapi/v1.json", get_description),
@@ -77,7 +84,11 @@ def make_admin(surface: Surface, *, token: str | None, access: Access | None = N
 
 
 def _serve(
-    route: Route, surface: Surface, token: str | None, access: Access | None
+    route: Route,
+    surface: Surface,
+    token: str | None,
+    access: Access | None,
+    run_handler: Callable[..., Awaitable[Any]],
 ) -> Callable[[Request], Awaitable[Response]]:
     """Create the function that decodes the requests of a route and encodes the answers of its handler."""
     hints = {
@@ -92,7 +103,7 @@ def _serve(
         if route.method != "GET":
             facts = {"identity": identity, "action": f"{route.method} {request.scope['path']}", **arguments}
             audit.info("administrative request", extra={"facts": facts})
-        answer = await run_in_threadpool(route.handler, surface, **arguments)
+        answer = await run_handler(route.handler, surface, **arguments)
         if not isinstance(answer, Answer):
             answer = Answer(answer)
         body = answer.body if isinstance(answer.body, bytes | str) else msgspec.json.encode(answer.body)

@@ -56,8 +56,8 @@ class Surface:
     node: NativeNode
     watch: Watch
     registry: CollectorRegistry
-    directory: Path = Path()
-    """Data directory of the node."""
+    saved_state: Callable[[], SavedState] = lambda: read_saved_state(Path())
+    """Returns the newest snapshot of the core."""
     describe: Callable[[], ProcessStatus | None] = lambda: None
     """Returns the part of the status that the native node does not know."""
     admin_endpoint_of: Callable[[int, str | None], str | None] = lambda *_: None
@@ -156,7 +156,7 @@ def get_status(surface: Surface) -> NodeStatus:
 
 def get_saved_state(surface: Surface) -> SavedState:
     """Read the snapshot from the disk of this node."""
-    return read_saved_state(surface.directory)
+    return surface.saved_state()
 
 
 def transfer_leadership(surface: Surface, data: Transfer) -> Done:

@@ -40,6 +40,7 @@ from sequencer.node.lifelines import serve_lifelines
 from sequencer.node.metrics import NodeCollector, make_registry
 from sequencer.node.native import NativeNode, read_status
 from sequencer.node.peer_endpoints import admin_endpoint_of
+from sequencer.node.saved_state import read_saved_state
 from sequencer.node.startup import Opening
 from sequencer.node.status import NodeStatus, ProcessStatus
 
@@ -200,7 +201,7 @@ async def serve(
         node=opening,
         watch=watch,
         registry=make_registry(collector),
-        directory=Path(config.directory),
+        saved_state=lambda: read_saved_state(Path(config.directory)),
         describe=lambda: _describe(config, access),
         admin_endpoint_of=lambda member, address: admin_endpoint_of(config, member, address),
     )

@@ -1,5 +1,6 @@
 """Reads the newest snapshot of the core from a node's directory; docs/reference/storage.md describes the file."""
 
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -20,13 +21,22 @@ def read_saved_state(directory: Path) -> SavedState:
         UnavailableError: The node has not saved a snapshot yet.
         StorageError: The snapshot cannot be read.
     """
+    log = directory / "log"
+    try:
+        return find_saved_state((path.name for path in log.glob("*")), lambda name: (log / name).read_bytes())
+    except OSError as error:
+        raise StorageError(f"{error.filename or log} cannot be read: {error.strerror}.") from error
+
+
+def find_saved_state(names: Iterable[str], read: Callable[[str], bytes]) -> SavedState:
+    """Return the newest snapshot among the files of a log.
+
+    Raises:
+        UnavailableError: The node has not saved a snapshot yet.
+    """
     # The node may remove one of several snapshots at any time, but not the newest one.
-    names = (path.name.removeprefix(_PREFIX) for path in (directory / "log").glob(f"{_PREFIX}*"))
-    newest = max((name for name in names if name.isdigit()), default=None)
+    positions = (name.removeprefix(_PREFIX) for name in names if name.startswith(_PREFIX))
+    newest = max((position for position in positions if position.isdigit()), default=None)
     if newest is None:
         raise UnavailableError("The node has not saved a snapshot yet.", retry_after_s=10.0)
-    path = directory / "log" / f"{_PREFIX}{newest}"
-    try:
-        return SavedState(position=int(newest), snapshot=path.read_bytes()[_HEADER_BYTES:])
-    except OSError as error:
-        raise StorageError(f"{path} cannot be read: {error.strerror}.") from error
+    return SavedState(position=int(newest), snapshot=read(f"{_PREFIX}{newest}")[_HEADER_BYTES:])
