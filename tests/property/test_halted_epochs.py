@@ -12,12 +12,12 @@ from pathlib import Path
 import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer._bodies import ABANDON
+from sequencer._bodies import OwnerKind, schema_body
 from sequencer.types import FrameKind
-from support.machines.bank import Balance, Bank, Till
+from support.machines.bank import SERVICE, TAKE_OVER_S, Balance, Bank, Till
 
-QUIET_TURNS = 150
-"""Longer than a replica waits for the previous version."""
+TURNS_MAX = 80
+"""More turns than a replica needs to read the log, wait for the previous version, and take over."""
 CENTS = st.sampled_from([10, 100])
 
 
@@ -27,6 +27,18 @@ def right_answers(deposits: list[int]) -> list[list[int]]:
     return [[total, -total] if cents >= 100 else [total] for cents, total in zip(deposits, sums, strict=True)]
 
 
+def send_outputs(bank: Bank, records: list[tuple[int, int, int, bytes]]) -> None:
+    """Send outputs in the name of a replica of version 1."""
+    requester = bank.requester
+    body = schema_body(schema_id=402, version=1, owner_kind=OwnerKind.SERVICE, owner=SERVICE)
+    requester.command(FrameKind.SCHEMA_REGISTRATION, body)
+    requester.client.open_outputs(SERVICE, replica=1)
+    requester.next_event("outputs_wanted")
+    requester.client.send_outputs(1, 1, records)
+    requester.client.poll(0.01)
+    assert len(bank.outputs()) == len(records)
+
+
 @settings(max_examples=40)
 @given(
     before=st.lists(st.tuples(CENTS, st.integers(0, 3)), min_size=1, max_size=6),
@@ -34,7 +46,7 @@ def right_answers(deposits: list[int]) -> list[list[int]]:
     halted_behind=st.integers(0, 12),
     is_reported=st.booleans(),
     at_once=st.sampled_from([1, 2, 5, 100]),
-    runs=st.lists(st.integers(1, QUIET_TURNS), max_size=3),
+    runs=st.lists(st.integers(1, TURNS_MAX), max_size=3),
 )
 def test_each_deposit_is_answered_by_one_version(
     before: list[tuple[int, int]],
@@ -50,18 +62,20 @@ def test_each_deposit_is_answered_by_one_version(
         wrong = [(index, -index) for index, (_, count) in enumerate(before) for _ in range(count)]
         wrong = wrong[:halted_behind]
         records = [(402, 1, places[index], msgspec.msgpack.encode(Balance(value))) for index, value in wrong]
-        bank.leader.send_outputs(1, 1, records)
+        send_outputs(bank, records)
         if is_reported and records:
             bank.report(1, records[0][2])
-        bank.promote(version=2, epoch=2)
+        bank.promote(2)
         later = [bank.deposit(cents) for cents in after]
         if not (is_reported and records):
-            bank.leader.command(FrameKind.OUTPUT_END, b"", epoch=1, sequence=ABANDON, cause=0)
-        bank.leader.at_once = at_once
-        for turns in [*runs, QUIET_TURNS + 50]:
+            bank.take_over(epoch=1)
+        bank.frames_per_event = at_once
+        for turns in runs:
             with bank.replica(Till, 3, version=2) as host:
                 bank.turn(host, turns)
                 host.save()
+        with bank.replica(Till, 3, version=2) as host:
+            bank.run(host, seconds=TAKE_OVER_S)
 
         answers = right_answers([cents for cents, _ in before] + after)
         # For the last deposit with a reply, each wrong reply replaces one correct reply.

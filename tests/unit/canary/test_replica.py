@@ -1,4 +1,4 @@
-"""A replica that is a canary, across restarts and other versions' epochs, on a fake leader with an in-memory log.
+"""A replica that is a canary, across restarts and other versions' epochs, on a stepped cluster.
 
 Input: wrong copies of the previous code, faulty versions, long histories and restarts. Checked: what the report says,
 and whether it allows a promotion.
@@ -8,14 +8,12 @@ import contextlib
 import json
 
 import pytest
-from sequencer._bodies import progress_body, wanted_body
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
-from sequencer.service._canary import Canary
 from sequencer.service._canary_page import canary_page
 from sequencer.state_machine import Context, handles
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
-from support.machines.bank import SERVICE, Bank, Deposit, FragileTill, Till, WrongTill
+from support.machines.bank import Bank, Deposit, FragileTill, Till, WrongTill
 
 
 class Rounding(Till, name="Till"):
@@ -34,42 +32,43 @@ class Miscounting(Till, name="Till"):
 
 
 class Stage(Bank):
-    """Runs one replica at a time, because the fake leader has one subscription."""
+    """Runs the active version only while it has something to answer."""
 
     def __init__(self, directory):
         super().__init__(directory)
-        self.leader.at_once = 3
+        self.frames_per_event = 3
 
     @contextlib.contextmanager
     def canary(self, machine, previous, *expected, version=2):
-        # The fake leader names its commit position only with frames.
-        self.log.message()
-        with self.replica(machine, 10 + version, version=version, previous=previous) as host:
-            host.canary = Canary(host, [machine], previous, [read_expectation(text) for text in expected])
-            with contextlib.closing(host.canary):
-                self.turn(host, 30)
-                yield host
-                host.save()
+        expectations = [read_expectation(text) for text in expected]
+        with self.replica(
+            machine,
+            10 + version,
+            version=version,
+            previous=previous,
+            expectations=expectations,
+            recomputes=not previous,
+        ) as host:
+            self.run(host, seconds=1.2)
+            yield host
+            host.save()
 
-    def answer(self, *deposits, beside=None, machine=Till, version=1, previous=None, has_marker=False):
-        """Have the active version answer deposits, and report its digest; then let a canary read that."""
+    def answer(self, *deposits, beside=None, machine=Till, version=1, previous=None):
+        """Have the active version answer deposits and markers, and report its digest; then let a canary read that."""
         for cents in deposits:
             self.deposit(cents)
         with self.replica(machine, version, version=version, previous=previous or {}) as active:
-            self.turn(active, 5)
-            if has_marker:
-                self.log.add(FrameKind.SNAPSHOT_MARKER, wanted_body(), source=SERVICE)
-                self.turn(active, 2)
-                active.snapshots.finish()
-            epoch, applied, k, digest = active.kernel.measure()
-        body = progress_body(digest)
-        self.log.add(FrameKind.PROGRESS, body, source=SERVICE, epoch=epoch, sequence=k, cause=applied)
+            self.run(active, seconds=1.5)
         if beside is not None:
-            self.leader.leap(beside.kernel.position)
-            self.turn(beside, 100)
-            while has_marker and beside.snapshots.marked is None:
-                beside.turn()
-            self.turn(beside, 100)
+            self.run(beside, seconds=1.2)
+
+    def switch(self, *numbers):
+        """Promote versions one after another; each active version ends its epoch."""
+        active = 1
+        for number in numbers:
+            self.promote(number)
+            self.answer(version=active, previous={older: [Till] for older in range(1, active)})
+            active = LogVersion.read(number).runner
 
 
 @pytest.fixture
@@ -86,19 +85,18 @@ def test_a_copy_that_differs_from_the_log_saves_no_snapshot(stage):
     with stage.canary(Till, {1: [WrongTill]}) as host:
         assert "the copy is wrong" in reasons(host)
     with stage.canary(Till, {1: [Till]}) as host:
-        stage.answer(1, beside=host, has_marker=True)
+        stage.answer(1, beside=host)
         assert (reasons(host), host.kernel.machine(Till).cents) == ("", 501)
 
 
 def test_only_an_equal_digest_since_the_start_allows_a_promotion(stage):
     stage.answer(500)
     with stage.canary(Till, {1: [Miscounting]}) as host:
-        assert (FrameKind.SNAPSHOT_MARKER, wanted_body()) in stage.leader.commands
-        stage.answer(1, beside=host)
+        assert stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER)
         assert "not compared with a digest" in reasons(host)
     # No output shows the wrong state in its snapshot.
     with stage.canary(Miscounting, {1: [Miscounting]}) as host:
-        stage.answer(1, beside=host, has_marker=True)
+        stage.answer(1, beside=host)
         assert "differs from the log in the state" in reasons(host)
 
 
@@ -119,10 +117,10 @@ def test_a_version_that_recomputes_counts_the_same_after_a_restart_and_a_skip(st
     for _ in range(2):
         with stage.canary(Rounding, {}) as host:
             assert "3 messages get other answers" in reasons(host)
-    stage.log.add(FrameKind.SKIP, source=SERVICE, cause=stage.deposit(13))
+    stage.skip(stage.deposit(13))
     stage.answer(4, machine=FragileTill)
     with stage.canary(FragileTill, {}) as host:
-        stage.turn(host, 100)
+        stage.run(host, seconds=1.2)
         assert (reasons(host), host.canary.report.compared >= 5) == ("", True)
 
 
@@ -131,32 +129,39 @@ def test_only_the_active_epoch_is_compared(stage):
     with stage.canary(WrongTill, both, version=3) as early:
         stage.answer(*range(1, 30), beside=early)
         assert early.canary.report.differing
-        stage.promote(2, 2)
+        stage.promote(2)
         stage.answer()
         stage.answer(5, beside=early, machine=WrongTill, version=2, previous={1: [Till]})
         assert (early.canary.report.continues, early.canary.report.differing) == (2, 0)
     with stage.canary(WrongTill, both, version=4) as late:
-        stage.turn(late, 100)
+        stage.run(late, seconds=1.2)
         assert (late.canary.report.state, late.canary.report.differing) == (CanaryState.COMPARING, 0)
 
 
-@pytest.mark.parametrize(
-    ("switches", "target"), [((2, 3, 4), 3), ((2, LogVersion(1, 2).number, 4), 1), ((2, 4, 4), 2)]
-)
+@pytest.mark.parametrize(("switches", "target"), [((2, 3, 4), 3), ((2, LogVersion(1, 2).number, 4), 1)])
 def test_the_target_of_a_rollback_comes_from_the_log_also_after_a_start_from_a_snapshot(
     stage, switches, target
 ):
-    for epoch, number in enumerate(switches, 2):
-        stage.promote(number, epoch)
-        stage.log.message()
+    stage.switch(*switches)
     for _ in range(2):
         with stage.canary(Till, {1: [Till], 2: [Till], 3: [Till]}, version=4) as host:
             assert (host.canary.report.state, host.canary.report.continues) == (CanaryState.ACTIVE, target)
 
 
+def test_after_two_promotions_of_one_version_the_target_is_unknown_and_a_rollback_is_refused(stage):
+    """A replica keeps only the epoch before the current one, and that has the same version."""
+    stage.switch(2, 4, 4)
+    with stage.canary(Till, {1: [Till], 2: [Till]}, version=4) as host:
+        host.canary.way_back.ask()
+        stage.run(host, seconds=1.2)
+        rollback = json.loads(canary_page(host.canary, "rollback=true"))["rollback"]
+    assert rollback["to"] == 0
+    assert rollback["unmet"] == ["the epoch before the current one does not belong to a version below 4"]
+
+
 def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
     monkeypatch.setattr("sequencer.service._canary_page._WAIT_S_MAX", 0)
-    stage.promote(2, 2)
+    stage.promote(2)
     stage.answer()
 
     def rollback():
@@ -166,6 +171,7 @@ def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):
         assert "not tried" in rollback()["unmet"][0]
         while host.canary.report.way_back is None:
             host.turn()
+        stage.cluster.jump(0.01)
         found = rollback()
         assert found.pop("asked_at") > host.canary.report.way_back.copied_at
         assert found == {"to": 1, "epoch": 2, "unmet": [], "lost": []}

@@ -108,9 +108,9 @@ def answered(path: Path, machine: type[StateMachine] = Till) -> Bank:
     with bank.replica(machine, 1, version=1) as host:
         for cents in CENTS:
             bank.deposit(cents)
-            bank.turn(host, 2)
-        bank.promote(1, 2)
-        bank.turn(host, 2)
+            bank.run(host)
+        bank.promote(1)
+        bank.run(host)
     return bank
 
 

@@ -100,7 +100,7 @@ def promoted(tmp_path, new, deposits, old=First, before=(5,)) -> Kernel:
     bank = Bank(tmp_path)
     for cents in before:
         bank.deposit(cents)
-    bank.promote(2, 2)
+    bank.promote(2)
     for cents in deposits:
         bank.deposit(cents)
     kernel = Kernel(new, service=SERVICE, version=2, previous={1: [old]})

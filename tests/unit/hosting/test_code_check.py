@@ -4,36 +4,29 @@ Input: a log that one replica has answered, and a second one that restarts with 
 wrong code ends without a trace in the log, and a snapshot that is old enough is retained for the comparison.
 """
 
-import time
 from pathlib import Path
 
 import pytest
-from sequencer._bodies import progress_body, wanted_body
 from sequencer.hosting.code_check import CodeCheck
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service import Mode
 from sequencer.service._divergence import DivergenceError
 from sequencer.types import FrameKind
-from support.machines.bank import SERVICE, Bank, FragileTill, Till, WrongTill
+from support.machines.bank import Bank, FragileTill, Till, WrongTill
 
-
-def turn_until(host, condition):
-    deadline_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline_s
-        host.turn()
+CHECKED = {"check_code": True, "snapshot_bytes": 4096}
 
 
 def answered(path: Path) -> Bank:
     """Return a log that a replica has answered, with several snapshots of the other one."""
     bank = Bank(path)
-    with bank.replica(Till, 1, version=1, checks_code=True) as host:
+    with bank.replica(Till, 1, version=1, **CHECKED) as host:
         for cents in range(1, 200):
             bank.deposit(cents)
             bank.turn(host, 2)
             # No snapshot begins while the previous one is written.
             host.snapshots.finish()
-        bank.turn(host)
+        bank.run(host)
     return bank
 
 
@@ -42,39 +35,38 @@ def test_wrong_code_ends_and_sends_nothing(tmp_path: Path) -> None:
     end, balances = bank.log.end, bank.balances()
     with (
         pytest.raises(DivergenceError, match="has changed, and differs from the log in output"),
-        bank.replica(WrongTill, 1, version=1, checks_code=True) as host,
+        bank.replica(WrongTill, 1, version=1, **CHECKED) as host,
     ):
-        bank.turn(host)
+        bank.run(host)
     assert bank.log.end == end
     assert bank.balances() == balances
-    with bank.replica(Till, 1, version=1, checks_code=True) as host:
+    with bank.replica(Till, 1, version=1, **CHECKED) as host:
         bank.deposit(1000)
-        bank.turn(host)
+        bank.run(host)
     assert bank.balances() == [*balances, 20900, -20900]
 
 
 def test_code_that_fails_at_a_past_message_stays_unchecked_after_a_restart_and_a_skip(tmp_path):
     bank = Bank(tmp_path)
-    with bank.replica(Till, 1, version=1, checks_code=True) as host:
+    with bank.replica(Till, 1, version=1, **CHECKED) as host:
         past = bank.deposit(13)
-        bank.turn(host, 5)
+        bank.run(host)
         host.save()
     bank.deposit(1)
-    commands = len(bank.leader.commands)
     for _ in range(2):
-        with bank.replica(FragileTill, 1, version=1, checks_code=True) as host:
-            bank.turn(host, 5)
+        with bank.replica(FragileTill, 1, version=1, **CHECKED) as host:
+            bank.run(host)
             assert bank.balances() == [13]
-            assert bank.leader.halt[0] == past
-            assert bank.leader.halt[1].startswith("a skip does not help")
+            assert bank.connected()[0].halted_at == past
+            assert bank.connected()[0].reason.startswith("a skip does not help")
     bank.skip(past)
     with (
         pytest.raises(DivergenceError, match="has changed, and differs from the log in output"),
-        bank.replica(FragileTill, 1, version=1, checks_code=True) as host,
+        bank.replica(FragileTill, 1, version=1, **CHECKED) as host,
     ):
-        bank.turn(host, 5)
+        bank.run(host)
     assert bank.balances() == [13]
-    assert FrameKind.DIVERGENCE_REPORT not in [kind for kind, _ in bank.leader.commands[commands:]]
+    assert not bank.log.frames(kind=FrameKind.DIVERGENCE_REPORT)
 
 
 def test_new_code_waits_at_a_message_that_nobody_has_handled_and_continues_after_the_skip(tmp_path):
@@ -82,19 +74,19 @@ def test_new_code_waits_at_a_message_that_nobody_has_handled_and_continues_after
     bank.deposit(10)
     poison = bank.deposit(13)
     bank.deposit(1)
-    with bank.replica(FragileTill, 1, version=1, checks_code=True) as host:
-        bank.turn(host, 5)
-        assert bank.leader.halt[0] == poison
-        assert bank.leader.halt[1].endswith("skip the input")
+    with bank.replica(FragileTill, 1, version=1, **CHECKED) as host:
+        bank.run(host)
+        assert bank.connected()[0].halted_at == poison
+        assert bank.connected()[0].reason.endswith("skip the input")
         bank.skip(poison)
-        bank.turn(host, 10)
+        bank.run(host)
     assert bank.balances() == [10, 11]
 
 
 def test_if_the_log_no_longer_reaches_back_the_newest_snapshot_is_used(tmp_path: Path) -> None:
     bank = answered(tmp_path)
     (tmp_path / "1" / "code").write_text("another one")
-    with bank.replica(Till, 1, version=1, checks_code=True) as host:
+    with bank.replica(Till, 1, version=1, **CHECKED) as host:
         newest = host.snapshots.position
         assert host.kernel.position < newest
         assert host.mode is Mode.CHECKING
@@ -130,18 +122,17 @@ def test_corrected_code_does_not_answer_a_skipped_message_while_a_copy_computes_
     bank.deposit(10)
     bank.skip(bank.deposit(13))
     with bank.replica(FragileTill, 1, version=1) as host:
-        bank.turn(host, 20)
-        bank.log.add(FrameKind.SNAPSHOT_MARKER, wanted_body(), source=SERVICE)
-        turn_until(host, lambda: host.snapshots.marked is not None)
-        epoch, applied, k, digest = host.snapshots.marked
-    body = progress_body(digest)
-    bank.log.add(FrameKind.PROGRESS, body, source=SERVICE, epoch=epoch, sequence=k, cause=applied)
+        bank.run(host)
+        bank.mark()
+        bank.run(host)
+    assert bank.log.frames(kind=FrameKind.PROGRESS)
     with (
         pytest.raises(DivergenceError, match="has changed, and differs from the log in the state"),
-        bank.replica(Till, 2, version=1, checks_code=True) as host,
+        bank.replica(Till, 2, version=1, **CHECKED) as host,
     ):
-        turn_until(host, lambda: host.mode is Mode.RUNNING)
+        bank.run(host)
     assert bank.balances() == [10]
-    with bank.replica(FragileTill, 2, version=1, checks_code=True) as host:
+    with bank.replica(FragileTill, 2, version=1, **CHECKED) as host:
         bank.deposit(1)
-        turn_until(host, lambda: bank.balances() == [10, 11])
+        bank.run(host)
+    assert bank.balances() == [10, 11]

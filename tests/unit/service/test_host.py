@@ -1,37 +1,31 @@
-"""The host of a replica with a fake leader and an in-memory log, for services in Python and in Rust.
+"""The host of a replica on a stepped cluster, for services in Python and in Rust.
 
 Input: messages, some of which stop the service, and skips of these, split into events in every way; reports of other
 replicas that diverge, promotions, and restarts in between. Checked: the leader admits the reply to each message once
-and in order, as if nothing had interrupted the service, or no reply where the service halts. Kernels, snapshots and
-files are real; the clock advances with each call.
+and in order, as if nothing had interrupted the service, or no reply where the service halts. The node, kernels,
+snapshots and files are real.
 """
 
 import contextlib
-import itertools
-from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
-from sequencer._bodies import divergence_body, promote_body
 from sequencer.errors import CorruptionError, SubscriptionEndedError
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.monitoring.replica_metrics import read_hosts
-from sequencer.service import ServiceSettings, echo, native
+from sequencer.service import echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
-from sequencer.service._snapshot_schedule import ReplicaSnapshots
+from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoCount, EchoCounted
-from sequencer.service.machine_loader import Machines
 from sequencer.service.metrics import ServiceCollector
 from sequencer.state_machine import BadInputPolicy
-from sequencer.types import FrameKind
-from support.fakes.leader import FakeLeader
-from support.logs.builder import LogBuilder
+from support.machines.bank import Bank
 
-SERVICE = 9
 KNOWN, TOO_NEW = 1, 2
 
 
@@ -40,117 +34,59 @@ def echo_bytes(number: int) -> bytes:
     return msgspec.msgpack.encode((b"%d" % number,))
 
 
-class World:
-    """The log, its leader, its clients, and the directory for the snapshots of echo replicas."""
+class World(Bank):
+    """A cluster with an echo service."""
 
-    def __init__(self, machines: Machines, directory: Path) -> None:
-        self.log = LogBuilder()
-        self.log.registration(SERVICE, "echo")
-        self.leader = FakeLeader(self.log, SERVICE)
-        self._machines = machines
-        self._directory = directory
-        self._clock = itertools.count()
+    def __init__(self, machine: Any, directory: Path, *, is_registered: bool = True) -> None:
+        super().__init__(directory, is_registered=is_registered)
+        self.machine = machine
 
-    @contextlib.contextmanager
-    def replica(
-        self,
-        number: int = 0,
-        *,
-        version: int = 1,
-        replicas: int = 0,
-        bad_input: BadInputPolicy = BadInputPolicy.STOP,
-    ) -> Iterator[Host]:
+    def echo(self, number: int = 0, **settings: Any) -> AbstractContextManager[Host]:
         """Start a replica, or restart it from its newest snapshot."""
-        settings = ServiceSettings(
-            cluster="c",
-            addresses=("127.0.0.1:1",),
-            name="echo",
-            service=SERVICE,
-            version=version,
-            state=self._directory / str(number),
-            replica=number,
-            replicas=replicas,
-            bad_input=bad_input,
-        )
-        with (
-            SnapshotDirectory(settings.state) as snapshots,
-            contextlib.closing(ReplicaSnapshots(settings, self._machines, snapshots)) as keeper,
-        ):
-            host = Host(
-                settings,
-                self._machines,
-                keeper,
-                clock=lambda: next(self._clock) / 1000,
-                connect=lambda _: cast(Any, self.leader),
-            )
-            host.begin()
-            yield host
-
-    def publish(self, number: int, version: int = KNOWN) -> int:
-        """Append a message to the log, and return its position."""
-        return self.log.add(
-            FrameKind.MESSAGE, echo_bytes(number), source=5, epoch=1, schema=(ECHO_MESSAGE, version)
+        return self.replica(
+            self.machine, number, **{"replicas": 0, "bad_input": BadInputPolicy.STOP} | settings
         )
 
-    def skip(self, position: int) -> None:
-        """Append a frame that makes the service skip a position."""
-        self.log.add(FrameKind.SKIP, source=SERVICE, cause=position)
-
-    def report(self, replica: int, epoch: int = 1) -> None:
-        """Append a divergence report of a replica."""
-        body = divergence_body(replica=replica, what=0, expected=5, actual=6)
-        self.log.add(
-            FrameKind.DIVERGENCE_REPORT, body, source=SERVICE, epoch=epoch, sequence=1, cause=self.log.end
-        )
-
-    def promote(self, version: int, epoch: int) -> None:
-        """Append the promotion of a version."""
-        self.log.add(FrameKind.PROMOTE, promote_body(version=version, at=0), source=SERVICE, epoch=epoch)
-
-    def settle(self, host: Host) -> None:
-        """Run until the replica has read the whole log and has no pending outputs."""
-        for _ in range(100):
-            host.turn()
-            if host.kernel.position == self.log.end and not host.kernel.outbox_len:
-                return
-        raise AssertionError(f"it stands at {host.kernel.position} of {self.log.end}")
+    def send(self, number: int, version: int = KNOWN) -> int:
+        """Publish a message, and return its position."""
+        return self.publish(echo_bytes(number), ECHO_MESSAGE, version)
 
     def assert_answered(self, *numbers: int) -> None:
         """Check that exactly these messages have replies, in this order."""
-        assert self.leader.outputs == [echo_bytes(number) for number in numbers]
+        assert self.outputs() == [echo_bytes(number) for number in numbers]
 
 
 @pytest.fixture(params=["python", "rust"])
 def world(request: pytest.FixtureRequest, tmp_path: Path) -> World:
     """Start with a log that contains only the registration."""
-    return World(cast("Machines", [echo.Echo if request.param == "python" else native.Echo]), tmp_path)
+    return World(echo.Echo if request.param == "python" else native.Echo, tmp_path)
 
 
 @pytest.mark.parametrize("at_once", [1, 2, 3, 100])
 def test_what_was_read_before_a_skip_takes_effect_is_read_again(world: World, at_once: int) -> None:
-    with world.replica() as host:
-        world.publish(1)
-        world.publish(2)
-        world.settle(host)
+    world.frames_per_event = at_once
+    with world.echo() as host:
+        world.send(1)
+        world.send(2)
+        world.run(host)
         host.save()
-        world.leader.at_once = at_once
         # One poll returns all of these frames: the skip, which resets the replica to its snapshot, is not the last.
-        poison = world.publish(0, TOO_NEW)
-        world.publish(3)
+        poison = world.send(0, TOO_NEW)
+        world.send(3)
         world.skip(poison)
-        world.publish(4)
-        world.publish(5)
-        world.settle(host)
+        world.send(4)
+        world.send(5)
+        world.run(host)
     world.assert_answered(1, 2, 3, 4, 5)
 
 
 def test_bad_input_is_skipped_named_and_counted(world: World, caplog: pytest.LogCaptureFixture) -> None:
-    with world.replica(bad_input=BadInputPolicy.SKIP) as host:
-        world.publish(1)
-        positions = [world.publish(0, TOO_NEW) for _ in range(20)]
-        world.publish(2)
-        world.leader.at_once = 100
-        world.settle(host)
+    world.frames_per_event = 100
+    with world.echo(bad_input=BadInputPolicy.SKIP) as host:
+        world.send(1)
+        positions = [world.send(0, TOO_NEW) for _ in range(20)]
+        world.send(2)
+        world.run(host)
         facts = [getattr(one, "facts", {}) for one in caplog.records if "skipped" in one.message]
         # The log lists only the newest 16 positions, and the number of the others.
         assert [one["position"] for one in facts[:-1]] == positions[-16:]
@@ -168,106 +104,132 @@ def test_bad_input_is_skipped_named_and_counted(world: World, caplog: pytest.Log
 
 
 def test_a_query_is_answered_when_the_state_holds_its_position(world: World) -> None:
-    with world.replica() as host:
-        world.publish(1)
-        last = world.publish(2)
+    with world.echo() as host:
+        world.send(1)
+        last = world.send(2)
         asked = msgspec.msgpack.encode(EchoCount())
-        world.leader.queries = [
-            (1, last, 10_000, ECHO_COUNT, 1, asked),
-            (2, last, 10_000, ECHO_MESSAGE, 1, asked),
-        ]
-        world.settle(host)
-        assert world.leader.answers[2] == (0, "unknown_query")
-        position, answer = world.leader.answers[1]
+        world.run(host)
+        assert world.query(host, asked, ECHO_MESSAGE, last) == (0, "unknown_query")
+        last = world.send(3)
+        position, answer = world.query(host, asked, ECHO_COUNT, last)
         assert isinstance(answer, bytes)
         assert position >= last
-        assert msgspec.msgpack.decode(answer, type=EchoCounted) == EchoCounted(2)
+        assert msgspec.msgpack.decode(answer, type=EchoCounted) == EchoCounted(3)
 
 
 def test_a_new_replica_begins_where_a_trimmed_log_does(world: World) -> None:
-    world.log = world.leader.log = LogBuilder()
-    world.publish(1)
-    world.leader.start = world.log.end
-    world.publish(2)
-    world.leader.registered_at = world.log.end
-    world.log.registration(SERVICE, "echo")
-    world.publish(3)
-    with world.replica() as host:
-        world.settle(host)
+    world = World(world.machine, world.directory, is_registered=False)
+    world.send(1)
+    world.cluster.trim()
+    world.send(2)
+    world.register()
+    world.send(3)
+    with world.echo() as host:
+        world.run(host)
     world.assert_answered(3)
 
 
 def test_a_new_replica_refuses_a_log_without_its_registration(world: World) -> None:
-    world.publish(1)
-    world.leader.start = world.log.end
-    world.publish(2)
-    with world.replica() as host, pytest.raises(SubscriptionEndedError, match="after the registration"):
-        world.settle(host)
+    world.send(1)
+    world.cluster.trim()
+    world.send(2)
+    with world.echo() as host, pytest.raises(SubscriptionEndedError, match="after the registration"):
+        world.run(host)
 
 
 def test_a_gap_in_what_is_read_is_not_gone_over(world: World) -> None:
-    with world.replica() as host:
-        world.publish(1)
-        world.settle(host)
-        world.publish(2)
-        world.leader.leap(world.publish(3))
+    with world.echo() as host:
+        world.send(1)
+        world.run(host)
+        world.send(2)
+        host._native.subscribe(world.send(3))
         with pytest.raises(CorruptionError, match="was read up to"):
-            world.settle(host)
+            world.run(host)
     world.assert_answered(1)
 
 
 @pytest.mark.parametrize("at_once", [1, 100])
 def test_a_service_that_halts_stays_so_until_a_version_is_promoted(world: World, at_once: int) -> None:
-    world.leader.at_once = at_once
-    with world.replica(replicas=2) as host:
-        world.publish(1)
-        world.settle(host)
-        world.report(1)
-        world.publish(2)
+    world.frames_per_event = at_once
+    with world.echo(replicas=2) as host:
+        world.send(1)
+        world.run(host)
+        world.report(1, world.log.end)
+        world.send(2)
         with pytest.raises(DivergenceError, match="The service halts"):
-            world.settle(host)
+            world.run(host)
         host.save()
     for _ in range(2):
-        world.publish(3)
+        world.send(3)
         with (
-            world.replica(replicas=2) as host,
-            pytest.raises(DivergenceError, match="`sequencer service promote`"),
+            world.echo(replicas=2) as host,
+            pytest.raises(DivergenceError, match="`sequencer service force-promote`"),
         ):
-            world.settle(host)
+            world.run(host)
     world.assert_answered(1)
-    world.promote(version=1, epoch=2)
-    world.publish(4)
-    with world.replica(replicas=2) as host:
-        world.settle(host)
+    world.promote(1)
+    world.send(4)
+    with world.echo(replicas=2) as host:
+        world.run(host)
     world.assert_answered(1, 2, 3, 3, 4)
 
 
 @pytest.mark.parametrize("at_once", [1, 100])
 def test_reports_of_an_epoch_before_stop_nobody(world: World, at_once: int) -> None:
-    world.leader.at_once = at_once
-    with world.replica() as host:
-        world.publish(1)
-        world.settle(host)
-        world.report(1)
-        world.promote(version=2, epoch=2)
-        world.settle(host)
-    with world.replica(2, version=2, replicas=3) as host:
-        world.publish(2)
-        world.settle(host)
+    world.frames_per_event = at_once
+    with world.echo() as host:
+        world.send(1)
+        world.run(host)
+        world.report(1, world.log.end)
+        world.promote(2)
+        world.run(host)
+    with world.echo(2, version=2, replicas=3) as host:
+        world.send(2)
+        world.run(host)
         # One of three replicas is not half of them; reports of earlier epochs do not count.
-        world.report(3, epoch=2)
-        world.publish(3)
-        world.settle(host)
+        world.report(3, world.log.end, epoch=2)
+        world.send(3)
+        world.run(host)
         world.assert_answered(1, 2, 3)
-        world.report(4, epoch=2)
+        world.report(4, world.log.end, epoch=2)
         with pytest.raises(DivergenceError, match=r"in epoch 2 \(replica numbers: 3, 4\)"):
-            world.settle(host)
+            world.run(host)
 
 
 def test_a_version_that_does_not_answer_goes_on_when_the_one_that_does_halts(world: World) -> None:
-    world.publish(1)
-    world.report(1)
-    world.report(2)
-    with world.replica(3, version=2, replicas=2) as host:
-        world.settle(host)
+    world.send(1)
+    world.report(1, world.log.end)
+    world.report(2, world.log.end)
+    with world.echo(3, version=2, replicas=2) as host:
+        world.run(host)
     world.assert_answered()
+
+
+@pytest.mark.parametrize("fault", ["cut_connections", "start_node"])
+def test_each_message_is_answered_once_whenever_the_connection_ends(world: World, fault: str) -> None:
+    with world.echo(1) as one, world.echo(2) as two:
+        for turns in range(8):
+            world.send(turns)
+            world.turn(one, turns)
+            getattr(world.cluster, fault)()
+            world.run(one, two, seconds=1.5)
+    world.assert_answered(*range(8))
+
+
+def test_a_host_takes_a_clock_and_a_client_instead_of_an_environment(world: World) -> None:
+    settings, machines, clock = (
+        world.settings(1, read_at="any"),
+        [world.machine],
+        world.cluster.environment.clock,
+    )
+    with (
+        SnapshotDirectory(settings.state) as directory,
+        contextlib.closing(ReplicaSnapshots(settings, machines, directory)) as snapshots,
+    ):
+        host = Host(
+            settings, machines, snapshots, clock=clock.monotonic, connect=lambda _: world.cluster.connect()
+        )
+        host.begin()
+        world.send(1)
+        world.run(host)
+    world.assert_answered(1)

@@ -1,140 +1,163 @@
-"""A host's requests to the leader, and its handling of the answers, with a fake native client and given times."""
+"""A host's requests to the leader, and its handling of the answers, on a stepped cluster and with given times."""
 
 from pathlib import Path
-from typing import Any, cast
 
-import msgspec
 import pytest
-from sequencer._bodies import OwnerKind, SchemaOwner, schema_body
+from sequencer._bodies import OwnerKind, read_schema, schema_body, service_body
 from sequencer.errors import RejectedError
-from sequencer.service import ServiceSettings
+from sequencer.service._divergence import NOWHERE
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.state_machine import Diverged, Divergence, Progress
 from sequencer.types import FrameKind, Position
-from support.fakes.replica_parts import FakeNative
-
-SERVICE = 9
-DONE = msgspec.json.encode({"outcome": "admitted", "position": 8, "timestamp_ns": 1})
+from support.machines.bank import SERVICE, Bank
 
 
-def make(**schemas: SchemaOwner) -> tuple[LeaderRequests, FakeNative]:
-    native = FakeNative()
-    settings = ServiceSettings(
-        cluster="c",
-        addresses=("a:1",),
-        name="echo",
-        service=SERVICE,
-        version=3,
-        state=Path("state"),
-        replica=2,
-        client_schemas=(17,),
-    )
-    known = {int(name[1:]): owner for name, owner in schemas.items()}
-    return LeaderRequests(cast(Any, native), settings, handled={17: 2}, schemas=known), native
+class Replica(Bank):
+    """The requests of a replica of version 3, whose clients send schema 17 in version 2."""
+
+    def __init__(self, *, role="operator", is_registered=True):
+        super().__init__(Path(), is_registered=is_registered)
+        self.client = self.cluster.connect(role)
+        self.client.open_outputs(SERVICE)
+        settings = self.settings(2, version=3, client_schemas=(17,), role=role)
+        self.requests = LeaderRequests(self.client, settings, handled={17: 2}, schemas={})
+        self.hear()
+
+    def hear(self, now_s=0.0):
+        """Pass on the leader's answers and the schemas in the log, as a host does; return the number of answers."""
+        answers = 0
+        while events := self.client.poll(0.1):
+            for kind, *facts in events:
+                if kind == "answer":
+                    answers += 1
+                    self.requests.on_answer(*facts, now_s)
+                elif kind == "answer_lost":
+                    self.requests.on_lost(*facts, now_s)
+        for frame in self.log.frames(kind=FrameKind.SCHEMA_REGISTRATION):
+            self.requests.read_schema(frame.payload)
+        return answers
+
+    def lose_requests(self):
+        """Send the pending requests, and cut the connection before the leader reads them."""
+        self.cluster.pause_node()
+        self.client.poll(0)
+        self.cluster.cut_connections()
+        self.cluster.pause_node(is_paused=False)
+        assert self.hear() == 0
+
+    def allow(self, schema_id, kind, owner):
+        """Register version 1 of a schema for somebody else."""
+        if (kind, owner) == (OwnerKind.SERVICE, 8):
+            body = service_body(name="other", version=1, hold_bytes=0, tick_ns=0, agree=1)
+            self.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=8)
+        body = schema_body(schema_id=schema_id, version=1, owner_kind=kind, owner=owner)
+        self.requester.command(FrameKind.SCHEMA_REGISTRATION, body)
+        self.hear()
+
+    def schemas(self):
+        """Return version, kind of owner and owner of each schema in the log."""
+        found = (read_schema(it.payload) for it in self.log.frames(kind=FrameKind.SCHEMA_REGISTRATION))
+        return {schema_id: (it.version, it.kind, it.owner) for schema_id, it in found}
 
 
-def refusal(kind: str, *, is_retryable: bool = False) -> bytes:
-    return msgspec.json.encode({"refusal": kind, "message": "a sentence", "is_retryable": is_retryable})
-
-
-def kinds(native: FakeNative) -> list[FrameKind]:
-    return [FrameKind(kind) for kind, _, _ in native.commands]
-
-
-def test_what_the_log_does_not_know_is_registered_once() -> None:
-    desk, native = make()
+def test_a_missing_service_and_its_schemas_are_registered_once():
+    replica = Replica(is_registered=False)
     for now_s in (0.0, 1.0):
-        desk.register(now_s, is_registered=False)
-    assert kinds(native) == [FrameKind.SERVICE_REGISTRATION, FrameKind.SCHEMA_REGISTRATION]
-    assert native.commands[0][2] == {"source_id": SERVICE}
-    body = schema_body(schema_id=17, version=2, owner_kind=OwnerKind.CLASS, owner=0)
-    assert native.commands[1][1] == body
-    desk.read_schema(body)
-    desk.on_answer(1, DONE, 1.0)
-    desk.register(9.0, is_registered=True)
-    assert len(native.commands) == 2
+        assert not replica.requests.register(now_s, is_registered=False)
+    assert replica.hear(1.0) == 2
+    assert [(one.id, one.name, one.version) for one in replica.cluster.status().services] == [
+        (SERVICE, "till", 3)
+    ]
+    assert replica.schemas() == {17: (2, OwnerKind.CLASS, 0)}
+    assert replica.requests.register(9.0, is_registered=True)
+    assert replica.hear(9.0) == 0
 
 
-def test_a_lost_answer_and_a_passing_refusal_are_asked_again() -> None:
-    desk, native = make(s17=SchemaOwner(2, OwnerKind.CLASS, 0))
-    desk.register(0.0, is_registered=False)
-    desk.on_lost(1, 0.0)
-    desk.register(0.0, is_registered=False)
-    desk.on_answer(2, refusal("not_leader", is_retryable=True), 0.0)
-    desk.register(0.1, is_registered=False)
-    assert len(native.commands) == 2
-    desk.register(2.0, is_registered=False)
-    assert kinds(native) == [FrameKind.SERVICE_REGISTRATION] * 3
+def test_a_request_is_repeated_at_once_after_a_lost_answer_and_later_after_a_temporary_refusal():
+    replica = Replica(is_registered=False)
+    replica.allow(17, OwnerKind.SERVICE, 8)
+    replica.requests.register(0.0, is_registered=False)
+    replica.lose_requests()
+    replica.requests.register(0.0, is_registered=False)
+    ((_, tag, _),) = replica.client.poll(0.1)
+    # One voter admits every registration, so the test replaces the answer to this one.
+    replica.requests.on_answer(tag, b'{"refusal": "not_leader", "message": "", "is_retryable": true}', 0.0)
+    for now_s, answers in ((0.1, 0), (2.0, 1)):
+        replica.requests.register(now_s, is_registered=False)
+        assert replica.hear(now_s) == answers
 
 
 @pytest.mark.parametrize(
-    ("kind", "hint"), [("reserved_kind", "role operator"), ("service_taken", "another id")]
+    ("role", "kind", "hint"),
+    [("client", "reserved_kind", "role operator"), ("operator", "service_taken", "another id")],
 )
-def test_what_cannot_be_registered_is_an_error_that_says_what_to_do(kind: str, hint: str) -> None:
-    desk, _ = make()
-    desk.register(0.0, is_registered=False)
+def test_a_refused_registration_is_an_error_that_says_what_to_do(role, kind, hint):
+    replica = Replica(role=role, is_registered=False)
+    body = service_body(name="other", version=1, hold_bytes=0, tick_ns=0, agree=1)
+    replica.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=SERVICE)
+    replica.requests.register(0.0, is_registered=False)
     with pytest.raises(RejectedError, match=hint) as caught:
-        desk.on_answer(1, refusal(kind), 0.0)
+        replica.hear()
     assert caught.value.kind == kind
 
 
-def test_the_schema_of_an_output_becomes_the_services_unless_it_is_anothers() -> None:
-    desk, native = make(
-        s50=SchemaOwner(1, OwnerKind.SERVICE, SERVICE), s51=SchemaOwner(1, OwnerKind.SERVICE, 8)
-    )
-    assert desk.register_output(49, 1, 0.0)
-    assert desk.register_output(50, 2, 0.0)
-    assert not desk.register_output(51, 2, 0.0)
-    assert [body for _, body, _ in native.commands] == [
-        schema_body(schema_id=49, version=1, owner_kind=OwnerKind.SERVICE, owner=SERVICE),
-        schema_body(schema_id=50, version=2, owner_kind=OwnerKind.SERVICE, owner=SERVICE),
-    ]
+def test_the_schema_of_an_output_becomes_the_services_unless_it_is_anothers():
+    replica = Replica()
+    replica.allow(50, OwnerKind.SERVICE, SERVICE)
+    replica.allow(51, OwnerKind.SERVICE, 8)
+    assert replica.requests.register_output(49, 1, 0.0)
+    assert replica.requests.register_output(50, 2, 0.0)
+    assert not replica.requests.register_output(51, 2, 0.0)
+    replica.hear()
+    assert replica.schemas() == {
+        49: (1, OwnerKind.SERVICE, SERVICE),
+        50: (2, OwnerKind.SERVICE, SERVICE),
+        51: (1, OwnerKind.SERVICE, 8),
+    }
 
 
-def test_the_class_of_a_schema_that_is_raised_stays() -> None:
-    desk, native = make(s17=SchemaOwner(1, OwnerKind.CLASS, 5))
-    desk.register(0.0, is_registered=True)
-    ((_, body, _),) = native.commands
-    assert body == schema_body(schema_id=17, version=2, owner_kind=OwnerKind.CLASS, owner=5)
-    desk, native = make(s17=SchemaOwner(1, OwnerKind.SERVICE, 8))
-    desk.register(0.0, is_registered=True)
-    assert native.commands == [], "it is a service's: not ours to give away"
+@pytest.mark.parametrize(("kind", "owner", "version"), [(OwnerKind.CLASS, 5, 2), (OwnerKind.SERVICE, 8, 1)])
+def test_a_client_schema_keeps_its_owner_and_is_raised_only_for_a_class(kind, owner, version):
+    replica = Replica()
+    replica.allow(17, kind, owner)
+    replica.requests.register(0.0, is_registered=True)
+    replica.hear()
+    assert replica.schemas() == {17: (version, kind, owner)}
 
 
-def test_the_place_of_the_registration_is_asked_for_without_a_change() -> None:
-    desk, native = make()
-    desk.find_registration(0.0)
-    desk.find_registration(0.0)
-    # A snapshot of position 0 is older than any other, so the leader answers without appending a frame.
-    assert native.commands == [(FrameKind.SNAPSHOT_MARKER, b"\1" + bytes(15), {"source_id": SERVICE})]
-    desk.on_answer(1, refusal("not_leader", is_retryable=True), 0.0)
-    assert desk.find_registration(9.0) is None, "it is asked again"
-    desk.on_answer(2, msgspec.json.encode({"outcome": "already_admitted", "last": 72}), 9.0)
-    assert desk.find_registration(9.0) == 72
-    desk, _ = make()
-    desk.find_registration(0.0)
-    desk.on_answer(1, refusal("unknown_service"), 0.0)
-    assert desk.find_registration(0.0) == 2**64 - 1, "it is new to the cluster"
+def test_the_position_of_the_registration_is_asked_for_without_a_change():
+    replica = Replica(is_registered=False)
+    for _ in range(2):
+        assert replica.requests.find_registration(0.0) is None
+    assert replica.hear() == 1
+    assert replica.requests.find_registration(0.0) == NOWHERE
+    registered_at, end = replica.register(), replica.log.end
+    assert replica.requests.find_registration(0.0) is None
+    replica.lose_requests()
+    assert replica.requests.find_registration(0.0) is None
+    replica.hear()
+    assert (replica.requests.find_registration(0.0), replica.log.end) == (registered_at, end)
 
 
-def test_progress_is_told_and_forgotten() -> None:
-    desk, native = make()
-    desk.tell_progress(Progress(1, Position(800), 5, 77))
-    ((kind, body, fields),) = native.commands
-    assert (kind, body) == (FrameKind.PROGRESS, (77).to_bytes(8, "little"))
-    assert fields == {"source_id": SERVICE, "epoch": 1, "sequence": 5, "cause": 800, "replica": 2}
-    desk.on_answer(1, refusal("epoch_over"), 0.0)
+def test_progress_counts_as_reported_only_if_the_leader_admits_it():
+    replica = Replica()
+    applied = replica.log.end
+    for epoch, reported_at in ((2, 0), (1, applied)):
+        replica.requests.tell_progress(Progress(epoch, applied, 5, 77))
+        assert (replica.hear(), replica.requests.reported_at) == (1, reported_at)
+    (frame,) = replica.log.frames(kind=FrameKind.PROGRESS)
+    assert (frame.source_id, frame.epoch, frame.source_sequence, frame.cause) == (SERVICE, 1, 5, applied)
+    assert frame.payload == (77).to_bytes(8, "little")
 
 
-def test_a_report_is_told_until_it_is_answered() -> None:
-    desk, native = make()
-    report = Divergence(1, 5, Position(800), 2, Diverged.OUTPUT, 3, 4)
-    desk.tell_divergence(report, 0.0)
-    desk.tell_divergence(report, 0.0)
-    desk.on_lost(1, 0.1)
-    desk.tell_divergence(report, 0.1)
-    assert kinds(native) == [FrameKind.DIVERGENCE_REPORT] * 2
-    assert not desk.is_reported
-    desk.on_answer(2, DONE, 0.2)
-    desk.tell_divergence(report, 9.0)
-    assert (desk.is_reported, len(native.commands)) == (True, 2)
+def test_a_divergence_is_reported_until_the_leader_answers():
+    replica = Replica()
+    report = Divergence(1, 5, Position(72), 2, Diverged.OUTPUT, 3, 4)
+    replica.requests.tell_divergence(report, 0.0)
+    replica.lose_requests()
+    assert not replica.requests.is_reported
+    for _ in range(2):
+        replica.requests.tell_divergence(report, 0.1)
+    assert (replica.hear(0.2), replica.requests.is_reported) == (1, True)
+    replica.requests.tell_divergence(report, 9.0)
+    assert (replica.hear(9.0), replica.cluster.status().services[0].diverged) == (0, (2,))

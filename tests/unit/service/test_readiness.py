@@ -1,31 +1,22 @@
 """The readiness of a replica, as reported to probes.
 
-Input: observations of a replica with their times, and a host with a fake leader. Output: the state, and the HTTP
+Input: observations of a replica with their times, and a host on a stepped cluster. Output: the state, and the HTTP
 answer.
 """
 
-import itertools
 import socket
 import urllib.error
 import urllib.request
-from contextlib import closing
 from pathlib import Path
-from typing import Any, cast
 
 import pytest
 from prometheus_client import CollectorRegistry
 from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.errors import StartError
-from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.local.setup import free_ports
-from sequencer.service import ServiceSettings
-from sequencer.service._host import Host
 from sequencer.service._readiness import Observation, Readiness, ReadyState
-from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import BadInputPolicy
-from sequencer.types import FrameKind
-from support.fakes.leader import FakeLeader
-from support.logs.builder import LogBuilder
+from support.machines.bank import Bank
 from support.machines.services import ASK, POISON, Echo
 
 GOOD = Observation(has_begun=True, lag_bytes=0, is_stopped=False, differs=False, is_connected=True)
@@ -64,36 +55,26 @@ def test_a_replica_is_ready_while_it_has_caught_up_and_could_answer(
 
 
 def test_a_replica_is_not_ready_before_it_has_read_the_log_nor_when_it_has_stopped(tmp_path: Path) -> None:
-    log, clock = LogBuilder(), itertools.count()
-    log.registration(9, "echo")
-    leader = FakeLeader(log, 9)
-    settings = ServiceSettings(
-        cluster="c",
-        addresses=("127.0.0.1:1",),
-        name="echo",
-        service=9,
-        version=1,
-        state=tmp_path,
-        bad_input=BadInputPolicy.STOP,
-    )
-    with (
-        SnapshotDirectory(tmp_path) as snapshots,
-        closing(ReplicaSnapshots(settings, [Echo], snapshots)) as keeper,
-    ):
-        host = Host(
-            settings, [Echo], keeper, clock=lambda: next(clock) / 1000, connect=lambda _: cast(Any, leader)
-        )
+    bank = Bank(tmp_path)
+    with bank.replica(Echo, 1, bad_input=BadInputPolicy.STOP) as host:
         states = [host.ready_state]
-        host.begin()
-        log.add(FrameKind.MESSAGE, b"\x91\x01", source=5, epoch=1, schema=(ASK, 1))
-        for _ in range(3):
-            host.turn()
-        states.append(host.ready_state)
-        log.add(FrameKind.MESSAGE, b"\x90", source=5, epoch=1, schema=(POISON, 1))
-        for _ in range(3):
-            host.turn()
-        states.append(host.ready_state)
-        assert states == [ReadyState.READING, ReadyState.READY, ReadyState.STOPPED]
+        for payload, schema in ((b"\x91\x01", ASK), (b"\x90", POISON)):
+            bank.publish(payload, schema)
+            bank.run(host)
+            states.append(host.ready_state)
+    assert states == [ReadyState.READING, ReadyState.READY, ReadyState.STOPPED]
+
+
+def test_a_replica_is_not_ready_while_its_cluster_is_gone(tmp_path: Path) -> None:
+    bank = Bank(tmp_path)
+    with bank.replica(Echo, 1) as host:
+        bank.run(host)
+        bank.cluster.kill_node()
+        bank.run(host, seconds=20)
+        assert host.ready_state is ReadyState.LOST
+        bank.cluster.start_node()
+        bank.run(host, seconds=1)
+        assert host.ready_state is ReadyState.READY
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "[::1]"])

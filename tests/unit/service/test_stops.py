@@ -1,6 +1,6 @@
 """Stops of a replica, and the frames that end them: skips, take-overs and returns, in combination and repeated.
 
-Input: deposits at which some versions fail, and an operator's commands, on a fake leader with an in-memory log.
+Input: deposits at which some versions fail, and an operator's commands, on a stepped cluster.
 Checked: the balances that are answered, that replicas which start later compute the same, and the advice of a replica
 that stays stopped. Kernels, snapshots and files are real.
 """
@@ -15,8 +15,7 @@ from hypothesis import strategies as st
 from sequencer.service import native
 from sequencer.state_machine import HandoverError, answers, handles, message
 from sequencer.state_machine.versions import LogVersion
-from sequencer.types import FrameKind
-from support.machines.bank import SERVICE, Balance, Bank, Deposit, Till, WrongTill
+from support.machines.bank import Balance, Bank, Deposit, Till, WrongTill
 
 RETURN_TO_1 = LogVersion(1, 2).number
 
@@ -42,28 +41,28 @@ def start(bank, version, number=None):
 @pytest.mark.parametrize("at_once", [1, 100])
 def test_one_take_over_follows_another(tmp_path, at_once):
     bank = Bank(tmp_path)
-    bank.leader.at_once = at_once
+    bank.frames_per_event = at_once
     for version, cents in ((2, 13), (3, 17), (4, 19)):
         poison = bank.deposit(cents)
         with start(bank, version) as host:
-            bank.turn(host, 20)
-            assert bank.leader.halt[0] == poison
-            bank.promote(version, epoch=version)
+            bank.run(host)
+            assert bank.connected()[0].halted_at == poison
+            bank.promote(version)
             bank.take_over(epoch=version - 1)
-            bank.turn(host, 20)
-            assert bank.leader.halt[0] == 0
+            bank.run(host)
+            assert bank.connected()[0].halted_at is None
     assert bank.balances() == [13, 30, 49]
 
 
 def test_a_canary_passes_an_earlier_take_over_without_advice_and_takes_snapshots(tmp_path, caplog):
     bank = Bank(tmp_path)
     bank.deposit(13)
-    bank.promote(2, epoch=2)
+    bank.promote(2)
     bank.take_over(epoch=1)
     with start(bank, 2) as host:
-        bank.turn(host, 20)
+        bank.run(host)
     with start(bank, 3) as host:
-        bank.turn(host, 20)
+        bank.run(host)
         host.save()
         assert host.snapshots.position == bank.log.end
     assert "service skip" not in caplog.text
@@ -72,17 +71,17 @@ def test_a_canary_passes_an_earlier_take_over_without_advice_and_takes_snapshots
 def test_a_take_over_follows_a_cancelled_promotion_and_one_that_was_planned_before_the_stop(tmp_path):
     bank = Bank(tmp_path)
     with start(bank, 2) as host:
-        bank.promote(2, epoch=2, at=1 << 40)
-        bank.log.add(FrameKind.CANCEL, source=SERVICE, epoch=2)
-        switch = bank.log.end + 400
-        bank.promote(2, epoch=3, at=switch)
-        bank.turn(host, 5)
+        bank.promote(2, at=1 << 40)
+        bank.cancel(epoch=2)
+        switch = bank.log.end + 1000
+        bank.promote(2, at=switch)
+        bank.run(host)
         bank.deposit(13)
         while bank.log.end <= switch:
-            bank.log.add(FrameKind.TICK)
+            bank.requester.publish(b"filler")
         bank.take_over(epoch=1)
         bank.deposit(1)
-        bank.turn(host, 20)
+        bank.run(host)
     assert bank.balances() == [13, 14]
 
 
@@ -94,56 +93,56 @@ def test_the_earlier_of_skip_and_take_over_wins_in_parts_of_any_size(order, at_o
     with tempfile.TemporaryDirectory() as directory:
         bank = Bank(Path(directory))
         poisons = [bank.deposit(13) for _ in range(3)]
-        bank.promote(2, epoch=2)
+        bank.promote(2)
         with start(bank, 2) as live:
             for step in order:
                 bank.take_over(epoch=1) if step == "take-over" else bank.skip(poisons[step])
-                bank.turn(live, 12)
+                bank.run(live)
             # Version 2 continues in front of the first message that was not skipped in time, and handles all others.
             skipped = order[: order.index("take-over")]
             booked = 13 * (3 - min({0, 1, 2, 3} - set(skipped)))
             assert live.kernel.machines[0].cents == booked
-        bank.leader.at_once = at_once
+        bank.frames_per_event = at_once
         with start(bank, 2, number=5) as late:
-            bank.turn(late, 20)
+            bank.run(late)
             assert late.kernel.measure() == live.kernel.measure()
 
 
 @pytest.mark.parametrize("previous", [{}, {2: [Till]}])
 def test_a_replica_stops_at_a_return_to_code_that_it_lacks_until_it_gets_that_code(tmp_path, previous):
     bank = Bank(tmp_path)
-    bank.promote(3, epoch=2)
+    bank.promote(3)
     bank.take_over(epoch=1)
     with bank.replica(WrongTill, 3, version=3, previous={1: [Till]}) as host:
         bank.deposit(10)
-        bank.turn(host, 20)
+        bank.run(host)
         host.save()
-    switch = bank.promote(LogVersion(1, 3).number, epoch=3)
+    switch = bank.promote(LogVersion(1, 3).number)
     bank.deposit(10)
     with bank.replica(WrongTill, 3, version=3, previous=previous) as host:
-        bank.turn(host, 5)
+        bank.run(host)
         bank.skip(switch)
-        bank.turn(host, 5)
+        bank.run(host)
         host.save()
+        (halted,) = bank.connected()
     assert bank.balances() == [11]
-    position, reason = bank.leader.halt
-    assert position == switch
-    assert reason.startswith("a skip does not help")
-    assert "lacks the code of version 1: restart it with `--previous 1=DIRECTORY`" in reason
+    assert halted.halted_at == switch
+    assert halted.reason.startswith("a skip does not help")
+    assert "lacks the code of version 1: restart it with `--previous 1=DIRECTORY`" in halted.reason
     with bank.replica(WrongTill, 3, version=3, previous={1: [Till]}) as host:
-        bank.turn(host, 10)
+        bank.run(host)
+        assert bank.connected()[0].version == LogVersion(1, 3).number
     assert bank.balances() == [11, 21]
-    assert bank.leader.offered == LogVersion(1, 3).number
 
 
 def test_a_machine_in_rust_stops_at_a_return_as_well(tmp_path):
     bank = Bank(tmp_path)
-    switch = bank.promote(RETURN_TO_1, epoch=2)
+    switch = bank.promote(RETURN_TO_1)
     with bank.replica(native.Echo, 2, version=2) as host:
-        bank.turn(host, 5)
+        bank.run(host)
         assert isinstance(host.kernel.stopped, HandoverError)
-    assert bank.leader.halt[0] == switch
-    assert bank.leader.halt[1].endswith("version 1, which a state machine in Rust cannot run")
+        assert bank.connected()[0].halted_at == switch
+        assert bank.connected()[0].reason.endswith("version 1, which a state machine in Rust cannot run")
 
 
 @message(schema=403)
@@ -161,10 +160,12 @@ class Asked(Till, name="Till"):
 def test_a_version_answers_queries_only_in_its_own_epoch(tmp_path, version, expected):
     bank = Bank(tmp_path)
     with bank.replica(Asked, version, version=version) as host:
-        for query in (0, 1):
+        answers = []
+        for is_promoted in (False, True):
+            if is_promoted:
+                bank.promote(2)
+                bank.take_over(epoch=1)
             at = bank.deposit(10)
-            bank.leader.queries = [(query, at, 10_000, 403, 1, msgspec.msgpack.encode(GetBalance()))]
-            bank.turn(host, 2)
-            if query == 0:
-                bank.promote(2, epoch=2)
-    assert [bank.leader.answers[query] != (0, "replica_busy") for query in (0, 1)] == expected
+            bank.run(host)
+            answers.append(bank.query(host, msgspec.msgpack.encode(GetBalance()), 403, at))
+    assert [position > 0 for position, _ in answers] == expected

@@ -1,9 +1,8 @@
-"""A new version ends the epoch of a halted one without running its code, with a fake leader and an in-memory log.
+"""A new version ends the epoch of a halted one without running its code, on a stepped cluster.
 
 Input: deposits, a version with wrong replies, a correct version, divergence reports, a promotion, and restarts of the
 new version at any point. Checked: in the resulting log the wrong replies stay, and the new version replies once to each
-later deposit, from a state that the faulty version has not changed. Kernels, snapshots and files are real; the clock
-advances with each call.
+later deposit, from a state that the faulty version has not changed. The node, kernels, snapshots and files are real.
 """
 
 import json
@@ -11,13 +10,15 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from sequencer._bodies import ABANDON, rollback_body
 from sequencer.service import echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.state_machine import HandoverError, Kernel, migrates
 from sequencer.types import FrameKind
-from support.machines.bank import SERVICE, Bank, FragileTill, Till, WrongTill
+from support.machines.bank import TAKE_OVER_S, Bank, FragileTill, Till, WrongTill
+
+TURNS = [1, 4, 8, 30, 55, 60, 70]
+"""Turns after which a replica is interrupted: while it connects, reads the log, waits, and takes over."""
 
 
 def booked(host: Host) -> int:
@@ -26,16 +27,22 @@ def booked(host: Host) -> int:
     return host.kernel.machine(Till).cents
 
 
+def wrongly_answered(path: Path) -> Bank:
+    """Return a bank with two wrong replies."""
+    bank = Bank(path)
+    with bank.replica(WrongTill, 2, version=1) as wrong:
+        bank.deposit(10)
+        bank.deposit(10)
+        bank.run(wrong)
+    assert bank.balances() == [11, 22]
+    return bank
+
+
 @pytest.fixture
 def bank(tmp_path: Path) -> Bank:
     """Return a bank with two wrong replies, the first of which was reported, and one deposit without a reply."""
-    bank = Bank(tmp_path)
-    with bank.replica(WrongTill, 2, version=1) as wrong:
-        first = bank.deposit(10)
-        bank.deposit(10)
-        bank.turn(wrong, 5)
-    assert bank.balances() == [11, 22]
-    bank.report(1, first)
+    bank = wrongly_answered(tmp_path)
+    bank.report(1, bank.log.frames(kind=FrameKind.MESSAGE)[0].at)
     bank.deposit(100)
     return bank
 
@@ -45,14 +52,14 @@ ANSWERED = [11, 22, 120, -120]
 
 
 def test_a_promotion_takes_over_from_a_halted_version_without_its_code(bank: Bank) -> None:
-    bank.promote(version=2, epoch=2)
+    bank.promote(2)
     bank.deposit(7)
     with bank.replica(Till, 3, version=2) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
         assert bank.balances() == [*ANSWERED, 127]
         assert bank.epochs() == [(1, k, False) for k in range(1, 5)] + [(1, 5, True), (2, 1, False)]
         bank.deposit(1)
-        bank.turn(host, 5)
+        bank.run(host)
         assert bank.balances()[-1] == 128
     lines = (bank.directory / "3" / "answers-of-epoch-1.jsonl").read_text().splitlines()
     told = [json.loads(line) for line in lines]
@@ -64,43 +71,40 @@ def test_a_promotion_takes_over_from_a_halted_version_without_its_code(bank: Ban
 
 def test_a_second_replica_computes_the_same_and_sends_nothing_twice(bank: Bank) -> None:
     with bank.replica(Till, 3, version=2) as one, bank.replica(Till, 4, version=2) as two:
-        bank.promote(version=2, epoch=2)
+        bank.promote(2)
         bank.deposit(7)
-        # The fake leader serves one replica at a time, so each one continues at its own position.
-        for _ in range(300):
-            for host in (one, two):
-                bank.leader.leap(host.reader.position)
-                host.turn()
+        bank.run(one, two, seconds=TAKE_OVER_S)
         assert bank.balances() == [*ANSWERED, 127]
         assert one.kernel.measure() == two.kernel.measure()
         assert one.kernel.divergence is two.kernel.divergence is None
 
 
-@pytest.mark.parametrize("turns", [1, 3, 100, 260, 300, 400])
+@pytest.mark.parametrize("turns", TURNS)
 def test_it_goes_on_wherever_it_is_started_again(bank: Bank, turns: int) -> None:
-    bank.promote(version=2, epoch=2)
+    bank.promote(2)
     for _ in range(4):
         with bank.replica(Till, 3, version=2) as host:
             bank.turn(host, turns)
             host.save()
     with bank.replica(Till, 3, version=2) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
     assert bank.balances() == ANSWERED
 
 
-def test_a_version_before_that_has_not_halted_is_waited_for(bank: Bank) -> None:
-    bank.leader.refuses = True
-    bank.promote(version=2, epoch=2)
+def test_a_version_before_that_has_not_halted_is_waited_for(tmp_path: Path) -> None:
+    bank = wrongly_answered(tmp_path)
+    bank.deposit(100)
+    bank.promote(2)
     with bank.replica(Till, 3, version=2) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
         assert bank.balances() == [11, 22]
     # The old version's own replicas end the epoch, as in a normal promotion.
     with bank.replica(WrongTill, 2, version=1) as host:
-        bank.turn(host, 5)
+        bank.run(host)
     assert bank.balances() == [11, 22, 123]
     with bank.replica(Till, 3, version=2) as host:
         bank.deposit(1)
-        bank.turn(host, 5)
+        bank.run(host)
     assert bank.balances() == [11, 22, 123, 121]
 
 
@@ -109,11 +113,11 @@ def test_state_of_the_halted_version_is_not_taken_over(bank: Bank) -> None:
     # The replica halts, and saves a snapshot that includes the report.
     with bank.replica(WrongTill, 2, version=1) as wrong:
         with pytest.raises(DivergenceError):
-            bank.turn(wrong, 5)
+            bank.run(wrong)
         wrong.save()
-    bank.promote(version=2, epoch=2)
+    bank.promote(2)
     with bank.replica(Till, 2, version=2) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
     assert bank.balances() == ANSWERED
     assert booked(host) == 120
 
@@ -122,17 +126,17 @@ def test_state_that_turns_out_to_be_doubtful_later_is_computed_again(tmp_path: P
     bank = Bank(tmp_path)
     with bank.replica(WrongTill, 2, version=1) as wrong:
         first = bank.deposit(10)
-        bank.turn(wrong, 5)
+        bank.run(wrong)
         wrong.save()
     with bank.replica(Till, 2, version=2) as host:
-        bank.turn(host, 5)
+        bank.run(host)
         assert booked(host) == 11
         host.save()
         bank.report(1, first)
-        bank.turn(host, 5)
+        bank.run(host)
         assert booked(host) == 10
     with bank.replica(Till, 2, version=2) as host:
-        bank.turn(host, 5)
+        bank.run(host)
         assert booked(host) == 10
 
 
@@ -140,29 +144,29 @@ def test_an_answer_further_back_than_the_snapshot_is_looked_for(tmp_path: Path) 
     bank = Bank(tmp_path)
     with bank.replica(WrongTill, 2, version=1) as wrong:
         bank.deposit(10)
-        bank.turn(wrong, 5)
+        bank.run(wrong)
     bank.deposit(20)
     with bank.replica(Till, 3, version=2) as host:
-        bank.turn(host, 5)
+        bank.run(host)
         # The snapshot is after both deposits, and the second one has no reply.
         host.save()
-    bank.promote(version=2, epoch=2)
+    bank.promote(2)
     with bank.replica(Till, 3, version=2) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
         assert bank.balances() == [11], "no replica has reported anything"
-        bank.leader.command(FrameKind.OUTPUT_END, b"", epoch=1, sequence=ABANDON, cause=0)
-        bank.turn(host)
+        bank.take_over(epoch=1)
+        bank.run(host, seconds=TAKE_OVER_S)
     assert bank.balances() == [11, 30]
 
 
 def test_a_log_that_was_trimmed_leaves_the_rest_to_the_version_before(bank: Bank) -> None:
     with bank.replica(Till, 3, version=2) as host:
-        bank.turn(host, 5)
+        floor = bank.cluster.end_segment()
+        bank.run(host)
         host.save()
-        start = host.kernel.position
-        bank.promote(version=2, epoch=2)
-        bank.leader.start = start
-        bank.turn(host)
+        bank.promote(2)
+        bank.cluster.trim(floor)
+        bank.run(host, seconds=TAKE_OVER_S)
         assert bank.balances() == [11, 22]
         assert host.kernel.position == bank.log.end
 
@@ -172,19 +176,19 @@ def test_a_machine_in_rust_takes_over_as_well(tmp_path: Path) -> None:
 
     def ask(number: int) -> bytes:
         payload = msgspec.msgpack.encode((b"%d" % number,))
-        bank.log.add(FrameKind.MESSAGE, payload, source=5, epoch=1, schema=(echo.ECHO_MESSAGE, 1))
+        bank.publish(payload, echo.ECHO_MESSAGE)
         return payload
 
     with bank.replica(echo.Echo, 1, version=1) as host:
         asked = [ask(1), ask(2)]
-        bank.turn(host, 5)
+        bank.run(host)
     asked += [ask(3), ask(4)]
-    bank.promote(version=2, epoch=2)
-    bank.leader.command(FrameKind.OUTPUT_END, b"", epoch=1, sequence=ABANDON, cause=0)
+    bank.promote(2)
+    bank.take_over(epoch=1)
     asked.append(ask(5))
     with bank.replica(native.Echo, 2, version=2) as host:
-        bank.turn(host)
-    assert bank.leader.outputs == asked
+        bank.run(host, seconds=TAKE_OVER_S)
+    assert bank.outputs() == asked
     assert bank.epochs()[-2:] == [(1, 5, True), (2, 1, False)]
 
 
@@ -192,7 +196,7 @@ CONTINUED = [11, 22, 123]
 """The copy of the halted version answers what that version left open; its state is continued."""
 
 
-@pytest.mark.parametrize("turns", [1, 3, 100, 260, 300, 400])
+@pytest.mark.parametrize("turns", TURNS)
 def test_a_version_that_continues_the_state_answers_what_the_halted_one_left_open(
     bank: Bank, turns: int
 ) -> None:
@@ -200,7 +204,7 @@ def test_a_version_that_continues_the_state_answers_what_the_halted_one_left_ope
     with bank.replica(Till, 3, version=2, previous=previous) as host:
         bank.turn(host, turns)
         host.save()
-        bank.promote(version=2, epoch=2)
+        bank.promote(2)
         bank.deposit(7)
         bank.turn(host, turns)
     for _ in range(3):
@@ -208,42 +212,41 @@ def test_a_version_that_continues_the_state_answers_what_the_halted_one_left_ope
             bank.turn(host, turns)
             host.save()
     with bank.replica(Till, 3, version=2, previous=previous) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
         assert bank.balances() == [*CONTINUED, 130]
         assert bank.epochs() == [(1, 1, False), (1, 2, False), (1, 3, False), (1, 4, True), (2, 1, False)]
         assert host.kernel.divergence is None
     assert not (bank.directory / "3" / "answers-of-epoch-1.jsonl").exists()
 
 
-@pytest.mark.parametrize("turns", [1, 3, 100, 260, 300, 400])
+@pytest.mark.parametrize("turns", TURNS)
 def test_a_corrected_version_continues_the_state_in_front_of_the_input_that_stopped_the_previous_one(
     tmp_path: Path, turns: int
 ) -> None:
     bank = Bank(tmp_path)
     with bank.replica(FragileTill, 1, version=1) as old:
         bank.deposit(10)
-        bank.turn(old, 5)
+        bank.run(old)
         bank.deposit(13)
         bank.deposit(20)
-        bank.turn(old, 5)
+        bank.run(old)
         assert old.kernel.stopped is not None
     previous = {1: [FragileTill]}
     with bank.replica(Till, 3, version=2, previous=previous) as host:
-        bank.turn(host, 5)
+        bank.run(host)
         assert host.kernel.stopped is not None, "the copy fails as well, until the epoch is abandoned"
-        bank.promote(version=2, epoch=2)
+        bank.promote(2)
         bank.deposit(7)
-        bank.turn(host, 5)
+        bank.run(host)
         assert bank.balances() == [10]
-        end = bank.log.frames()[-2].at
-        bank.leader.command(FrameKind.OUTPUT_END, b"", epoch=1, sequence=ABANDON, cause=end)
+        bank.take_over(epoch=1)
         bank.turn(host, turns)
     for _ in range(3):
         with bank.replica(Till, 3, version=2, previous=previous) as host:
             bank.turn(host, turns)
             host.save()
     with bank.replica(Till, 3, version=2, previous=previous) as host:
-        bank.turn(host)
+        bank.run(host, seconds=TAKE_OVER_S)
         assert bank.balances() == [10, 23, 43, 50]
         assert bank.epochs() == [(1, 1, False), (1, 2, False), (1, 3, False), (1, 4, True), (2, 1, False)]
         assert booked(host) == 50
@@ -264,27 +267,18 @@ def test_a_version_that_fails_at_its_promotion_leaves_everything_to_the_previous
         bank.replica(Till, 1, version=1) as old,
         bank.replica(Particular, 3, version=2, previous={1: [Till]}) as new,
     ):
-
-        def turn(count: int) -> None:
-            """Run both; the fake leader serves one replica at a time."""
-            for _ in range(count):
-                for host in (old, new):
-                    bank.leader.leap(host.reader.position)
-                    host.turn()
-
         bank.deposit(10)
-        turn(5)
+        bank.run(old, new)
         bank.deposit(100)
-        bank.promote(version=2, epoch=2)
+        bank.promote(2)
         bank.deposit(1)
-        turn(20)
+        bank.run(old, new)
         assert isinstance(new.kernel.stopped, HandoverError)
         assert bank.balances() == [10, 110, -110], "nobody answers the last deposit"
-        bank.log.add(FrameKind.ROLLBACK, rollback_body(at=0), source=SERVICE, epoch=3)
-        end = bank.log.frames()[-1].at
+        bank.rewind()
         bank.deposit(2)
-        turn(5)
-        bank.leader.command(FrameKind.OUTPUT_END, b"", epoch=2, sequence=ABANDON, cause=end)
-        turn(600)
+        bank.run(old, new)
+        bank.take_over(epoch=2)
+        bank.run(old, new, seconds=TAKE_OVER_S)
         assert bank.balances() == [10, 110, -110, 111, 113]
         assert [epoch for epoch, _, _ in bank.epochs()] == [1, 1, 1, 1, 2, 2, 3]

@@ -83,8 +83,8 @@ def halt_error(reported: Mapping[int, Divergence], *, replica: int, replicas: in
     return _error(
         f"The service halts: {len(reported)} of its {replicas} replicas diverged from the log in epoch {first.epoch} "
         f"(replica numbers: {names}), first at {first.cause}. Replay the log up to there to find the correct version, "
-        "and promote it with `sequencer service promote`, even if it is the current one; the service then continues in "
-        "a new epoch.",
+        "and promote it with `sequencer service force-promote`, even if it is the current one; the service then "
+        "continues in a new epoch.",
         first,
     )
 

@@ -163,7 +163,8 @@ class Kernel(Applying):
         """Return the version whose state this replica's version continues, according to the log; 0 if it is unknown.
 
         This is the last other version whose code answered. Snapshots contain the epoch before the current one, so the
-        result does not depend on where the replica has started.
+        result does not depend on where the replica has started. It is unknown once two epochs in a row have this
+        replica's version, and all earlier ones have ended.
         """
         _, _, _, index, epochs, _ = self._native.place()
         versions = [LogVersion.read(SavedEpoch(*epoch).version).version for epoch in epochs[: index + 1]]

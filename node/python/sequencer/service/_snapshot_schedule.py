@@ -1,3 +1,0 @@
-"""Former name of `_snapshots`."""
-
-from sequencer.service._snapshots import ReplicaSnapshots as ReplicaSnapshots
