@@ -76,6 +76,8 @@ class Host:
         inputs: Number of inputs applied so far.
         term: Term of the leader that accepts outputs; 0 while there is none.
         canary: Comparison with the active version; None if this version does not continue another one.
+        metrics_port: Port of its metrics and reports, which the leader shows to commands; 0 for none. Set it before
+            the first turn.
     """
 
     def __init__(
@@ -118,6 +120,7 @@ class Host:
         self.inputs = 0
         self.term = Term(0)
         self.canary: Canary | None = None
+        self.metrics_port = 0
 
     def _connect(self, settings: ServiceSettings) -> _native.Client:
         return self.environment.transport.connect(
@@ -190,7 +193,9 @@ class Host:
         self._bad_inputs.turn(self.kernel, now_s)
         if self.canary is not None and isinstance(self.kernel, Kernel):
             self.canary.turn(self.kernel, now_s, lag_bytes=max(0, self.commit - self.kernel.position))
-        self._reports.offer(self.kernel, mode, has_read_all=self.reader.has_read_all)
+        self._reports.offer(
+            self.kernel, mode, has_read_all=self.reader.has_read_all, metrics_port=self.metrics_port
+        )
         if self.kernel.stopped is not None and self.reader.has_read_all:
             self._stops.report(self.kernel, self.kernel.stopped)
         self.queries.turn(now_s, mode)

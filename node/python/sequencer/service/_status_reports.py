@@ -46,7 +46,9 @@ class StatusReports:
         """Note that the replica has applied an input that is neither a tick nor progress."""
         self._idle_since_s = now_s
 
-    def offer(self, kernel: Kernel | NativeKernel, mode: Mode, *, has_read_all: bool) -> None:
+    def offer(
+        self, kernel: Kernel | NativeKernel, mode: Mode, *, has_read_all: bool, metrics_port: int
+    ) -> None:
         """Offer the leader to answer queries, in the name of the version in the log.
 
         The leader counts a replica with an offer as working. So the first offer waits until the replica has caught up.
@@ -58,7 +60,7 @@ class StatusReports:
             number = kernel.acting.number
         if number != self._offered:
             self._offered = number
-            self._native.open_queries(number)
+            self._native.open_queries(number, metrics_port=metrics_port)
             _LOG.info(
                 "this replica runs %s", LogVersion.read(number), extra={"facts": {"epoch": kernel.epoch}}
             )

@@ -179,6 +179,8 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
     def schemas(_: str) -> bytes:
         return msgspec.json.encode({"reads": host.reads})
 
-    return serve_probes(
+    server = serve_probes(
         registry, probes, address, {"/canary": canary, "/schemas": schemas}, tls=host.settings.tls
     )
+    host.metrics_port = server.server_port
+    return server
