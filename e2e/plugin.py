@@ -1,5 +1,6 @@
 """Runs `kubectl sequencer` and the commands of a guide in a namespace, as a user does."""
 
+import json
 import os
 import re
 import shutil
@@ -13,16 +14,27 @@ from e2e.namespaces import Namespace
 _LIMIT_S = 120.0
 
 
-def run_plugin(namespace: Namespace, *words: str) -> str:
-    """Run a command of the plugin, and return its output.
+def run_plugin(namespace: Namespace, *words: str, kubeconfig: Path | None = None, stdin: str = "") -> str:
+    """Run a command of the plugin, and return its output. `kubeconfig` may select another user.
 
     Raises:
         ClusterError: The command failed; the message has its error output.
     """
     kubectl = namespace.kubectl
-    return _run(
-        kubectl, [kubectl.program, "sequencer", *words, "--namespace", namespace.name], kubectl.kubeconfig
-    )
+    command: list[str | Path] = [kubectl.program, "sequencer", *words, "--namespace", namespace.name]
+    return _run(kubectl, command, kubeconfig or kubectl.kubeconfig, stdin)
+
+
+def new_administrator(namespace: Namespace, folder: Path) -> Path:
+    """Return the kubeconfig of a new user who has only the chart's role for administrators, in this namespace."""
+    namespace.run("create", "serviceaccount", "ada")
+    subject = f"--serviceaccount={namespace.name}:ada"
+    namespace.run("create", "rolebinding", "ada", "--clusterrole=sequencer-admin", subject)
+    config = json.loads(namespace.run("config", "view", "--minify", "--flatten", "--output=json"))
+    config["users"][0]["user"] = {"token": namespace.run("create", "token", "ada").strip()}
+    path = folder / "kubeconfig-of-ada"
+    path.write_text(json.dumps(config), encoding="utf-8")
+    return path
 
 
 def run_guide(namespace: Namespace, page: Path, folder: Path) -> list[str]:
@@ -46,11 +58,12 @@ def run_guide(namespace: Namespace, page: Path, folder: Path) -> list[str]:
     return lines
 
 
-def _run(kubectl: Kubectl, command: list[str | Path], kubeconfig: Path) -> str:
+def _run(kubectl: Kubectl, command: list[str | Path], kubeconfig: Path, stdin: str = "") -> str:
     folders = (str(Path(sys.executable).parent), str(Path(kubectl.program).parent), os.environ["PATH"])
     done = subprocess.run(
         command,
         env={**os.environ, "KUBECONFIG": str(kubeconfig), "PATH": os.pathsep.join(folders)},
+        input=stdin,
         capture_output=True,
         text=True,
         check=False,

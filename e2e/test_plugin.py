@@ -1,18 +1,25 @@
 """Operates a cluster with `kubectl sequencer`.
 
-Everything is real: `kubectl`, the operator, and the commands that the plugin runs in a member's pod. The test checks
-the status, a transfer of the leadership, live figures and logs, and runs all commands of the guide for upgrades.
+Everything is real: `kubectl`, the operator, and the tunnel through a member's pod. As a user with only the role for
+administrators, the test checks the status, messages across a transfer of the leadership, live figures, logs and
+`doctor`. Then it runs all commands of the guide for upgrades.
 """
 
 import json
+import re
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
+import pytest
+
+from e2e.cluster import ClusterError
 from e2e.cluster.cache import REPOSITORY
 from e2e.installation import Installation
 from e2e.namespaces import Namespace
 from e2e.operated_cluster import new_cluster
-from e2e.plugin import run_guide, run_plugin
+from e2e.plugin import new_administrator, run_guide, run_plugin
 
 
 def test_a_cluster_is_operated_with_the_plugin(
@@ -20,16 +27,25 @@ def test_a_cluster_is_operated_with_the_plugin(
 ) -> None:
     assert operator.holder()
     cluster = new_cluster(namespace)
-    found = json.loads(run_plugin(namespace, "status", "--output", "json"))
+    plugin = partial(run_plugin, namespace, kubeconfig=new_administrator(namespace, tmp_path))
+    found = json.loads(plugin("status", "--output", "json"))
     assert (found["phase"], found["ready"], len(found["members"])) == ("Ready", "3/3", 3)
 
+    first = plugin("publish", "-", stdin="before\n")
     successor = min(set(cluster.addresses) - {cluster.leader()})
-    said = run_plugin(namespace, "transfer", "--to", str(successor))
-    assert said.startswith(f"Node {successor} is the leader")
-    top = json.loads(run_plugin(namespace, "top", "--output", "json"))
+    assert plugin("leader", "transfer", str(successor)).startswith(f"Node {successor} is the leader")
+    plugin("publish", "after")
+    with ThreadPoolExecutor() as pool:
+        read = pool.submit(plugin, "subscribe", "--from", first, "--kind", "message", "--count", "2")
+        figures = pool.submit(plugin, "top", "--output", "json")
+        checks = pool.submit(plugin, "doctor", "--check", "connection", "--check", "certificates")
+        logs = pool.submit(plugin, "logs")
+    assert re.search("before.*after", read.result(), re.DOTALL)
+    top = json.loads(figures.result())
     assert (top["leader"], [node["error"] for node in top["nodes"]]) == (successor, [None, None, None])
+    say(checks.result())
 
-    pods = {line.split()[0] for line in run_plugin(namespace, "logs").splitlines()}
+    pods = {line.split()[0] for line in logs.result().splitlines()}
     assert pods >= {cluster.pod(member) for member in cluster.addresses}
     commands = run_guide(namespace, REPOSITORY / "docs" / "guides" / "upgrades.md", tmp_path)
     assert any("upgrade main --image" in command for command in commands)
@@ -38,4 +54,8 @@ def test_a_cluster_is_operated_with_the_plugin(
     types = [past["type"] for past in status["history"]]
     assert (set(types[:-2]), types[-2:]) == ({"Scale"}, ["Upgrade", "Upgrade"])
     assert {past["result"] for past in status["history"]} == {"Succeeded"}
-    say(run_plugin(namespace, "status"))
+    namespace.run("delete", "rolebinding", "ada")
+    with pytest.raises(
+        ClusterError, match="ada lacks the permission `list` for `sequencerclusters` in namespace"
+    ):
+        plugin("trim", "0")

@@ -53,6 +53,7 @@ def test_the_operator_has_only_the_permissions_that_it_uses(requests: list[dict[
     granted = {
         pair
         for one in manifests
+        if one["metadata"]["name"] == "sequencer-operator"
         for rule in one.get("rules", [])
         for pair in itertools.product(rule["resources"], rule["verbs"])
     }

@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
-from bench.client_waits import Events
 from sequencer.errors import FailedError, RefusedError
 from support.processes.cluster import show
 from support.processes.load import Load
 
+from bench.client_waits import Events
 from e2e.cluster import Provider, until
 from e2e.exchange import READY_S, Exchange, Trading
 from e2e.faulty_nodes import load_faulty, load_released

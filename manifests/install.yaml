@@ -513,7 +513,8 @@ spec:
                       replace:
                         default: false
                         description: Whether this cluster replaces the old one, which then refuses all messages if it still
-                          runs. Otherwise this cluster is a copy, whose gateways stay inactive until `sequencer backup activate`.
+                          runs. Otherwise this cluster is a copy, whose gateways stay inactive until `kubectl sequencer backup
+                          activate`.
                         type: boolean
                       ignoreServices:
                         items:
@@ -1470,6 +1471,14 @@ spec:
                   epoch:
                     description: Epoch of the service in the log.
                     type: integer
+                  image:
+                    type: string
+                    description: Image of the replicas that answer, while the resource asks for another version.
+                  entrypoints:
+                    items:
+                      type: string
+                    type: array
+                    description: Entrypoints of these replicas, at the same times.
                 required:
                 - version
                 type: object
@@ -1636,6 +1645,73 @@ metadata:
     app.kubernetes.io/instance: sequencer
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/part-of: sequencer
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sequencer-admin
+  labels:
+    app.kubernetes.io/name: sequencer-operator
+    app.kubernetes.io/instance: sequencer
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/part-of: sequencer
+rules:
+- apiGroups:
+  - sequencer.dev
+  resources:
+  - sequencerclusters
+  - statemachineservices
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
+- apiGroups:
+  - sequencer.dev
+  resources:
+  - sequencerclusters/scale
+  - statemachineservices/scale
+  verbs:
+  - get
+  - patch
+- apiGroups:
+  - ''
+  resources:
+  - pods
+  verbs:
+  - get
+  - list
+- apiGroups:
+  - ''
+  resources:
+  - pods/log
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resources:
+  - pods/exec
+  verbs:
+  - get
+  - create
+- apiGroups:
+  - ''
+  resources:
+  - secrets
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resources:
+  - events
+  verbs:
+  - list
+- apiGroups:
+  - apps
+  resources:
+  - statefulsets
+  verbs:
+  - list
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -262,7 +262,7 @@ class Restore(Model):
     """End of the restored log: `latest`, a position, or a time such as `2026-05-31T14:30:00Z`."""
     replace: bool = False
     """Whether this cluster replaces the old one, which then refuses all messages if it still runs. Otherwise this
-    cluster is a copy, whose gateways stay inactive until `sequencer backup activate`."""
+    cluster is a copy, whose gateways stay inactive until `kubectl sequencer backup activate`."""
     ignore_services: (
         Annotated[list[Annotated[str, Field(pattern=r"^\S+$", max_length=253)]], Field(max_length=64)] | None
     ) = None

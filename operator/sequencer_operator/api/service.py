@@ -277,6 +277,10 @@ class ActiveVersion(Model):
     """Version whose replicas run this code, after a return; empty if it has replicas of its own."""
     epoch: int = 0
     """Epoch of the service in the log."""
+    image: str | None = None
+    """Image of the replicas that answer, while the resource asks for another version."""
+    entrypoints: list[str] | None = None
+    """Entrypoints of these replicas, at the same times."""
 
 
 class CanaryStatus(Model):

@@ -103,7 +103,6 @@ async def observe_service(
         now=now,
         identity=identity,
         has_cluster=cluster is not None,
-        addresses="" if cluster is None else cluster.status.addresses,
         backup=None if cluster is None else cluster.spec.backup,
         data_path=f"{cluster.spec.storage.path}/{identity.cluster}"
         if cluster is not None and identity is not None and cluster.spec.storage.type is StorageType.HOST
@@ -144,8 +143,7 @@ async def observe_service(
     nodes = await client.read_all(endpoints if token else {}, token)
     leader = next((node for node in nodes.values() if node.leader == node.id), None)
     log = None if leader is None else next((one for one in leader.services if one.name == owner.name), None)
-    followers = tuple(member for member, node in nodes.items() if node is not leader)
-    facts = replace(facts, log=log, leader=None if leader is None else leader.id, followers=followers)
+    facts = replace(facts, log=log, leader=None if leader is None else leader.id)
     if (active := active_version(facts)) is not None:
         if held is None and spec.version > active.version:
             facts = replace(facts, lane=next_lane(owner.name, spec, active))

@@ -17,7 +17,7 @@ class Advice(NamedTuple):
 CODE_MISSING = Advice(
     "CodeMissing",
     "The operator does not know the image of that version: follow `Bring a service back` in "
-    "docs/guides/kubernetes.md.",
+    "docs/guides/kubernetes-services.md.",
 )
 _KNOWN: tuple[tuple[str, Advice], ...] = (
     ("because it is being terminated", Advice("NamespaceTerminating", "The namespace is being deleted.")),
@@ -64,7 +64,7 @@ _KNOWN: tuple[tuple[str, Advice], ...] = (
             part,
             Advice(
                 "Diverged",
-                "Replicas differ: replay the log with `sequencer replay` to find the correct code. "
+                "Replicas differ: replay the log with `kubectl sequencer replay` to find the correct code. "
                 "SequencerServiceDiverged in docs/guides/alerts.md has the commands that promote it.",
             ),
         )

@@ -424,8 +424,6 @@ class ServiceFacts:
     """Identity of the cluster whose log the service reads; None if there is no such cluster."""
     has_cluster: bool = False
     """Whether the resource of that cluster exists, even if its identity is not recorded."""
-    addresses: str = ""
-    """Addresses of its members for clients, separated by commas."""
     is_cluster_restarting: bool = False
     """Whether its members are restarted one after another, for example with another image."""
     tls: PodTls = ""
@@ -448,8 +446,6 @@ class ServiceFacts:
     log: LoggedService | None = None
     """The service according to the leader; None for a gateway, without a leader, and before its registration."""
     leader: int | None = None
-    followers: tuple[int, ...] = ()
-    """Other members that have answered."""
     reports: tuple[CanaryFacts | None, ...] = ()
     """Reports of the pods of the new version, in their order; None if a pod does not answer."""
     readers: dict[str, dict[int, int]] = field(default_factory=dict)

@@ -67,7 +67,7 @@ def service_permissions(name: str, spec: StateMachineServiceSpec) -> JsonObject:
     if spec.kind is ServiceKind.GATEWAY:
         group = _option(spec.args, "--group") or name
         return common | {"ask": "all", "groups": [group], "sessions": f"{group}/"}
-    number = _option(spec.args, "--service")
+    number = _option(spec.args, "--service-id") or _option(spec.args, "--service")
     run = (
         int(number)
         if number.isdecimal() and 0 < int(number) < 2**32

@@ -1,27 +1,16 @@
-"""`kubectl sequencer pause`, `resume`, `transfer`, and what all commands share.
+"""`kubectl sequencer pause` and `resume`, what all commands share, and the commands that the plugin refuses.
 
-Input: resources in an in-memory API server, see `plugin_stage`. For `transfer`, the real `sequencer` command runs as in
-a pod, and changes fake nodes through real admin endpoints.
+Input: resources in an in-memory API server, see `plugin_stage`. No node runs.
 """
 
-import contextlib
-import inspect
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import uvicorn
+from sequencer.cli.app import run_app
 from sequencer.cli.kubectl.plugin import make_app
-from sequencer.node.admin import make_admin
-from sequencer.node.admin_routes import Surface
-from sequencer.node.health_log import Watch
-from sequencer.node.metrics import NodeCollector, make_registry
-from sequencer.node.process import bind_admin
-from support.fakes.node import FakeNode, status_tree
-from support.operator.plugin_stage import PluginStage, member, plugin_stage
-
-TOKEN = 32 * "t"
+from sequencer.types import service_id
+from support.operator.plugin_stage import PluginStage, condition, member, plugin_stage
 
 
 @pytest.fixture
@@ -33,24 +22,6 @@ def stage(tmp_path: Path) -> Iterator[PluginStage]:
         stage.add_service("risk", {})
         stage.add_service("websocket", {"kind": "Gateway"})
         yield stage
-
-
-@contextlib.contextmanager
-def served(node: FakeNode, address: str) -> Iterator[int]:
-    """Serve the admin endpoint of a fake node, and yield its port."""
-    registry = make_registry(NodeCollector(status=lambda: None, counters=dict))
-    surface = Surface(node=node, watch=Watch(node), registry=registry)
-    bound = bind_admin(address)
-    bound.listen()
-    settings = uvicorn.Config(make_admin(surface, token=TOKEN), log_config=None, lifespan="off", ws="none")
-    server = uvicorn.Server(settings)
-    thread = threading.Thread(target=server.run, kwargs={"sockets": [bound]})
-    thread.start()
-    try:
-        yield bound.getsockname()[1]
-    finally:
-        server.should_exit = True
-        thread.join()
 
 
 def paused(stage: PluginStage) -> set[str]:
@@ -71,38 +42,6 @@ def test_a_cluster_is_paused_and_resumed(stage: PluginStage) -> None:
     assert paused(stage) == set()
 
 
-def test_the_leadership_moves_to_another_member(stage: PluginStage) -> None:
-    (stage.folder / "secrets" / "admin-token").write_text(TOKEN, encoding="ascii")
-    first, second = FakeNode(), FakeNode()
-    second.tree = status_tree(node=2, role="follower", leader=1)
-    obey = first.command
-
-    def move(command: bytes, timeout_s: float) -> bytes:
-        first.tree = status_tree(role="follower", leader=2, term=4)
-        second.tree = status_tree(node=2, leader=2, term=4)
-        return obey(command, timeout_s)
-
-    first.command = move  # type: ignore[method-assign]  # only this test's node obeys
-    with served(first, "127.0.0.11:0") as port, served(second, f"127.0.0.12:{port}"):
-        stage.set("sequencerclusters", "main", spec={"network": {"ports": {"admin": port}}})
-        stage.set("sequencerclusters", "main", status={"members": [member(1), member(2)]})
-        assert stage.lines("transfer", "--to", "2") == [
-            "Node 2 is the leader in term 4. The previous leader was node 1."
-        ]
-        assert stage.refusal("transfer", "--to", "2") == "Node 2 is already the leader."
-    # A follower runs the command.
-    assert stage.calls()[-1][:2] == ["exec", "main-2-0"]
-
-
-def test_commands_find_the_ports_that_the_operator_chose_instead_of_the_default(stage: PluginStage) -> None:
-    (stage.folder / "secrets" / "admin-token").write_text(TOKEN, encoding="ascii")
-    first = FakeNode()
-    with served(first, "127.0.0.11:0") as port:
-        members = [member(1, address=f"127.0.0.11:{port - 1}"), member(2, address=f"127.0.0.12:{port - 1}")]
-        stage.set("sequencerclusters", "main", status={"members": members})
-        assert stage.refusal("transfer", "--to", "1") == "Node 1 is already the leader."
-
-
 def test_a_transfer_that_cannot_work_is_not_tried(stage: PluginStage) -> None:
     assert stage.refusal("transfer", "--to", "7") == "Cluster main has no member 7. Its members: 1, 2, 3."
     members = [member(1), member(2), member(3, healthy=False, reason="it has not caught up")]
@@ -110,7 +49,8 @@ def test_a_transfer_that_cannot_work_is_not_tried(stage: PluginStage) -> None:
     assert stage.refusal("transfer", "--to", "3") == "Member 3 cannot lead now: it has not caught up."
     for number in (1, 2, 3):
         stage.kube.remove("pods", f"main-{number}-0")
-    assert stage.refusal("transfer").startswith("No member of cluster main is ready.")
+    stage.add_secret("main-credentials", {"services": "s" * 32, "admin-token": "t" * 32})
+    assert stage.refusal("transfer").startswith("No pod of cluster main runs.")
     stage.set("sequencerclusters", "main", status={"members": [member(1)]})
     assert stage.refusal("transfer") == "Cluster main has no other member that could lead."
     assert not any(call[0] == "exec" for call in stage.calls())
@@ -122,16 +62,49 @@ def test_it_works_inside_a_pod_and_with_another_context(stage: PluginStage) -> N
     assert {tuple(call[:2]) for call in stage.calls()} == {("--context", "prod")}
 
 
-def test_every_command_describes_itself() -> None:
-    commands = make_app().registered_commands
-    assert len(commands) >= 11
-    for command in commands:
-        assert command.callback is not None
-        assert (command.callback.__doc__ or "").partition("\n")[0].endswith(".")
-        assert {"namespace", "context"} <= inspect.signature(command.callback).parameters.keys()
+def test_a_missing_permission_is_named(stage: PluginStage) -> None:
+    stage.add_secret("main-credentials", {"services": "s" * 32, "admin-token": "t" * 32})
+    for verb, resource in (("get", "secrets"), ("create", "pods/exec")):
+        (stage.folder / "forbidden").write_text(f"{verb} {resource}", encoding="ascii")
+        assert stage.refusal("trim", "0").startswith(
+            f"User ada lacks the permission `{verb}` for `{resource}` in namespace trading. "
+        )
+
+
+def test_commands_that_would_work_against_the_operator_name_the_right_one(stage, monkeypatch, capsys):
+    for name in ("PATH", "FAKE_SERVER", "FAKE_FOLDER"):
+        monkeypatch.setenv(name, stage.environment[name])
+    stage.set("sequencerclusters", "main", spec={"backup": {"stores": ["s3://books"]}})
+    stage.set("sequencerclusters", "main", status={"operation": {"type": "Upgrade", "member": 3}})
+    stage.add_service(
+        "books",
+        {"version": 2, "args": ["--service=7"]},
+        active={"version": 1},
+        conditions=[condition("Canary", "True", "Comparing")],
+    )
+    refused = {
+        "member remove 3": "`kubectl sequencer replace main MEMBER --namespace trading`",
+        "trim 0 --take-lease": "without --take-lease",
+        "leader transfer 3": "is changing member 3",
+        "finalize": "shows no operation",
+        "backup release-hold": "remove spec.backup first",
+        "gateway code:Desk --group websocket --name a": "`kubectl scale sms/websocket ",
+        "service run code:Risk --name risk": "`kubectl scale sms/risk ",
+        "service canary promote risk": "`kubectl sequencer approve risk ",
+        f"service canary rollback other --service-id {service_id('risk')}": "`kubectl sequencer rollback risk ",
+        "service force-promote books --version 3": "asks for version 2, not 3",
+        "service rewind books": "`kubectl sequencer rollback books ",
+        "service cancel books --epoch 2": "back to version 1",
+        "service delete other --service-id 7": "`kubectl delete sms books ",
+    }
+    app = make_app()
+    for command, advice in refused.items():
+        assert run_app(app, [*command.split(), "-n", "trading"]) == 1, command
+        assert advice in capsys.readouterr().err, command
+    assert {call[2] for call in stage.calls()} == {"get"}
 
 
 def test_the_help_lists_the_commands(stage: PluginStage) -> None:
     lines = stage.lines("--help")
     assert any("kubectl sequencer [OPTIONS] COMMAND" in line for line in lines)
-    assert any(" upgrade " in line for line in lines)
+    assert all(any(f" {name} " in line for line in lines) for name in ("upgrade", "publish", "service"))

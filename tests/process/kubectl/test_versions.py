@@ -14,7 +14,7 @@ from sequencer_operator.metrics import Watching
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.resource_loop import Reconciler
 from sequencer_operator.tasks import background
-from support.operator.plugin_stage import PluginStage
+from support.operator.plugin_stage import PluginStage, plugin_stage
 from support.operator.stage import Stage, run, until
 
 SERVICES = "statemachineservices"
@@ -128,6 +128,7 @@ def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
         assert "stopped at the message at position 80: KeyError." in await bank.refuses("approve")
         del bank.nodes.service["connected"]
         assert "till: version 1 answers" in await bank.says("abort")
+        assert not any("statefulsets" in call for call in bank.plugin.calls())
         assert (bank.found["spec"]["image"], bank.found["metadata"]["annotations"]) == ("bank:1", {})
         await until(lambda: bank.sets() == {"till"}, "version 2 is deleted")
 
@@ -139,3 +140,16 @@ def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
         assert (bank.found["spec"]["version"], bank.sets()) == (2, {"till", "till-v2"})
 
     play(tmp_path, story)
+
+
+def test_an_abort_finds_the_active_code_if_the_operator_does_not_name_it(tmp_path):
+    with plugin_stage(tmp_path) as stage:
+        trial = {"id": "a1", "version": 2, "phase": "Comparing"}
+        stage.add_service("till", {"version": 2}, observedGeneration=9, active={"version": 1}, canary=trial)
+        command = ["sequencer", "service", "run", "bank:Till", "--name", "till", "--version", "1"]
+        metadata = {"name": "till", "namespace": "trading", "labels": {"sequencer.dev/service": "till"}}
+        pod = {"spec": {"containers": [{"image": "bank:1", "command": command}]}}
+        stage.kube.put("statefulsets", {"metadata": metadata, "spec": {"template": pod}})
+        stage.lines("abort", "till")
+        spec = stage.kube.get(SERVICES, "till")["spec"]
+        assert (spec["version"], spec["image"], spec["entrypoints"]) == (1, "bank:1", ["bank:Till"])

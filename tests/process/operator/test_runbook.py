@@ -1,8 +1,8 @@
 """The operator's verdicts on real replicas, and the commands that its conditions and the runbook name.
 
-Input: three nodes with TLS, and a service that stops at a message twice. The commands run as in the pod of a member,
-with its certificate; see `plugin_stage`. Checked: each advice gets the service going again, and
-the operator understands the check of a rollback.
+Input: three nodes with TLS, and a service that stops at a message twice. The commands run through `kubectl
+sequencer`; see `plugin_stage`. Checked: each advice gets the service going again, and the operator understands the
+check of a rollback.
 """
 
 import asyncio
@@ -57,33 +57,23 @@ def observe(cluster, version, *sets):
         log=leader.services[0],
         leader=leader.id,
         identity=Identity(cluster=cluster.name, members=()),
-        addresses=",".join(cluster.addresses.values()),
     )
 
 
-def test_the_advice_for_a_stopped_service_works_in_the_pod_of_a_member(tmp_path, monkeypatch):
+def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path, monkeypatch):
     (folder := tmp_path / "kubernetes").mkdir()
     (nodes := tmp_path / "nodes").mkdir()
-    functions, *blocks = re.findall(r"```sh\n([^`]*in_cluster[^`]*)```", RUNBOOK.read_text(encoding="utf-8"))
+    blocks = re.findall(r"```sh\n([^`]*take-over[^`]*)```", RUNBOOK.read_text(encoding="utf-8"))
     with (
         plugin_stage(folder) as stage,
         SecureCluster(nodes, "[identities.members]\nadminister = true") as cluster,
     ):
         monkeypatch.setenv("SEQUENCER_TLS_DIR", str(cluster.certificates.directory / "operator"))
-        stage.environment["SEQUENCER_TLS_DIR"] = str(cluster.certificates.directory / "1")
-        for name in ("services", "admin-token"):
-            (folder / "secrets" / name).write_text(name * 8, encoding="ascii")
-        data = {
-            "cluster": cluster.name,
-            "addresses": ",".join(cluster.addresses.values()),
-            "admin": ",".join(config.admin for config in cluster.configs.values()),
-        }
-        stage.kube.put(
-            "configmaps", {"metadata": {"name": "main-members", "namespace": "trading"}, "data": data}
-        )
+        stage.add_nodes(cluster)
+        stage.add_service("till", {"version": 2})
 
         def shell(commands):
-            script = f"{functions}\n{commands.replace(' risk', ' till')}"
+            script = commands.replace(" risk", " till")
             done = subprocess.run(
                 ["/bin/sh", "-ec", script],
                 env=stage.environment,
@@ -116,7 +106,6 @@ def test_the_advice_for_a_stopped_service_works_in_the_pod_of_a_member(tmp_path,
             )
             shell(re.search(r"`(kubectl [^`]*)`\.$", ready.message)[1])
             asker.until(lambda: len(asker.answers) == 2, "the answer behind the skipped message")
-            shell("at_members status")
 
             stop()
             metrics = f"127.0.0.1:{free_ports(1)[0]}"

@@ -1,9 +1,12 @@
 """A small `kubectl` for tests of the plugin: the commands that it uses, with the options and errors of the real one.
 
-Requests go to the API server in FAKE_SERVER. `exec` runs the real `sequencer` command. The folder FAKE_FOLDER has:
+Requests go to the API server in FAKE_SERVER. `sequencer` runs the plugin, and `exec` runs a Python program as in a pod.
+The folder FAKE_FOLDER has:
 
 - `logs/POD`: the log of a pod; `POD.pid` is the process that follows it.
-- `secrets`: the credentials that pods mount.
+- `network`: a JSON object with the addresses that only pods reach, each with the real address behind it.
+- `dialed`: the addresses to which pods have connected; `POD.exec` is the process that runs in a pod.
+- `forbidden`: the permissions that the user lacks, such as `get secrets`, one on each line.
 - `calls`: the command lines so far.
 """
 
@@ -11,7 +14,7 @@ import http.client
 import json
 import os
 import signal
-import subprocess
+import socket
 import sys
 import time
 import urllib.parse
@@ -20,7 +23,7 @@ from typing import Any, NoReturn
 
 API = {
     "pods": "/api/v1",
-    "configmaps": "/api/v1",
+    "secrets": "/api/v1",
     "statefulsets": "/apis/apps/v1",
     "sequencerclusters.sequencer.dev": "/apis/sequencer.dev/v1alpha1",
     "statemachineservices.sequencer.dev": "/apis/sequencer.dev/v1alpha1",
@@ -37,6 +40,11 @@ DEFAULT_NAMESPACE = "trading"
 
 def main(words: list[str]) -> None:
     """Run one command line."""
+    if words[0] == "sequencer":
+        os.execv(  # noqa: S606  # as the real one
+            sys.executable,
+            [sys.executable, "-c", "from sequencer.cli.kubectl import main; main()", *words[1:]],
+        )
     with (FOLDER / "calls").open("a", encoding="utf-8") as file:
         file.write(json.dumps(words) + "\n")
     words, options, remote = parse(words)
@@ -53,7 +61,7 @@ def main(words: list[str]) -> None:
     elif command == "logs":
         logs(names[0], options)
     elif command == "exec":
-        execute(remote)
+        execute(names[0], remote)
     else:
         fail(f'error: unknown command "{command}" for "kubectl"')
 
@@ -79,10 +87,7 @@ def get(names: list[str], options: dict[str, str]) -> None:
     """Print one object, or a list of objects of several kinds."""
     plurals = names[0].split(",")
     namespace = "" if "--all-namespaces" in options else options.get("--namespace", DEFAULT_NAMESPACE)
-    if plurals == ["configmap"]:
-        key = options["--output"].removeprefix("jsonpath={.data.").removesuffix("}")
-        sys.stdout.write(ask("GET", "configmaps", namespace, names[1])["data"][key])
-        return
+    authorize("get" if len(names) > 1 else "list", plurals[0])
     if len(names) > 1:
         sys.stdout.write(json.dumps(ask("GET", plurals[0], namespace, names[1])) + "\n")
         return
@@ -157,18 +162,34 @@ def logs(pod: str, options: dict[str, str]) -> None:
                 time.sleep(0.02)
 
 
-def execute(remote: list[str]) -> None:
-    """Run the `sequencer` command with the credentials of this test."""
-    assert remote[0] == "sequencer"
-    mapped = [
-        word.replace("/etc/sequencer-secrets/", f"{FOLDER}/secrets/").replace(
-            "/etc/sequencer-secret/", f"{FOLDER}/secrets/"
+def execute(pod: str, remote: list[str]) -> None:
+    """Run a Python program with the network of the pods."""
+    authorize("create", "pods/exec")
+    assert remote[:-1] == ["python3", "-I", "-S", "-c"]
+    connect = socket.create_connection
+
+    def connect_in_pod(address: tuple[str, int], timeout: float) -> socket.socket:
+        wanted = f"{address[0]}:{address[1]}"
+        with (FOLDER / "dialed").open("a", encoding="ascii") as file:
+            file.write(f"{wanted}\n")
+        real = json.loads((FOLDER / "network").read_text(encoding="ascii")).get(wanted)
+        if real is None:
+            raise ConnectionRefusedError
+        host, _, port = real.rpartition(":")
+        return connect((host, int(port)), timeout)
+
+    socket.create_connection = connect_in_pod
+    (FOLDER / f"{pod}.exec").write_text(str(os.getpid()), encoding="ascii")
+    exec(remote[-1], {"__name__": "__main__"})  # noqa: S102  # the plugin's own program
+
+
+def authorize(verb: str, resource: str) -> None:
+    """End the process if the user lacks a permission."""
+    if f"{verb} {resource}" in (FOLDER / "forbidden").read_text(encoding="ascii").splitlines():
+        fail(
+            f'Error from server (Forbidden): {resource} is forbidden: User "ada" cannot {verb} resource "{resource}" '
+            f'in API group "" in the namespace "{DEFAULT_NAMESPACE}"'
         )
-        for word in remote[1:]
-    ]
-    code = subprocess.run([sys.executable, "-m", "sequencer.cli", *mapped], check=False).returncode
-    if code:
-        fail(f"command terminated with exit code {code}", code)
 
 
 def fail(text: str, code: int = 1) -> NoReturn:

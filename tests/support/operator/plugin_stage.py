@@ -4,6 +4,7 @@ See `support.fakes.kubectl` and `support.fakes.kubernetes_api`. The resources ar
 """
 
 import asyncio
+import base64
 import json
 import os
 import subprocess
@@ -52,7 +53,8 @@ class PluginStage:
     def __init__(self, folder: Path, server: str, kube: FakeKubernetes) -> None:
         self.folder, self.kube = folder, kube
         (folder / "logs").mkdir()
-        (folder / "secrets").mkdir()
+        (folder / "forbidden").touch()
+        (folder / "network").write_text("{}", encoding="ascii")
         (folder / "bin").mkdir()
         program = folder / "bin" / "kubectl"
         source = Path(__file__).parents[1] / "fakes/kubectl.py"
@@ -79,9 +81,9 @@ class PluginStage:
             timeout=WAIT_S,
         )
 
-    def lines(self, *words: str) -> list[str]:
+    def lines(self, *words: str, stdin: str = "") -> list[str]:
         """Run the plugin, require that it succeeds, and return the lines of its output."""
-        done = self.run(*words)
+        done = self.run(*words, stdin=stdin)
         assert (done.returncode, done.stderr) == (0, ""), done
         return done.stdout.splitlines()
 
@@ -99,6 +101,7 @@ class PluginStage:
         process = subprocess.Popen(
             [sys.executable, "-W", "error", "-c", _PLUGIN, *words],
             env=self.environment,
+            stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
@@ -166,6 +169,32 @@ class PluginStage:
         """Add the pods of the members."""
         for number in ("1", "2", "3"):
             self.add_pod(f"main-{number}-0", {"cluster": "main", "part": "member", "member": number})
+
+    def add_secret(self, name: str, values: dict[str, str]) -> None:
+        """Add a Secret."""
+        data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
+        self.kube.put("secrets", {"metadata": {"name": name, "namespace": "trading"}, "data": data})
+
+    def route(self, addresses: dict[str, str]) -> None:
+        """Let pods reach these addresses, each with the real address behind it."""
+        path = self.folder / "network"
+        path.write_text(
+            json.dumps(json.loads(path.read_text(encoding="ascii")) | addresses), encoding="ascii"
+        )
+
+    def add_nodes(self, cluster: Any) -> None:  # a `Cluster` or `SecureCluster`
+        """Add the cluster `main` with real nodes. Only pods reach the addresses that its resource names."""
+        self.add_cluster(clusterId=cluster.name, leader=cluster.leader())
+        self.add_members()
+        for node, config in cluster.configs.items():
+            address = cluster.addresses[node]
+            self.route(
+                {f"127.0.0.1{node}:20000": address, f"127.0.0.1{node}:20001": config.admin, address: address}
+            )
+        if hasattr(cluster, "certificates"):
+            folder = cluster.certificates.directory / "operator"
+            self.add_secret("main-tls-operator", {one.name: one.read_text() for one in folder.iterdir()})
+            self.set("sequencerclusters", "main", status={"tls": {"state": "Encrypted"}})
 
     def set(self, plural: str, name: str, **changes: Any) -> None:  # parts of a manifest
         """Change parts of a resource, such as its status; None removes a field."""

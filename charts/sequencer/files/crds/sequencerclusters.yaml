@@ -509,7 +509,8 @@ spec:
                       replace:
                         default: false
                         description: Whether this cluster replaces the old one, which then refuses all messages if it still
-                          runs. Otherwise this cluster is a copy, whose gateways stay inactive until `sequencer backup activate`.
+                          runs. Otherwise this cluster is a copy, whose gateways stay inactive until `kubectl sequencer backup
+                          activate`.
                         type: boolean
                       ignoreServices:
                         items:

@@ -503,6 +503,14 @@ spec:
                   epoch:
                     description: Epoch of the service in the log.
                     type: integer
+                  image:
+                    type: string
+                    description: Image of the replicas that answer, while the resource asks for another version.
+                  entrypoints:
+                    items:
+                      type: string
+                    type: array
+                    description: Entrypoints of these replicas, at the same times.
                 required:
                 - version
                 type: object

@@ -1,5 +1,6 @@
 """Runs `kubectl` in the namespace of a command, and turns its errors into sentences with the next step."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -39,6 +40,7 @@ _ADVICE = (
 )
 """Parts of errors that get a further sentence."""
 _NOT_FOUND = re.compile(r'\(NotFound\): (\S+) "(.+)" not found')
+_FORBIDDEN = re.compile(r'User "([^"]+)" cannot (\w+) resource "([^"]+)"(?:.* in the namespace "([^"]+)")?')
 _NOISE = re.compile(r"command terminated with exit code|Defaulted container|Warning: |[EIW]\d{4} ")
 """Beginnings of lines that do not say what failed."""
 _KINDS = {
@@ -51,6 +53,10 @@ T = TypeVar("T")
 
 class NotFoundError(FailedError):
     """The resource does not exist."""
+
+
+class ForbiddenError(FailedError):
+    """The user lacks a permission in Kubernetes; the message names its verb and resource."""
 
 
 @dataclass(frozen=True)
@@ -91,7 +97,22 @@ class Kubectl:
             NotFoundError: The resource does not exist.
             FailedError: `kubectl` is missing, or has failed.
         """
-        return self.finish(self.command(*words), _TIMEOUT_S)
+        try:
+            done = subprocess.run(  # noqa: S603  # the user's own kubectl
+                self.command(*words),
+                capture_output=True,
+                text=True,
+                errors="replace",
+                check=False,
+                timeout=_TIMEOUT_S,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise FailedError(f"kubectl got no answer within {error.timeout:g} s. {_NO_SERVER}") from error
+        except OSError as error:
+            raise missing(error) from error
+        if done.returncode != 0:
+            raise self.explain(done.stderr)
+        return done.stdout
 
     def read(self, kind: type[T], *words: str) -> T:
         """Run `kubectl get`, and decode its output.
@@ -107,31 +128,15 @@ class Kubectl:
                 f"The resources in {self.place} cannot be read: {error}. Use the plugin of the operator's release."
             ) from error
 
-    def execute(self, pod: str, container: str, *words: str) -> str:
-        """Run a command in a pod, and return its output.
+    def patch(self, kind: str, *names: str, changes: dict[str, object]) -> str:
+        """Merge changes into resources, and return them as JSON, as the API server has stored them.
 
         Raises:
-            FailedError: The command failed; the message is its own.
+            FailedError: As for `run`.
         """
-        return self.finish(self.command("exec", pod, f"--container={container}", "--", *words))
-
-    def finish(self, command: list[str], timeout_s: float | None = None) -> str:
-        """Run a command line of `kubectl`, and return its output.
-
-        Raises:
-            NotFoundError, FailedError: As for `run`.
-        """
-        try:
-            done = subprocess.run(  # noqa: S603  # the user's own kubectl
-                command, capture_output=True, text=True, errors="replace", check=False, timeout=timeout_s
-            )
-        except subprocess.TimeoutExpired as error:
-            raise FailedError(f"kubectl got no answer within {error.timeout:g} s. {_NO_SERVER}") from error
-        except OSError as error:
-            raise missing(error) from error
-        if done.returncode != 0:
-            raise self.explain(done.stderr)
-        return done.stdout
+        return self.run(
+            "patch", kind, *names, "--type=merge", "--patch", json.dumps(changes), "--output=json"
+        )
 
     def explain(self, said: str) -> FailedError:
         """Turn the error output of `kubectl` into an exception with the next step."""
@@ -140,6 +145,13 @@ class Kubectl:
             kind, short = _KINDS.get(found[1], (found[1], found[1]))
             return NotFoundError(
                 f"There is no {kind} {found[2]} in {self.place}. `kubectl get {short} --all-namespaces` lists all."
+            )
+        if found := _FORBIDDEN.search(said):
+            user, verb, resource, namespace = found.groups()
+            place = f"namespace {namespace}" if namespace else "all namespaces"
+            return ForbiddenError(
+                f"User {user} lacks the permission `{verb}` for `{resource}` in {place}. Ask an administrator of the "
+                "Kubernetes cluster for it; the ClusterRole sequencer-admin has all that this plugin needs."
             )
         for part, text in _NEXT_STEPS:
             if part in said:

@@ -21,7 +21,7 @@ from typing import IO
 from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import Kubectl, missing
 from sequencer.kubernetes._log_lines import LogLine, read_line
-from sequencer.kubernetes._resources import Pod
+from sequencer.kubernetes._resources import Pod, read_cluster, read_pods
 
 HOLD_S = 0.5
 _LIST_EVERY_S = 2.0
@@ -33,6 +33,47 @@ _WAITING_MAX = 10_000
 
 Complain = Callable[[str], None]
 """Takes the reason why the log of a pod cannot be read."""
+
+
+def read_logs(
+    kubectl: Kubectl,
+    name: str | None = None,
+    *,
+    services: Sequence[str] = (),
+    since: str = "10m",
+    follow: bool = False,
+    on_error: Complain,
+) -> tuple[list[str], Generator[LogLine, None, None]]:
+    """Return the names of a cluster's present pods, and the lines of their logs in order of time.
+
+    Args:
+        name: Name of the cluster; None for the only one.
+        services: Only the pods of these services and gateways; empty for all pods.
+        since: Age of the oldest line, such as `30s`, `10m` or `2h`.
+        follow: Whether to continue with new lines and new pods, until the caller closes the generator.
+        on_error: Takes the reason why the log of one pod cannot be read.
+
+    Raises:
+        FailedError: The cluster or a service does not exist, or no log can be read.
+    """
+    cluster, found = read_cluster(kubectl, name)
+    if unknown := sorted(set(services) - {one.name for one in found}):
+        known = ", ".join(one.name for one in found) or "none"
+        raise FailedError(
+            f"Cluster {cluster.name} has no service {unknown[0]}. Its services and gateways: {known}."
+        )
+
+    def list_pods() -> list[Pod]:
+        own = (pod for pod in read_pods(kubectl) if pod.belongs_to(cluster))
+        return [pod for pod in own if not services or pod.service in services]
+
+    pods = list_pods()
+    lines = (
+        new_lines(kubectl, list_pods, since, on_error)
+        if follow
+        else past_lines(kubectl, pods, since, on_error)
+    )
+    return [pod.name for pod in pods], lines
 
 
 def past_lines(

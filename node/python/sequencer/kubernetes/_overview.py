@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from sequencer.kubernetes._attention import Attention, needs_attention
+from sequencer.kubernetes._calls import Kubectl
 from sequencer.kubernetes._operations import newest
 from sequencer.kubernetes._resources import (
     Canary,
@@ -14,6 +15,9 @@ from sequencer.kubernetes._resources import (
     Pod,
     Service,
     Versions,
+    read_all,
+    read_cluster,
+    read_pods,
 )
 
 
@@ -38,7 +42,7 @@ class BackupPart(Part, frozen=True):
 
 
 class Overview(Part, frozen=True):
-    """See the module's description. `--output json` prints this struct."""
+    """A cluster with its services, gateways and backups. `kubectl sequencer status --output json` prints it."""
 
     namespace: str
     name: str
@@ -59,7 +63,24 @@ class Overview(Part, frozen=True):
     attention: list[Attention]
 
 
-def make_overview(
+def read_overview(kubectl: Kubectl, name: str | None = None) -> Overview:
+    """Read the overview of a cluster. Without a name, the namespace must have exactly one cluster."""
+    cluster, services = read_cluster(kubectl, name)
+    pods = read_pods(kubectl) if _needs_pods(services) else []
+    return _make_overview(cluster, services, pods, kubectl.suffix)
+
+
+def read_all_overviews(kubectl: Kubectl) -> list[Overview]:
+    """Read the overviews of the clusters in all namespaces."""
+    clusters, services = read_all(kubectl, "--all-namespaces")
+    pods = read_pods(kubectl, "--all-namespaces") if _needs_pods(services) else []
+    return [
+        _make_overview(one, services, pods, Kubectl(one.metadata.namespace, kubectl.context).suffix)
+        for one in clusters
+    ]
+
+
+def _make_overview(
     cluster: Cluster, services: Sequence[Service], pods: Sequence[Pod], suffix: str
 ) -> Overview:
     """Create the overview of a cluster. Services and pods of other clusters are ignored.
@@ -67,7 +88,7 @@ def make_overview(
     Args:
         cluster: The cluster.
         services: Services of the namespace.
-        pods: Pods of the namespace; only needed if `needs_pods`.
+        pods: Pods of the namespace; only needed if `_needs_pods`.
         suffix: Option that selects the namespace, for the end of each proposed command.
     """
     own = [one for one in services if one.follows(cluster)]
@@ -96,7 +117,7 @@ def make_overview(
     )
 
 
-def needs_pods(services: Sequence[Service]) -> bool:
+def _needs_pods(services: Sequence[Service]) -> bool:
     """Return whether a gateway's status does not name the active pod, as with an older operator."""
     return any(one.spec.kind == "Gateway" and not one.status.active_gateway for one in services)
 

@@ -1,4 +1,4 @@
-"""The operator's resources and their pods, as far as the plugin shows them. Fields that are absent have defaults.
+"""The operator's resources and their pods, as far as this package uses them. Fields that are absent have defaults.
 
 The names in JSON are those of the resources, also in the output for programs. docs/reference/resources.md describes
 them. An older operator lacks some fields, and unknown fields are ignored.
@@ -105,6 +105,13 @@ class BackupSpec(Part, frozen=True):
     """Object stores of a cluster."""
 
     stores: list[str] = []
+    credentials_secret: str | None = None
+
+
+class TlsStatus(Part, frozen=True):
+    """State of encryption. Only in the state `Plain` may the members lack TLS."""
+
+    state: str = "Starting"
 
 
 class Ports(Part, frozen=True):
@@ -146,6 +153,7 @@ class ClusterStatus(Part, frozen=True):
     rejected: Rejected | None = None
     versions: Versions = Versions()
     backup: BackupState | None = None
+    tls: TlsStatus | None = None
     conditions: list[Condition] = []
 
 
@@ -175,10 +183,18 @@ class Cluster(Part, frozen=True, tag_field="kind", tag="SequencerCluster"):
 
 
 class ActiveVersion(Part, frozen=True):
-    """Version of a service that answers."""
+    """Version of a service that answers. Operators up to release 0.2.0 do not name its image and entrypoints."""
 
     version: int
     run_by: int | None = None
+    epoch: int = 0
+    image: str | None = None
+    entrypoints: list[str] | None = None
+
+    @property
+    def runner(self) -> int:
+        """Version whose replicas answer."""
+        return self.run_by or self.version
 
 
 class Canary(Part, frozen=True):
@@ -188,6 +204,18 @@ class Canary(Part, frozen=True):
     phase: str
     compared: int = 0
     different: int = 0
+    id: str = ""
+    expected: int = 0
+    unmet: list[str] = []
+    difference: str = ""
+
+
+class Rollback(Part, frozen=True):
+    """Result of the last request for a rollback."""
+
+    phase: str
+    request: str = ""
+    message: str = ""
 
 
 class ServiceSpec(Part, frozen=True):
@@ -198,16 +226,19 @@ class ServiceSpec(Part, frozen=True):
     version: int = 1
     replicas: int = 2
     paused: bool = False
+    args: list[str] = []
 
 
 class ServiceStatus(Part, frozen=True):
     """Observed state of a service."""
 
+    observed_generation: int = 0
     phase: str = "Pending"
     ready: str = ""
     active_gateway: str = ""
     active: ActiveVersion | None = None
     canary: Canary | None = None
+    rollback: Rollback | None = None
     conditions: list[Condition] = []
 
 
@@ -222,6 +253,10 @@ class Service(Part, frozen=True, tag_field="kind", tag="StateMachineService"):
     def name(self) -> str:
         """Name of the resource."""
         return self.metadata.name
+
+    def condition(self, name: str) -> Condition:
+        """Return a condition; one that is absent has no reason."""
+        return next((one for one in self.status.conditions if one.type == name), Condition(name, "Unknown"))
 
     def follows(self, cluster: Cluster) -> bool:
         """Return whether the service follows the log of this cluster."""
@@ -275,6 +310,16 @@ class Pod(Part, frozen=True):
         return self.metadata.labels.get(f"{PREFIX}/service", "")
 
     @property
+    def part(self) -> str:
+        """Its job, such as `member`, `backup` or `replica`."""
+        return self.metadata.labels.get(f"{PREFIX}/part", "")
+
+    @property
+    def is_running(self) -> bool:
+        """Whether a container of the pod runs."""
+        return any("running" in one.state for one in self.status.container_statuses)
+
+    @property
     def is_ready(self) -> bool:
         """Whether the pod is ready."""
         return any(one.type == "Ready" and one.status == "True" for one in self.status.conditions)
@@ -294,6 +339,15 @@ class _Pods(Part, frozen=True):
     items: list[Pod]
 
 
+class _Secret(Part, frozen=True):
+    data: dict[str, bytes] = {}
+
+
+def read_secret(kubectl: Kubectl, name: str) -> dict[str, bytes]:
+    """Read the values of a Secret."""
+    return kubectl.read(_Secret, "secrets", name).data
+
+
 def read_all(kubectl: Kubectl, *options: str) -> tuple[list[Cluster], list[Service]]:
     """Read all clusters and services of the namespace, or of all with the option `--all-namespaces`."""
     found = kubectl.read(_Resources, f"{CLUSTERS},{SERVICES}", *options).items
@@ -302,14 +356,29 @@ def read_all(kubectl: Kubectl, *options: str) -> tuple[list[Cluster], list[Servi
     ]
 
 
-def read_cluster(kubectl: Kubectl, name: str | None) -> tuple[Cluster, list[Service]]:
-    """Read a cluster and its services. Without a name, the namespace must have exactly one cluster.
+def read_service(kubectl: Kubectl, name: str) -> Service:
+    """Read a service.
+
+    Raises:
+        FailedError: There is no such service.
+    """
+    return kubectl.read(Service, SERVICES, name)
+
+
+def read_cluster(
+    kubectl: Kubectl, name: str | None = None, *, or_only: bool = False
+) -> tuple[Cluster, list[Service]]:
+    """Read a cluster and its services.
+
+    Args:
+        name: Name or UUID of the cluster; None for the only one.
+        or_only: Whether to take the only cluster if none has this UUID.
 
     Raises:
         FailedError: There is no such cluster, or there are several.
     """
     clusters, services = read_all(kubectl)
-    cluster = _choose(kubectl, clusters, name)
+    cluster = _choose(kubectl, clusters, None if or_only and len(clusters) == 1 else name)
     return cluster, [one for one in services if one.follows(cluster)]
 
 
@@ -327,6 +396,6 @@ def _choose(kubectl: Kubectl, clusters: Sequence[Cluster], name: str | None) -> 
     if name is None and len(clusters) > 1:
         raise FailedError(f"There are several clusters in {kubectl.place}. Name one of them: {names}.")
     for one in clusters:
-        if name in (None, one.name):
+        if name in (None, one.name, one.status.cluster_id):
             return one
     raise NotFoundError(f"There is no SequencerCluster {name} in {kubectl.place}, but: {names}.")

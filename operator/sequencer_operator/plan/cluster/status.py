@@ -202,12 +202,13 @@ def _blocked(
 
 
 def _available(facts: ClusterFacts, health: Health, count: str, sick: str) -> Claim:
+    activate = f"`kubectl sequencer backup activate --cluster {facts.owner.name} --namespace {facts.owner.namespace}`"
     if any(node.is_replaced for node in facts.nodes.values()):
         why = "A cluster that was restored from the log of this one replaces it, so this one refuses all messages."
-        return Claim("Available", False, "Replaced", f"{why} `sequencer backup activate` opens it again.")
+        return Claim("Available", False, "Replaced", f"{why} {activate} opens it again.")
     if health.has_quorum and health.leader is not None:
         gateways = (
-            " It is a restored copy, so its gateways stay inactive until `sequencer backup activate`."
+            f" It is a restored copy, so its gateways stay inactive until {activate}."
             if any(node.are_gateways_off for node in facts.nodes.values())
             else ""
         )

@@ -104,7 +104,14 @@ def judge_active(facts: ServiceFacts) -> ActiveVersion | None:
     """Return the version that answers; the last known one while no leader answers."""
     if facts.log is None:
         return facts.status.active if facts.leader is None else None
-    return ActiveVersion(version=facts.log.version, run_by=facts.log.run_by, epoch=facts.log.epoch)
+    other = active_version(facts)
+    return ActiveVersion(
+        version=facts.log.version,
+        run_by=facts.log.run_by,
+        epoch=facts.log.epoch,
+        image=None if other is None else other.image,
+        entrypoints=None if other is None else list(other.entrypoints),
+    )
 
 
 def plan_versions(facts: ServiceFacts) -> list[Action]:

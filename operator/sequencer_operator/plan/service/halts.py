@@ -1,14 +1,9 @@
-"""Describes a service that has stopped at a message, and the commands that get it going again.
-
-Replicas may not change their own service, so these commands run in the pod of a member, which has the permission.
-"""
+"""Describes a service that has stopped at a message, and the commands that get it going again."""
 
 from typing import Final
 
 from sequencer_operator.plan.advice import CODE_MISSING, find_advice
 from sequencer_operator.plan.facts import Halt, PodFacts, ServiceFacts
-from sequencer_operator.plan.names import member_name
-from sequencer_operator.plan.node_config import SECRETS_PATH
 
 _ERROR_MAX: Final = 500
 _RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
@@ -17,20 +12,9 @@ _NO_SKIP: Final = "a skip does not help"
 
 
 def service_command(facts: ServiceFacts, command: str, *words: str) -> str:
-    """Return a command line that runs `sequencer service COMMAND` for this service in the pod of a member.
-
-    The command takes memory of that pod, so a follower is preferred.
-    """
-    assert facts.identity is not None and facts.leader is not None  # noqa: S101  # the log was read
-    pod = f"{member_name(facts.spec.cluster_ref, min(facts.followers, default=facts.leader))}-0"
-    return " ".join(
-        (
-            f"kubectl --namespace {facts.owner.namespace} exec {pod} --container=node --",
-            *("sequencer service", command, facts.owner.name, *words),
-            f"--connect '{facts.addresses}' --cluster {facts.identity.cluster}",
-            f"--identity services --secret-file {SECRETS_PATH}/services",
-        )
-    )
+    """Return the plugin's command line for `sequencer service COMMAND` and this service."""
+    place = f"--cluster {facts.spec.cluster_ref} --namespace {facts.owner.namespace}"
+    return " ".join(("kubectl sequencer service", command, facts.owner.name, *words, place))
 
 
 def describe_halt(facts: ServiceFacts, halt: Halt) -> str:

@@ -1,24 +1,31 @@
 """`kubectl sequencer finalize`: ends an upgrade of the members for good."""
 
-from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
-from sequencer.cli.kubectl.remote import admin_options, choose_pod
-from sequencer.cli.output import print_text
-from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import Kubectl
-from sequencer.kubernetes._resources import read_cluster, read_pods
+from dataclasses import asdict
+
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
+from sequencer.cli.kubectl.shared_commands import reach
+from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
+from sequencer.kubernetes import read_cluster
+from sequencer.kubernetes._ownership import Ownership
 
 
 def finalize(
-    name: ClusterArgument = None, namespace: NamespaceOption = None, context: ContextOption = None
+    name: ClusterArgument = None, *, place: KubectlOptions, output: OutputOption = Output.TEXT
 ) -> None:
-    """Finalize the last upgrade now. The members cannot return to an older release afterwards."""
-    kubectl = Kubectl(namespace, context)
-    cluster, _ = read_cluster(kubectl, name)
-    if cluster.status.operation is not None:
-        raise FailedError(
-            f"The members of cluster {cluster.name} are being changed, and may have to return to their previous "
-            f"image. Wait until `kubectl sequencer status {cluster.name}` shows no operation."
-        )
-    remote = choose_pod(cluster, read_pods(kubectl))
-    words = ["sequencer", "finalize", *admin_options(cluster, remote)]
-    print_text(*kubectl.execute(remote.pod, remote.container, *words).rstrip().split("\n"))
+    """Finalize the last upgrade now. The members cannot return to an older release afterwards.
+
+    Example: kubectl sequencer finalize main
+    """
+    owner = Ownership(place.kubectl(), *read_cluster(place.kubectl(), name))
+    owner.check_finalization()
+    with reach(owner):
+        admin = ConnectionOptions().admin()
+        # The plugin may be of another release than the members.
+        version = admin.leader().supported_version
+        with printing_refusal(output):
+            done = admin.finalize(version)
+    if output is Output.JSON:
+        print_json({"ok": True, **asdict(done), "version": version})
+    else:
+        print_text(f"Cluster version {version} is finalized. Older releases cannot run as members any more.")

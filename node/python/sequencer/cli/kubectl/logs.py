@@ -6,14 +6,10 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
+from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
 from sequencer.cli.output import print_note, print_text
 from sequencer.cli.streams import end_with_reader
-from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import Kubectl
-from sequencer.kubernetes._log_lines import LogLine
-from sequencer.kubernetes._log_streams import new_lines, past_lines
-from sequencer.kubernetes._resources import Cluster, Pod, read_cluster, read_pods
+from sequencer.kubernetes import LogLine, read_logs
 from sequencer.node.logs import LogLevel
 
 _COLORS = {LogLevel.WARNING: "yellow", LogLevel.ERROR: "red"}
@@ -22,8 +18,8 @@ _DURATION = re.compile(r"(\d+(h|m|s))+")
 
 def logs(
     name: ClusterArgument = None,
-    namespace: NamespaceOption = None,
-    context: ContextOption = None,
+    *,
+    place: KubectlOptions,
     service: Annotated[
         list[str] | None,
         typer.Option("--service", metavar="NAME", help="Only this service or gateway; may be repeated."),
@@ -39,31 +35,24 @@ def logs(
         LogLevel, typer.Option("--level", help="Least level of the lines.", case_sensitive=False)
     ] = LogLevel.DEBUG,
 ) -> None:
-    """Show the logs of members, services and gateways together, in order of time."""
+    """Show the logs of members, services and gateways together, in order of time.
+
+    Example: kubectl sequencer logs --service risk --level warning --follow
+    """
     if _DURATION.fullmatch(since) is None:
         raise typer.BadParameter(f"--since {since} is not a duration. Write 30s, 10m or 2h.")
     end_with_reader()
-    kubectl = Kubectl(namespace, context)
-    cluster, services = read_cluster(kubectl, name)
-    unknown = sorted(set(service or []) - {one.name for one in services})
-    if unknown:
-        known = ", ".join(one.name for one in services) or "none"
-        raise FailedError(
-            f"Cluster {cluster.name} has no service {unknown[0]}. Its services and gateways: {known}."
-        )
-
-    def list_pods() -> list[Pod]:
-        return _choose(read_pods(kubectl), cluster, service)
-
     # Ctrl-C ends the display, and is not an error.
     with contextlib.suppress(KeyboardInterrupt):
-        pods = list_pods()
-        lines = (
-            new_lines(kubectl, list_pods, since, print_note)
-            if follow
-            else past_lines(kubectl, pods, since, print_note)
+        pods, lines = read_logs(
+            place.kubectl(),
+            name,
+            services=service or (),
+            since=since,
+            follow=follow,
+            on_error=print_note,
         )
-        width = max((len(pod.name) for pod in pods), default=0)
+        width = max(map(len, pods), default=0)
         with contextlib.closing(lines):
             is_empty = True
             for line in lines:
@@ -72,10 +61,6 @@ def logs(
                     is_empty = False
         if is_empty:
             print_note(f"There are no such lines in the last {since}. Use a longer --since.")
-
-
-def _choose(pods: list[Pod], cluster: Cluster, services: list[str] | None) -> list[Pod]:
-    return [pod for pod in pods if pod.belongs_to(cluster) and (not services or pod.service in services)]
 
 
 def _print(line: LogLine, width: int) -> None:

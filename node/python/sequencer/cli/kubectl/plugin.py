@@ -1,55 +1,53 @@
-"""The command line of the plugin, and its exit codes."""
+"""Assembles the commands of the plugin: its own, and those that it shares with `sequencer`.
+
+As in `sequencer.cli.app`, only the modules of the requested command are imported.
+"""
 
 import sys
-from collections.abc import Callable
+from importlib import import_module
 
-from sequencer.cli.app import run_app
-from sequencer.cli.kubectl.finalize import finalize
-from sequencer.cli.kubectl.logs import logs
-from sequencer.cli.kubectl.pause import pause, resume
-from sequencer.cli.kubectl.replace import replace
-from sequencer.cli.kubectl.status import status
-from sequencer.cli.kubectl.top import top
-from sequencer.cli.kubectl.transfer import transfer
-from sequencer.cli.kubectl.upgrade import upgrade
-from sequencer.cli.kubectl.versions import abort, approve, canary, rollback
+from sequencer._stop_requests import end_process
+from sequencer.cli import app as sequencer_app
 from sequencer.cli.option_groups import Commands, program_options
 from sequencer.cli.streams import protect_streams
 
 _NAME = "kubectl sequencer"
-_CLUSTERS: tuple[Callable[..., None], ...] = (
-    status,
-    top,
-    logs,
-    upgrade,
-    finalize,
-    transfer,
-    replace,
-    pause,
-    resume,
-)
-_VERSIONS: tuple[Callable[..., None], ...] = (canary, approve, abort, rollback)
+_CLUSTERS = ("status", "logs", "upgrade", "finalize", "replace", "pause", "resume", "connect")
+_VERSIONS = ("canary", "approve", "abort", "rollback")
+_MODULES = {"resume": "pause"} | dict.fromkeys(_VERSIONS, "versions")
+"""Modules that are not named like their command."""
 
 
-def make_app() -> Commands:
-    """Return the application with all commands."""
+def make_app(command: str | None = None) -> Commands:
+    """Return the application, with only one of its commands if `command` names one, and otherwise with all."""
     app = Commands(
         name=_NAME,
         no_args_is_help=True,
         pretty_exceptions_enable=False,
         add_completion=False,
         context_settings={"help_option_names": ["-h", "--help"]},
-        help="Operate sequencer clusters on Kubernetes. If a namespace has one cluster, its name may be omitted.",
+        help="Operate and use sequencer clusters on Kubernetes, with your Kubernetes rights. If a namespace has one "
+        "cluster, its name may be omitted.",
     )
     app.callback()(program_options)
-    for command in _CLUSTERS:
-        app.command(rich_help_panel="Clusters")(command)
-    for command in _VERSIONS:
-        app.command(rich_help_panel="New versions of services")(command)
+    own = {
+        **{name: app.command(rich_help_panel="Clusters") for name in _CLUSTERS},
+        **{name: app.command(rich_help_panel="New versions of services") for name in _VERSIONS},
+        "transfer": app.old_command("transfer", now=f"{_NAME} leader transfer"),
+    }
+    source = None if command in own else sequencer_app.make_app(command)
+    is_alone = source is None or len(source.registered_commands) + len(source.registered_groups) == 1
+    for name, add in own.items():
+        if name == command or not is_alone:
+            add(getattr(import_module(f"sequencer.cli.kubectl.{_MODULES.get(name, name)}"), name))
+    if source is not None:
+        from sequencer.cli.kubectl.shared_commands import add_shared_commands
+
+        add_shared_commands(app, source)
     return app
 
 
 def main() -> None:
     """Run the plugin."""
     protect_streams()
-    sys.exit(run_app(make_app(), name=_NAME))
+    end_process(sequencer_app.run_app(make_app(next(iter(sys.argv[1:]), None)), name=_NAME))

@@ -8,22 +8,20 @@ from typing import Annotated
 import typer
 from rich.console import RenderableType
 
-from sequencer.cli.kubectl.options import ClusterArgument, ContextOption, NamespaceOption
+from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
 from sequencer.cli.kubectl.overview_view import to_table, to_view
 from sequencer.cli.output import Output, OutputOption, make_console, print_json, print_note, print_text
 from sequencer.cli.streams import end_with_reader
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import Kubectl
-from sequencer.kubernetes._overview import Overview, make_overview, needs_pods
-from sequencer.kubernetes._resources import read_all, read_cluster, read_pods
+from sequencer.kubernetes import Kubectl, Overview, read_all_overviews, read_overview
 
 _EVERY_S = 2.0
 
 
 def status(
     name: ClusterArgument = None,
-    namespace: NamespaceOption = None,
-    context: ContextOption = None,
+    *,
+    place: KubectlOptions,
     everywhere: Annotated[
         bool,
         typer.Option("--all-namespaces", "-A", help="List the clusters of all namespaces, one line each."),
@@ -33,11 +31,14 @@ def status(
     ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show a cluster on one screen: members, services, gateways, backups, and what needs attention."""
-    if everywhere and (name is not None or namespace is not None):
+    """Show a cluster on one screen: members, services, gateways, backups, and what needs attention.
+
+    Example: kubectl sequencer status main --watch
+    """
+    if everywhere and (name is not None or place.namespace is not None):
         raise typer.BadParameter("--all-namespaces cannot be combined with a name or a namespace.")
     end_with_reader()
-    kubectl = Kubectl(namespace, context)
+    kubectl = place.kubectl()
     # Ctrl-C ends the display, and is not an error.
     with contextlib.suppress(KeyboardInterrupt):
         _show(kubectl, name, everywhere=everywhere, watch=watch, output=output)
@@ -45,7 +46,7 @@ def status(
 
 def _show(kubectl: Kubectl, name: str | None, *, everywhere: bool, watch: bool, output: Output) -> None:
     def look() -> list[Overview]:
-        return _read_everywhere(kubectl) if everywhere else [_read(kubectl, name)]
+        return read_all_overviews(kubectl) if everywhere else [read_overview(kubectl, name)]
 
     def view(found: Sequence[Overview]) -> RenderableType:
         return to_table(found) if everywhere else to_view(found[0])
@@ -75,18 +76,3 @@ def _show(kubectl: Kubectl, name: str | None, *, everywhere: bool, watch: bool, 
         time.sleep(_EVERY_S)
         if output is Output.TEXT and not is_screen:
             print_text("")
-
-
-def _read(kubectl: Kubectl, name: str | None) -> Overview:
-    cluster, services = read_cluster(kubectl, name)
-    pods = read_pods(kubectl) if needs_pods(services) else []
-    return make_overview(cluster, services, pods, kubectl.suffix)
-
-
-def _read_everywhere(kubectl: Kubectl) -> list[Overview]:
-    clusters, services = read_all(kubectl, "--all-namespaces")
-    pods = read_pods(kubectl, "--all-namespaces") if needs_pods(services) else []
-    return [
-        make_overview(one, services, pods, Kubectl(one.metadata.namespace, kubectl.context).suffix)
-        for one in clusters
-    ]

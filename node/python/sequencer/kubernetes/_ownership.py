@@ -1,0 +1,153 @@
+"""Refuses direct changes of a cluster that would work against its operator, and names the command to use instead.
+
+The operator decides about members, the backup, and the versions and replicas of services that have a resource. It would
+undo a direct change of these, or act on a state that it does not expect. Each check raises `FailedError`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import NoReturn
+
+from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._resources import Cluster, Service
+from sequencer.types import service_id
+
+
+@dataclass(frozen=True)
+class Ownership:
+    """What the operator manages in one cluster."""
+
+    kubectl: Kubectl
+    cluster: Cluster
+    services: Sequence[Service]
+
+    # The cluster
+
+    def refuse_lease(self) -> NoReturn:
+        """Refuse to take the operator's lease."""
+        raise FailedError(
+            f"The operator holds the lease of cluster {self.cluster.name}, and would take it back. Repeat the command "
+            "without --take-lease."
+        )
+
+    def refuse_member_change(self) -> NoReturn:
+        """Refuse to add, promote or remove a member."""
+        name = self.cluster.name
+        raise FailedError(
+            f"The operator manages the members of cluster {name}. Change their number with "
+            f"{self._command(f'scale seq/{name} --replicas NUMBER')}, or replace a lost one with "
+            f"{self._command(f'sequencer replace {name} MEMBER')}."
+        )
+
+    def check_transfer(self, to: int | None) -> None:
+        """Check that the leadership goes to a healthy member that the operator is not about to stop."""
+        cluster, operation = self.cluster, self.cluster.status.operation
+        if to is not None and not (member := cluster.member(to)).healthy:
+            raise FailedError(f"Member {to} cannot lead now: {member.reason or 'it is not healthy'}.")
+        if len(cluster.status.members) < 2:
+            raise FailedError(f"Cluster {cluster.name} has no other member that could lead.")
+        if operation is not None and operation.member is not None and to in (None, operation.member):
+            raise FailedError(
+                f"The operator is changing member {operation.member} of cluster {cluster.name}, so that one must not "
+                "become the leader. Name another member, or wait until the operation has ended."
+            )
+
+    def check_finalization(self) -> None:
+        """Check that the operator will not need the previous release any more."""
+        if self.cluster.status.operation is not None:
+            raise FailedError(
+                f"The members of cluster {self.cluster.name} are being changed, and may have to return to their "
+                f"previous image. Wait until {self._command(f'sequencer status {self.cluster.name}')} shows no "
+                "operation."
+            )
+
+    def check_archive_change(self) -> None:
+        """Check that the operator runs no archiver, whose hold on the log a command would move or release."""
+        name = self.cluster.name
+        if self.cluster.spec.backup is not None:
+            raise FailedError(
+                f"Pod {name}-backup-0 archives the log of cluster {name}. Change or remove spec.backup first, with "
+                f"{self._command(f'edit seq {name}')}."
+            )
+
+    # Services. Each method takes the result of `service`, and allows everything for a service without a resource.
+
+    def service(self, name: str | None, number: int | None = None) -> Service | None:
+        """Return the resource of a service, which its id selects if that is given; None if it has none."""
+
+        def id_of(one: Service) -> int:
+            given = _option(one, "--service-id") or _option(one, "--service")
+            return int(given) if given.isdecimal() else service_id(_option(one, "--name") or one.name)
+
+        machines = [one for one in self.services if one.spec.kind == "Machine"]
+        wanted = number or service_id(name or "")
+        return next(
+            (one for one in machines if id_of(one) == wanted or (not number and one.name == name)), None
+        )
+
+    def gateway(self, group: str) -> Service | None:
+        """Return the resource of a group of gateways; None if it has none."""
+        gateways = (one for one in self.services if one.spec.kind == "Gateway")
+        return next((one for one in gateways if (_option(one, "--group") or one.name) == group), None)
+
+    def check_replica(self, service: Service | None) -> None:
+        """Check that a replica or gateway on this host would not take the place of one in a pod."""
+        if service is not None:
+            raise FailedError(
+                f"The operator runs the replicas of {service.name}. Add one with "
+                f"{self._command(f'scale sms/{service.name} --replicas NUMBER')}, or deploy other code with "
+                f"{self._command(f'edit sms {service.name}')}."
+            )
+
+    def check_switch(self, service: Service | None, instead: str) -> None:
+        """Check that a switch of versions is not one that the operator makes, on the plugin's command `instead`."""
+        if service is not None:
+            raise FailedError(
+                f"The operator switches the versions of {service.name}. Use "
+                f"{self._command(f'sequencer {instead} {service.name}')}."
+            )
+
+    def check_forced_promotion(self, service: Service | None, version: int) -> None:
+        """Check that the resource asks for the version that is promoted without checks."""
+        if service is not None and version != service.spec.version:
+            raise FailedError(
+                f"The resource of {service.name} asks for version {service.spec.version}, not {version}. Set "
+                f"spec.version and spec.image first, with {self._command(f'edit sms {service.name}')}."
+            )
+
+    def check_rewind(self, service: Service | None) -> None:
+        """Check that the promotion has failed: otherwise the operator deletes the replicas with the earlier state."""
+        if service is not None and service.condition("Canary").reason != "PromotionFailed":
+            raise FailedError(
+                f"The operator keeps the earlier state of {service.name} only after a promotion that has failed. Let "
+                f"the older code continue the present state with {self._command(f'sequencer rollback {service.name}')}."
+            )
+
+    def check_cancellation(self, service: Service | None) -> None:
+        """Check that the operator would not plan the cancelled switch again."""
+        active = None if service is None else service.status.active
+        if service is not None and active is not None and service.spec.version != active.runner:
+            raise FailedError(
+                f"The resource of {service.name} asks for version {service.spec.version}, so the operator may switch "
+                f"to it again. Set spec.version and spec.image back to version {active.runner} first, with "
+                f"{self._command(f'edit sms {service.name}')}."
+            )
+
+    def check_deletion(self, service: Service | None) -> None:
+        """Check that the operator runs no replica that would register the service again."""
+        if service is not None:
+            raise FailedError(
+                f"The operator runs the replicas of {service.name}, which need its log. Delete the resource with "
+                f"{self._command(f'delete sms {service.name}')}, and then repeat this command."
+            )
+
+    def _command(self, words: str) -> str:
+        return f"`kubectl {words}{self.kubectl.suffix}`"
+
+
+def _option(service: Service, flag: str) -> str:
+    """Return the value of a flag in `spec.args`; empty if it is absent."""
+    words = [word for argument in service.spec.args for word in argument.split("=", 1)]
+    return dict(pairwise(words)).get(flag, "")

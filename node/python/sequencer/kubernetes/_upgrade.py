@@ -1,0 +1,142 @@
+"""Sets the image of a cluster, and follows the operation until it ends.
+
+1. The operator has seen the change once `observedGeneration` is that of the resource.
+2. The operation has ended once the status contains none. The newest entry of the history that concerns the image has
+   the result.
+3. An older operator writes no history. There, the phase `Ready` means success.
+"""
+
+import time
+from collections.abc import Callable
+
+from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import Kubectl, NotFoundError
+from sequencer.kubernetes._operations import describe_operation, describe_past, newest, went_back
+from sequencer.kubernetes._resources import CLUSTERS, Cluster, PastOperation, read_cluster
+
+_LOOK_EVERY_S = 0.5
+_FAILURES_MAX = 60
+"""Consecutive failures of `kubectl` after which following ends. An API server may restart in the meantime."""
+
+
+def upgrade(
+    kubectl: Kubectl,
+    cluster: Cluster,
+    image: str | None,
+    *,
+    wait: bool = True,
+    on_progress: Callable[[str], None] = lambda _: None,
+) -> PastOperation | None:
+    """Upgrade the members of a cluster to another image, one by one.
+
+    Args:
+        cluster: The cluster, as it was just read.
+        image: New image; None only follows the operation in progress.
+        wait: Whether to follow the operation until it ends.
+        on_progress: Takes a sentence for each step.
+
+    Returns:
+        The operation, or the last one if nothing had to change. None without `wait`, or if there was none yet.
+
+    Raises:
+        FailedError: The cluster is paused, went back to the previous image, or the operation was stopped.
+    """
+    before = cluster
+    _check_running(kubectl, before)
+    if image not in (None, before.spec.image):
+        kubectl.patch(CLUSTERS, before.name, changes={"spec": {"image": image}})
+        on_progress(f"The requested image of {before.name} is now {image}.")
+        cluster, _ = read_cluster(kubectl, before.name)
+    if not wait:
+        return None
+    if cluster is before and _has_settled(before):
+        on_progress("No operation is in progress.")
+        past = newest(before.status.history, image)
+    else:
+        past = _follow(kubectl, cluster, image, {_key(one) for one in before.status.history}, on_progress)
+    if past is not None and went_back(past, image):
+        raise FailedError(
+            f"{describe_past(past)} Fix the cause, and set a working image with `kubectl sequencer upgrade "
+            f"{cluster.name} --image IMAGE{kubectl.suffix}`."
+        )
+    return past
+
+
+def _follow(
+    kubectl: Kubectl,
+    cluster: Cluster,
+    image: str | None,
+    known: set[tuple[str, str]],
+    on_progress: Callable[[str], None],
+) -> PastOperation:
+    shown, failures = "", 0
+    while (past := _result_of(cluster, image, known)) is None:
+        _check_running(kubectl, cluster)
+        if (text := _progress(cluster)) != shown:
+            on_progress(shown := text)
+        time.sleep(_LOOK_EVERY_S)
+        try:
+            cluster, _ = read_cluster(kubectl, cluster.name)
+            failures = 0
+        except NotFoundError:
+            raise
+        except FailedError:
+            failures += 1
+            if failures == _FAILURES_MAX:
+                raise
+    return past
+
+
+def _has_settled(cluster: Cluster) -> bool:
+    """Return whether the operator has seen the resource, and no operation is in progress."""
+    status = cluster.status
+    return (
+        status.observed_generation >= cluster.metadata.generation
+        and status.operation is None
+        and status.phase != "Restarting"
+    )
+
+
+def _result_of(cluster: Cluster, image: str | None, known: set[tuple[str, str]]) -> PastOperation | None:
+    """Return the operation that is followed; None while it has not ended.
+
+    Args:
+        cluster: Current state.
+        image: Requested image; None for any operation.
+        known: Operations that had ended before.
+    """
+    if not _has_settled(cluster):
+        return None
+    past = newest([one for one in cluster.status.history if _key(one) not in known], image)
+    if past is not None:
+        return past
+    if cluster.status.phase == "Ready":
+        return PastOperation(type="Upgrade", result="Succeeded", image=cluster.spec.image)
+    return None
+
+
+def _check_running(kubectl: Kubectl, cluster: Cluster) -> None:
+    """Refuse a paused cluster, whose status does not say which image the members run."""
+    if cluster.spec.paused:
+        raise FailedError(
+            f"{cluster.name} is paused, so no member restarts. Use `kubectl sequencer resume {cluster.name}"
+            f"{kubectl.suffix}` first."
+        )
+
+
+def _progress(cluster: Cluster) -> str:
+    operation = cluster.status.operation
+    if operation is not None:
+        return describe_operation(operation, cluster.spec.replicas, cluster.status.members)
+    if cluster.status.observed_generation < cluster.metadata.generation:
+        return "Waiting for the operator."
+    sick = [
+        f"member {one.id}: {one.reason}" for one in cluster.status.members if not one.healthy and one.reason
+    ]
+    return (
+        f"Waiting until all members are healthy; {'; '.join(sick)}." if sick else "Waiting for the next step."
+    )
+
+
+def _key(past: PastOperation) -> tuple[str, str]:
+    return past.type, past.began_at

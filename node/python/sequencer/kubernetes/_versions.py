@@ -1,0 +1,245 @@
+"""Approves, withdraws and rolls back versions of services.
+
+Each function changes the resource, and the operator acts on it later. So each one waits for the status, and reports
+what that says.
+"""
+
+import json
+import secrets
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from sequencer.errors import FailedError
+from sequencer.kubernetes._calls import NO_REACTION, Kubectl, watch_until
+from sequencer.kubernetes._resources import PREFIX, SERVICES, Canary, Rollback, Service, read_service
+
+WAIT_S = 90.0
+"""Covers the restart of the operator or of a replica."""
+_APPROVE, _RETURN, _RETURN_OPTIONS = (
+    f"{PREFIX}/{name}" for name in ("approve", "return-from", "return-options")
+)
+
+
+@dataclass(frozen=True)
+class CanaryDecision:
+    """Result of approving or withdrawing a new version.
+
+    Attributes:
+        canary: The new version, as it was at the decision.
+        service: The service afterwards.
+    """
+
+    canary: Canary
+    service: Service
+
+    @property
+    def is_promoted(self) -> bool:
+        """Whether the new version answers."""
+        return _runner(self.service) == self.canary.version
+
+
+def approve(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecision:
+    """Let the operator promote the new version of a service as soon as it meets all conditions.
+
+    If it meets them already, wait until it answers. With a `wait_s` of 0, only make the request.
+
+    Raises:
+        FailedError: There is no new version, it cannot answer, or it does not answer in time.
+    """
+    found, trial = _with_canary(kubectl, name, wait_s)
+    _check_promotable(found)
+    _patch(kubectl, name, annotations={_APPROVE: trial.id})
+
+    def is_due(one: Service) -> bool:
+        is_ready = one.status.canary is not None and one.status.canary.phase == "AwaitingApproval"
+        return _runner(one) != trial.version and (is_ready or _is_switching(one) or not _is_observed(one))
+
+    found = watch_until(lambda: read_service(kubectl, name), lambda one: not is_due(one), wait_s)
+    if wait_s and is_due(found):
+        why = found.condition("Canary").message if _is_switching(found) else NO_REACTION
+        raise FailedError(
+            f"Version {trial.version} of {name} ({trial.id}) is approved, but does not answer after {wait_s:g} s. The "
+            f"approval stays. {why}"
+        )
+    done = CanaryDecision(trial, found)
+    if not done.is_promoted and (found.status.canary is None or found.status.canary.id != trial.id):
+        raise FailedError(f"The new version of {name} has changed meanwhile, so the approval does not apply.")
+    _check_promotable(found)
+    return done
+
+
+def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecision:
+    """Withdraw the new version of a service: the resource gets the code of the active version again.
+
+    With a `wait_s` of 0, only make the request.
+
+    Raises:
+        FailedError: There is no new version, it is promoted already, or the operator does not confirm in time.
+    """
+    found, trial = _with_canary(kubectl, name, wait_s)
+    active = _runner(found)
+    too_late = (
+        f"Version {trial.version} of {name} is promoted, or being promoted, so its replicas stay. Once it answers, "
+        f"`kubectl sequencer rollback {name}{kubectl.suffix}` returns from it."
+    )
+    if _is_switching(found):
+        raise FailedError(too_late)
+    found = _patch(kubectl, name, annotations={_APPROVE: None}, spec=_active_code(kubectl, found))
+    if not wait_s:
+        return CanaryDecision(trial, found)
+    found = watch_until(lambda: read_service(kubectl, name), _is_observed, wait_s)
+    if not _is_observed(found):
+        raise FailedError(
+            f"The resource names version {active} again, but the operator has not confirmed that within {wait_s:g} s. "
+            f"{NO_REACTION}"
+        )
+    if _is_switching(found) or _runner(found) != active:
+        raise FailedError(f"{too_late} The resource names version {active} again.")
+    return CanaryDecision(trial, found)
+
+
+def roll_back(
+    kubectl: Kubectl,
+    name: str,
+    *,
+    may_lose: bool = False,
+    unchecked_to: int | None = None,
+    wait_s: float = WAIT_S,
+) -> Service:
+    """Let the version that answered before continue the present state, and return the service afterwards.
+
+    Args:
+        may_lose: Accept that the previous version drops data that it does not know.
+        unchecked_to: Version to return to without a check, which replicas of release 0.2.0 cannot make.
+        wait_s: Longest wait for the operator; 0 only makes the request.
+
+    Raises:
+        FailedError: The operator refuses, or the rollback has not ended in time.
+    """
+    active = read_service(kubectl, name).status.active
+    if active is None:
+        raise FailedError(
+            f"The status of {name} names no active version. See `kubectl describe sms {name}{kubectl.suffix}`."
+        )
+    if active.run_by:
+        raise FailedError(
+            f"{name} has returned from version {active.run_by} to version {active.version} already. Deploy "
+            "corrected code as a higher spec.version."
+        )
+    leaves, request = active.version, secrets.token_hex(8)
+    options = {"leaves": str(leaves), "id": request, "mayLose": may_lose, "uncheckedTo": unchecked_to}
+    found = _patch(kubectl, name, annotations={_RETURN: str(leaves), _RETURN_OPTIONS: json.dumps(options)})
+    if not wait_s:
+        return found
+
+    def result(one: Service) -> Rollback:
+        last = one.status.rollback
+        return last if last is not None and last.request == request else Rollback("", message=NO_REACTION)
+
+    def has_returned(one: Service) -> bool:
+        return one.status.active is not None and one.status.active.run_by == leaves
+
+    try:
+        watch_until(
+            lambda: read_service(kubectl, name),
+            lambda one: has_returned(one) or result(one).phase == "Refused",
+            wait_s,
+        )
+    finally:
+        # The operator writes the phase `Returning` before the switch, and only if the resource is unchanged. So the
+        # answer to this patch tells whether a switch may still follow.
+        found = _patch(kubectl, name, annotations={_RETURN: None, _RETURN_OPTIONS: None})
+    if has_returned(found):
+        return found
+    last = result(found)
+    if last.phase == "Refused":
+        raise FailedError(f"{name} was not rolled back. {last.message}")
+    if last.phase == "Returning":
+        raise FailedError(
+            f"The rollback has begun, but has not ended within {wait_s:g} s. {last.message} See `kubectl sequencer "
+            f"canary {name}{kubectl.suffix}`."
+        )
+    raise FailedError(
+        f"{name} was not rolled back within {wait_s:g} s, so the request is withdrawn. {last.message}"
+    )
+
+
+def _is_observed(service: Service) -> bool:
+    """Return whether the status describes the present spec, and the operator knows which version answers."""
+    is_current = service.status.observed_generation >= service.metadata.generation
+    return is_current and service.condition("Canary").reason != "NoLeader"
+
+
+def _is_switching(service: Service) -> bool:
+    """Return whether the operator writes a switch, or the log has one that has not ended."""
+    return service.condition("Canary").reason in {"Promoting", "Switching"}
+
+
+def _runner(service: Service) -> int | None:
+    return None if service.status.active is None else service.status.active.runner
+
+
+def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, Canary]:
+    """Read a service whose new version the operator can act on.
+
+    Raises:
+        FailedError: The status is outdated, there is no new version, or the service is paused.
+    """
+    found = watch_until(lambda: read_service(kubectl, name), _is_observed, wait_s)
+    verdict = found.condition("Canary")
+    if not _is_observed(found):
+        why = verdict.message if verdict.reason == "NoLeader" else NO_REACTION
+        raise FailedError(f"The status of {name} is not up to date, so nothing was changed. {why}")
+    if found.status.canary is None:
+        why = verdict.message if verdict.status == "False" else "Change spec.version, and usually spec.image."
+        raise FailedError(f"{name} has no new version on trial. {why}")
+    if found.spec.paused:
+        raise FailedError(
+            f"{name} is paused. Use `kubectl sequencer resume {found.spec.cluster_ref} --services{kubectl.suffix}` "
+            "first."
+        )
+    return found, found.status.canary
+
+
+def _check_promotable(service: Service) -> None:
+    """Refuse a new version that cannot answer.
+
+    Raises:
+        FailedError: The reason, and the next step.
+    """
+    ready, verdict = service.condition("Ready"), service.condition("Canary")
+    # `Ready` becomes true only some seconds after a recovery, so a new version that is on trial decides alone.
+    has_stopped = ready.reason == "Stopped" and (verdict.reason == "Failed" or service.status.canary is None)
+    if has_stopped or verdict.reason in {"Failed", "PromotionFailed"}:
+        why = ready if has_stopped and verdict.reason != "PromotionFailed" else verdict
+        raise FailedError(f"The new version of {service.name} cannot answer. {why.message}")
+
+
+def _active_code(kubectl: Kubectl, service: Service) -> dict[str, Any]:
+    """Return the fields of the resource that select the code of the replicas that answer."""
+    active, version = service.status.active, _runner(service)
+    if active is not None and active.image:
+        return {"version": version, "image": active.image, "entrypoints": active.entrypoints}
+    # With an operator of release 0.2.0, only the command line of the replicas names their code.
+    for held in kubectl.read(dict[str, Any], "statefulsets", "-l", f"{PREFIX}/service={service.name}")[
+        "items"
+    ]:
+        container = held["spec"]["template"]["spec"]["containers"][0]
+        command = container["command"]
+        if command[command.index("--version") + 1] == str(version):
+            entrypoints = command[command.index("run") + 1 : command.index("--name")]
+            return {"version": version, "image": container["image"], "entrypoints": entrypoints}
+    raise FailedError(f"The replicas of version {version} of {service.name} have no StatefulSet.")
+
+
+def _patch(
+    kubectl: Kubectl, name: str, *, annotations: dict[str, str | None], spec: dict[str, Any] | None = None
+) -> Service:
+    """Change a service, and return it as the API server has stored it. None removes an annotation."""
+    changes: dict[str, object] = {
+        "metadata": {"annotations": annotations},
+        **({"spec": spec} if spec else {}),
+    }
+    return msgspec.json.decode(kubectl.patch(SERVICES, name, changes=changes), type=Service)
