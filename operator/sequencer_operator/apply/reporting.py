@@ -4,7 +4,7 @@ import hashlib
 import logging
 from datetime import datetime
 
-from sequencer_operator.api.cluster import SequencerClusterStatus
+from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.api.common import Condition, JsonObject
 from sequencer_operator.api.service import StateMachineServiceStatus
 from sequencer_operator.kube import KubeApi, KubeError

@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from sequencer_operator.api.cluster import Backup, SequencerClusterSpec, SequencerClusterStatus
+from sequencer_operator.api.cluster import Backup, SequencerClusterSpec
+from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, assert_never
 
-from sequencer_operator.api.cluster import SequencerClusterSpec, SequencerClusterStatus
+from sequencer_operator.api.cluster import SequencerClusterSpec
+from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.apply.actions import refusal_of
 from sequencer_operator.kube import KubeError
 from sequencer_operator.plan import Action, ClusterFacts, judge_cluster, plan_cluster

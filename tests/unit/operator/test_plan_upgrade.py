@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 import pytest
-from sequencer_operator.api.cluster import Versions
+from sequencer_operator.api.cluster_status import Versions
 from sequencer_operator.api.common import Condition
 from sequencer_operator.observe.objects import pod_facts
 from sequencer_operator.plan import judge_cluster

@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from sequencer_operator.api.cluster import Backup, BackupState
+from sequencer_operator.api.cluster import Backup
+from sequencer_operator.api.cluster_status import BackupState
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, Reason
 from sequencer_operator.plan.cluster.health import committed

@@ -5,7 +5,8 @@ The leader checks the releases of all members again, so facts that are out of da
 
 from datetime import timedelta
 
-from sequencer_operator.api.cluster import Finalization, Versions
+from sequencer_operator.api.cluster import Finalization
+from sequencer_operator.api.cluster_status import Versions
 from sequencer_operator.plan.actions import Action, FinalizeVersion, Reason
 from sequencer_operator.plan.cluster.health import Health
 from sequencer_operator.plan.cluster.preparation import finalized_version

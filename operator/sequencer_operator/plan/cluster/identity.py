@@ -11,7 +11,8 @@ import json
 import uuid
 from dataclasses import replace
 
-from sequencer_operator.api.cluster import NetworkMode, Ports, SequencerClusterSpec, SequencerClusterStatus
+from sequencer_operator.api.cluster import NetworkMode, Ports, SequencerClusterSpec
+from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsStatus
 from sequencer_operator.plan.cluster.placement import choose_ports, is_pinned

@@ -15,12 +15,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Literal
 
-from sequencer_operator.api.cluster import (
-    OperationStatus,
-    PastOperation,
-    RejectedImage,
-    UpgradeFailure,
-)
+from sequencer_operator.api.cluster import UpgradeFailure
+from sequencer_operator.api.cluster_status import OperationStatus, PastOperation, RejectedImage
 from sequencer_operator.plan.cluster.comparison import DIFFERS, UNCOMPARED
 from sequencer_operator.plan.cluster.health import Health, committed
 from sequencer_operator.plan.cluster.member_set import template_hash

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Literal, NamedTuple
 
-from sequencer_operator.api.cluster import OperationStatus
+from sequencer_operator.api.cluster_status import OperationStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, CreateObject, DeletePod, Reason
 from sequencer_operator.plan.cluster.health import Health

@@ -2,13 +2,12 @@
 
 from typing import Literal
 
-from sequencer_operator.api.cluster import (
-    ClusterDeletionPolicy,
+from sequencer_operator.api.cluster import ClusterDeletionPolicy, StorageType
+from sequencer_operator.api.cluster_status import (
     MemberStatus,
     OperationStatus,
     RejectedImage,
     SequencerClusterStatus,
-    StorageType,
 )
 from sequencer_operator.api.common import Condition
 from sequencer_operator.plan.advice import Advice, advise_all

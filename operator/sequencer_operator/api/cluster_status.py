@@ -1,0 +1,172 @@
+"""The status of a `SequencerCluster`, which the operator writes."""
+
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from sequencer_operator.api.common import Condition, Model
+from sequencer_operator.api.security import TlsStatus
+
+
+class MemberStatus(Model):
+    """Status of one member."""
+
+    id: int
+    """Member id."""
+    data: str
+    """UUID of the member's data."""
+    kube_node: str = ""
+    """Kubernetes node to which the operator has pinned the member; empty without pinning."""
+    address: str = ""
+    """Address for members and clients."""
+    role: Literal["Leader", "Follower", "Candidate", "Learner", "Unknown"] = "Unknown"
+    """Raft role."""
+    initialised: bool = False
+    """The member has created its data. The operator never creates it again, even after a disk loss."""
+    healthy: bool = False
+    """The member runs, answers and has caught up with the log."""
+    reason: str = ""
+    """Why the member is unhealthy."""
+
+
+class OperationStatus(Model):
+    """Operation in progress."""
+
+    type: Literal["Restart", "Upgrade", "Return", "Replace", "Scale", "Delete"]
+    """`Upgrade` to another image, `Return` from a rejected one, `Restart` for another change of the resource, `Replace`
+    for a lost member, or `Scale` for another number of members."""
+    member: int
+    """Member that the operator is changing."""
+    started_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+    """Start time of the change to this member."""
+    began_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
+    """Start time of the operation."""
+    state: Literal[
+        "Checking",
+        "Backup",
+        "Pulling",
+        "Restarting",
+        "CatchingUp",
+        "Comparing",
+        "Transferring",
+        "Joining",
+        "Leaving",
+        "Waiting",
+    ] = "Restarting"
+    """Current step. No member has been stopped while it is `Checking`, `Backup` or `Pulling`."""
+    message: str = ""
+    """What happens now."""
+    image: str = ""
+    """Image that all members get."""
+    previous_image: str = ""
+    """Image that they had before."""
+    updated: int = 0
+    """Number of members that are up to date."""
+    log_position: int | None = None
+    """Commit position when the operation began. The object stores must have the log up to here."""
+    term: int = 0
+    """Raft term when the operation began."""
+    longest_gap_ms: int | None = None
+    """Longest time so far from the last message of one leader until the next one accepted messages, in milliseconds."""
+
+
+class PastOperation(Model):
+    """Operation that has ended."""
+
+    type: Literal["Restart", "Upgrade", "Return", "Replace", "Scale", "Delete"]
+    """Operation type."""
+    image: str = ""
+    """Image that all members were to get."""
+    previous_image: str = ""
+    """Image that they had before."""
+    result: Literal["Succeeded", "Returned", "Stopped"]
+    """`Returned`: a member has failed, so all members return to the previous image. `Stopped`: the resource has
+    changed."""
+    message: str = ""
+    """Reason of the result."""
+    began_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+    """Start time."""
+    ended_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+    """End time."""
+    longest_gap_ms: int | None = None
+    """Longest time from the last message of one leader until the next one accepted messages, in milliseconds."""
+
+
+class Versions(Model):
+    """Versions of the formats and rules that the members share."""
+
+    finalized: int = 1
+    """Version in use. The operator refuses images that do not support it."""
+    supported: int = 1
+    """Newest version that all members support. A downgrade is possible until this version is finalized."""
+    finalize_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
+    """Time at which the operator finalizes that version, if all members stay ready."""
+
+
+class RejectedImage(Model):
+    """Image with which a member has failed. A change of `spec.image` or `spec.restart` ends the rejection."""
+
+    image: str
+    """The rejected image."""
+    restart: str = ""
+    """Value of `spec.restart` at that time."""
+    running: str
+    """Image that the members have instead."""
+    reason: str = ""
+    """Why it was rejected."""
+
+
+class BackupState(Model):
+    """Observed state of the copies in object storage."""
+
+    snapshot_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
+    """Time of the newest snapshot in all stores. With several services, that of the service with the oldest one."""
+    final_position: int | None = None
+    """Commit position of the leader when the deletion began. The data is deleted once the log up to here is stored."""
+
+
+class SequencerClusterStatus(Model):
+    """Observed state of a cluster."""
+
+    observed_generation: int = 0
+    """Spec generation that this status describes."""
+    cluster_id: str = ""
+    """UUID of the cluster."""
+    phase: Literal[
+        "Pending", "Forming", "Ready", "Degraded", "Restarting", "QuorumLost", "Paused", "Deleting"
+    ] = "Pending"
+    """Summary in one word."""
+    ready: str = ""
+    """Healthy members, such as 3/3."""
+    replicas: int = 0
+    """Number of members."""
+    selector: str = ""
+    """Label selector of their pods."""
+    leader: int | None = None
+    """Member id of the leader."""
+    term: int = 0
+    """Raft term of the leader."""
+    addresses: str = ""
+    """Addresses for clients, separated by commas."""
+    members: Annotated[list[MemberStatus], Field(max_length=9)] = []
+    """Members, sorted by id."""
+    operation: OperationStatus | None = None
+    """Operation in progress, if any."""
+    history: Annotated[list[PastOperation], Field(max_length=10)] = []
+    """Past operations, the newest first."""
+    rejected: RejectedImage | None = None
+    """Image with which a member has failed, if `spec.image` still names it."""
+    versions: Versions | None = None
+    """Versions of the formats and rules that the members share."""
+    backup: BackupState | None = None
+    """State of the copies in object storage; absent without `spec.backup`."""
+    tls: TlsStatus | None = None
+    """State of encryption; absent if it is disabled."""
+    conditions: Annotated[
+        list[Condition],
+        Field(
+            max_length=16,
+            json_schema_extra={"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
+        ),
+    ] = []
+    """Conditions of the cluster."""
