@@ -12,10 +12,11 @@ from typing import Any
 
 from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client
+from sequencer.errors import UnavailableError
+from sequencer.node.status import NodeStatus
 
 from e2e.cluster import ClusterError, until
 from e2e.images import image_named
-from e2e.members import Members
 from e2e.namespaces import POD_WAIT_S, Namespace
 
 KIND = "sequencercluster"
@@ -115,8 +116,13 @@ class Resource:
         return f"See `kubectl --namespace {self.namespace.name} describe {self.kind} {self.name}`."
 
 
-class OperatedCluster(Members):
-    """Members of a ready `SequencerCluster`, accessed with the credentials of the cluster."""
+class OperatedCluster:
+    """Members of a ready `SequencerCluster`, accessed with the credentials of the cluster.
+
+    Attributes:
+        name: The cluster's id.
+        addresses: Addresses for clients, by the member's id.
+    """
 
     def __init__(self, namespace: Namespace, name: str) -> None:
         self.resource = Resource(namespace, KIND, name)
@@ -126,18 +132,14 @@ class OperatedCluster(Members):
         token = self._secrets["admin-token"].decode()
         is_plain = status.get("tls", {}).get("state", "Plain") == "Plain"
         self._tls, of_admin = ("" if is_plain else self.certificate(one) for one in ("clients", "operator"))
-        addresses = {one["id"]: one["address"] for one in status["members"]}
-        super().__init__(
-            namespace,
-            status["clusterId"],
-            addresses,
-            pods={member: f"{name}-{member}-0" for member in addresses},
-            admin={
-                member: AdminClient(_admin_address(address), token=token, timeout_s=2.0, tls=of_admin)
-                for member, address in addresses.items()
-            },
-            selector=f"sequencer.dev/cluster={name},sequencer.dev/part=member",
-        )
+        self.namespace = namespace
+        self.name: str = status["clusterId"]
+        self.addresses: dict[int, str] = {one["id"]: one["address"] for one in status["members"]}
+        self._admin = {
+            member: AdminClient(_admin_address(address), token=token, timeout_s=2.0, tls=of_admin)
+            for member, address in self.addresses.items()
+        }
+        self._selector = f"sequencer.dev/cluster={name},sequencer.dev/part=member"
         self.kube_nodes: dict[int, str] = {one["id"]: one["kubeNode"] for one in status["members"]}
 
     def client(self) -> Client:
@@ -168,6 +170,74 @@ class OperatedCluster(Members):
     def uids(self) -> dict[int, str]:
         """Return the uid of each member's pod."""
         return {member: self.namespace.pod_uid(self.pod(member)) for member in self.addresses}
+
+    def admin(self, member: int) -> AdminClient:
+        """Return a client for the admin endpoint of a member."""
+        return self._admin[member]
+
+    def status(self, member: int) -> NodeStatus | None:
+        """Return the status of a member; None if it does not answer."""
+        try:
+            return self._admin[member].status()
+        except UnavailableError:
+            return None
+
+    def leader(self) -> int:
+        """Wait until a leader accepts messages, and return its id."""
+        found: list[int] = []
+
+        def look() -> bool:
+            found[:] = [one for one in self.addresses if (s := self.status(one)) is not None and s.admits]
+            return len(found) == 1
+
+        until("one node is the leader", look, limit_s=POD_WAIT_S, look=self._look())
+        return found[0]
+
+    def wait_until_all_agree(self) -> int:
+        """Wait until all members have committed what any of them had, and return that position.
+
+        Ticks keep the log growing, so a slow host may never see equal commit positions.
+        """
+        rounds: list[list[int]] = []
+
+        def look() -> bool:
+            told = [self.status(member) for member in self.addresses]
+            ends = [status.positions.commit for status in told if status is not None and status.is_caught_up]
+            if len(ends) < len(told):
+                return False
+            rounds.append(ends)
+            return min(ends) >= max(rounds[0])
+
+        until("all nodes have the same log", look, limit_s=POD_WAIT_S, look=self._look())
+        return min(rounds[-1])
+
+    def pod(self, member: int) -> str:
+        """Return the name of a member's pod."""
+        return f"{self.resource.name}-{member}-0"
+
+    def delete_pod(self, member: int) -> None:
+        """Delete a member's pod by Kubernetes, and wait until its replacement is ready."""
+        before = self.namespace.pod_uid(self.pod(member))
+        self.namespace.run("delete", "pod", self.pod(member), "--wait=false")
+        until(
+            f"pod {self.pod(member)} is replaced",
+            lambda: self.namespace.pod_uid(self.pod(member)) not in ("", before),
+            limit_s=POD_WAIT_S,
+            look=self._look(),
+        )
+        self.wait_for_pods()
+
+    def wait_for_pods(self) -> None:
+        """Wait until the pods of all members are ready."""
+        self.namespace.wait_for_pods(self._selector, len(self.addresses))
+
+    def explain(self, error: BaseException) -> None:
+        """Add the status of each member to an error."""
+        for member in self.addresses:
+            error.add_note(f"node {member}: {self.status(member)}")
+
+    def _look(self) -> str:
+        return f"See `kubectl --namespace {self.namespace.name} describe pods` and the logs of the pods."
 
 
 def new_cluster(namespace: Namespace, name: str = "main", **spec: Any) -> OperatedCluster:  # noqa: ANN401
