@@ -167,6 +167,9 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
 
 def _adjust(path: str, values: Values, *, stored: str | None) -> None:
     """Set the values whose defaults would not refer to the cluster on Kubernetes, or differ in release 0.2.0."""
+    if values.get("read_at") == "near":
+        # Through the tunnel, all nodes are equally near, and none can be probed.
+        values["read_at"] = "any"
     if path in STORES_ONLY:
         values["cluster"] = stored
     elif path == "bench":
@@ -179,7 +182,9 @@ def _advice(command: str, suffix: str) -> str:
     """Return a recommended `sequencer` command as it works on this host."""
     if command.split()[1] == "status":
         return f"`kubectl sequencer connect{suffix} -- {command}`"
-    return f"`kubectl {command}{suffix}`"
+    # The last --cluster counts, and that must be the stored cluster which the command names.
+    words, flag, rest = command.partition(" --cluster ")
+    return f"`kubectl {words}{suffix}{flag}{rest}`"
 
 
 def _without_short_n(parameter: inspect.Parameter) -> inspect.Parameter:
