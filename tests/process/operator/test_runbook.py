@@ -73,7 +73,7 @@ def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path
         stage.add_service("till", {"version": 2})
 
         def shell(commands):
-            script = commands.replace(" risk", " till")
+            script = commands.replace(" risk", " till").replace("--namespace bank", "--namespace trading")
             done = subprocess.run(
                 ["/bin/sh", "-ec", script],
                 env=stage.environment,

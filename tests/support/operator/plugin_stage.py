@@ -91,7 +91,7 @@ class PluginStage:
         """Run the plugin, require that it fails, and return its only sentence."""
         done = self.run(*words, stdin=stdin)
         assert done.returncode == 1, done
-        assert "Traceback" not in done.stderr
+        assert "Traceback" not in done.stderr, done.stderr
         assert done.stderr.count("\n") == 1, done.stderr
         return done.stderr.strip()
 

@@ -31,6 +31,7 @@ from sequencer.kubernetes._resources import PREFIX, Pod, read_pods
 from sequencer.kubernetes._tunnel import SOCKET, Reply, Request
 
 _LOG = logging.getLogger("sequencer.kubernetes")
+_SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 _START_S = 15.0
 _SILENCE_S = 6 * _relay.HEARTBEAT_S
 _RETRY_S = 1.0
@@ -47,7 +48,7 @@ class RelayPods:
         self._kubectl, self._cluster = request.kubectl, request.cluster
         self._process: subprocess.Popen[bytes] | None = None
         self._failed_at_s: dict[str, float] = {}
-        self._pod = ""
+        self._pod, self._is_closed = "", False
         self._relay: _relay.Relay | None = None
         self._is_open = threading.Event()
 
@@ -81,8 +82,10 @@ class RelayPods:
             assert self._relay is not None  # noqa: S101  # `open` has succeeded
             self._relay.run(_SILENCE_S)
             self._is_open.clear()
+            if self._is_closed:
+                return
             self._failed_at_s[self._pod] = time.monotonic()
-            self.stop()
+            self._stop()
             reported = ""
             while not self._is_open.is_set():
                 try:
@@ -97,8 +100,12 @@ class RelayPods:
         if self._is_open.wait(_START_S) and self._relay is not None:
             self._relay.carry(near, address)
 
-    def stop(self) -> None:
-        """End `kubectl exec`."""
+    def close(self) -> None:
+        """End the relay for good."""
+        self._is_closed = True
+        self._stop()
+
+    def _stop(self) -> None:
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -137,7 +144,7 @@ class RelayPods:
             with process.stdin, contextlib.suppress(BrokenPipeError):
                 process.stdin.write(text)
                 if not select.select([process.stdout], [], [], _START_S)[0]:
-                    self.stop()
+                    self._stop()
                     raise FailedError(f"It does not answer within {_START_S:g} s. Check its Kubernetes node.")
                 # The first heartbeat says that the relay runs.
                 if all(process.stdout.read(1) for _ in range(_relay.HEADER.size)):
@@ -151,32 +158,50 @@ class RelayPods:
 
 
 def main() -> None:
-    """Serve the request on standard input, until that ends."""
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
-        signal.signal(number, lambda *_: sys.exit())
-    if not (line := sys.stdin.buffer.readline()):
-        return
-    request = msgspec.json.decode(line, type=Request)
-    pods = RelayPods(request)
-    parent = _MEMORY if os.access(_MEMORY, os.W_OK) else None
-    with contextlib.ExitStack() as stack:
-        stack.callback(pods.stop)
+    """Serve the request on standard input, until that ends or a signal arrives."""
+    with contextlib.ExitStack() as cleanup:
         try:
-            pods.open(request.pods)
-        except FailedError as error:
-            _reply(Reply(error=str(error)))
-            return
-        directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="sequencer-", dir=parent))
-        named = socket.create_server(f"{directory}/{SOCKET}", family=socket.AF_UNIX)  # type: ignore[arg-type]  # a path works
-        _in_background(partial(_accept, named, pods, _read_address))
-        ports = {}
-        for address in request.forwards:
-            fixed = socket.create_server(("127.0.0.1", 0))
-            ports[address] = fixed.getsockname()[1]
-            _in_background(partial(_accept, fixed, pods, partial(_fixed_address, address)))
-        _in_background(pods.keep_open)
-        _reply(Reply(directory=directory, ports=ports))
-        sys.stdin.buffer.read()
+            for number in _SIGNALS:
+                signal.signal(number, _exit)
+            if line := sys.stdin.buffer.readline():
+                _serve(msgspec.json.decode(line, type=Request), cleanup)
+        finally:
+            _ignore_signals()
+
+
+def _serve(request: Request, cleanup: contextlib.ExitStack) -> None:
+    pods = RelayPods(request)
+    cleanup.callback(pods.close)
+    try:
+        pods.open(request.pods)
+    except FailedError as error:
+        _reply(Reply(error=str(error)))
+        return
+    parent = _MEMORY if os.access(_MEMORY, os.W_OK) else None
+    directory = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="sequencer-", dir=parent))
+    named = socket.socket(socket.AF_UNIX)
+    named.bind(f"{directory}/{SOCKET}")
+    named.listen()
+    _in_background(partial(_accept, named, pods, _read_address))
+    ports = {}
+    for address in request.forwards:
+        fixed = socket.create_server(("127.0.0.1", 0))
+        ports[address] = fixed.getsockname()[1]
+        _in_background(partial(_accept, fixed, pods, partial(_fixed_address, address)))
+    _in_background(pods.keep_open)
+    _reply(Reply(directory=directory, ports=ports))
+    sys.stdin.buffer.read()
+
+
+def _exit(*_: object) -> None:
+    _ignore_signals()
+    sys.exit()
+
+
+def _ignore_signals() -> None:
+    """Let no signal interrupt the deletion of the credentials."""
+    for number in _SIGNALS:
+        signal.signal(number, lambda *_: None)
 
 
 def _accept(listener: socket.socket, pods: RelayPods, address_of: Callable[[socket.socket], str]) -> None:
