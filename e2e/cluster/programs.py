@@ -1,4 +1,4 @@
-"""Builds Kubernetes, its DNS, kubectl and helm from Go modules.
+"""Provides Kubernetes, its DNS, kubectl and helm: from conda-forge if the host has micromamba, else from Go modules.
 
 `modules/go.mod` pins the versions, and `go.sum` contains the checksums of all modules, which Go verifies. All programs
 are built from one module, so that shared packages are compiled once. Programs are cached for all clones. An interrupted
@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import IO
 
+from . import conda_forge
 from .cache import cache_root, key_of, locked, mark_used
 from .errors import ClusterError
 
@@ -54,6 +55,10 @@ def lacks_to_build(names: Iterable[str] = tuple(PACKAGES)) -> list[str]:
     """Return a sentence for each requirement that this host lacks to build the missing programs among `names`."""
     if all(path_of(name).exists() for name in names):
         return []
+    return [] if shutil.which("micromamba") else _lacks_of_go()
+
+
+def _lacks_of_go() -> list[str]:
     wanted = _go_version((MODULE / "go.mod").read_text())
     text = ".".join(map(str, wanted))
     if not shutil.which("go"):
@@ -88,7 +93,7 @@ def _go_version(go_mod: str) -> tuple[int, ...]:
 def folder() -> Path:
     """Return the cache folder for programs with these pinned versions."""
     pins = [MODULE / "go.mod", MODULE / "go.sum", *sorted(MODULE.rglob("*.go"))]
-    return cache_root() / "programs" / f"go-{key_of(COMPILER, *pins)}"
+    return cache_root() / "programs" / f"go-{key_of(COMPILER, str(conda_forge.PACKAGES), *pins)}"
 
 
 def path_of(name: str) -> Path:
@@ -110,7 +115,7 @@ def pinned_version(module: str) -> str:
 
 
 def build(names: Iterable[str] = tuple(PACKAGES), say: Callable[[str], None] = print) -> dict[str, Path]:
-    """Build the programs that are not in the cache yet, and report progress and duration.
+    """Install or build the programs that are not in the cache yet, and report progress and duration.
 
     Args:
         names: Names of the programs.
@@ -129,10 +134,10 @@ def build(names: Iterable[str] = tuple(PACKAGES), say: Callable[[str], None] = p
         return paths
     # Another clone may be building the same programs. After the wait, they are in the cache.
     with locked(into.with_suffix(".lock")):
-        wanted = [name for name, path in paths.items() if not path.exists()]
-        if lacks := lacks_to_build(wanted):
-            raise ClusterError(" ".join(lacks))
-        if wanted:
+        conda_forge.install((name for name, path in paths.items() if not path.exists()), into, say)
+        if wanted := [name for name, path in paths.items() if not path.exists()]:
+            if lacks := _lacks_of_go():
+                raise ClusterError(" ".join(lacks))
             start = time.monotonic()
             say(
                 f"building {', '.join(wanted)} from pinned Go modules; all programs take about 6 minutes on 2 cores"

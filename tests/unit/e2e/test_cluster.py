@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from e2e.bring_up import bring_up
-from e2e.cluster import ClusterError, LackError, programs, until
+from e2e.cluster import ClusterError, LackError, conda_forge, programs, until
 from e2e.cluster.cache import key_of, locked, mark_used
 from e2e.cluster.local import LocalProvider
 from e2e.cluster.local.layout import CLUSTERS_MAX, NODES_MAX, SERVICE_CIDR, Layout
@@ -133,6 +133,7 @@ def test_a_name_that_is_no_path_and_no_group_is_refused(name: str) -> None:
 
 
 def test_every_program_is_pinned() -> None:
+    assert conda_forge.PACKAGES.keys() == programs.PACKAGES.keys()
     assert len({programs.path_of(name) for name in programs.PACKAGES}) == len(programs.PACKAGES)
     assert all(programs.pinned_version(module).startswith("v") for module in programs.VERSIONS.values())
     with pytest.raises(ClusterError, match="does not require example"):
