@@ -15,7 +15,7 @@ from sequencer import admin
 from sequencer.environment import SYSTEM
 from sequencer.errors import FailedError
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
-from sequencer.node.config import Timing
+from sequencer.node import Timing
 
 from exchange.messages import COMMANDS, AccountStatus, BookDepth
 from exchange.wire import MATCHING, RISK, SCHEMAS
