@@ -5,7 +5,7 @@ input, a marker and a query. Checked: everything that it sends or saves, with it
 """
 
 import contextlib
-from collections import defaultdict
+from collections import defaultdict, deque
 
 import pytest
 from sequencer.service import Mode
@@ -14,6 +14,23 @@ from sequencer.types import FrameKind
 from support.machines.bank import Bank, FragileTill, Till, WrongTill
 
 REPORTS = {FrameKind.PROGRESS: "digest", FrameKind.DIVERGENCE_REPORT: "divergence"}
+
+
+def deliver_slowly(client):
+    """Return one event for each poll, so that a replica spends whole turns in modes that it would rush through."""
+    events, poll, subscribe = deque(), client.poll, client.subscribe
+
+    def poll_one(*args, **kwargs):
+        if not events:
+            events.extend(poll(*args, **kwargs))
+        return [events.popleft()] if events else []
+
+    def subscribe_anew(*args, **kwargs):
+        for event in [one for one in events if one[0] == "frames"]:
+            events.remove(event)
+        subscribe(*args, **kwargs)
+
+    client.poll, client.subscribe = poll_one, subscribe_anew
 
 
 @contextlib.contextmanager
@@ -42,6 +59,7 @@ def watched(bank, machine, number, **settings):
 
     with bank.replica(machine, number, **settings) as host:
         client = host._native
+        deliver_slowly(client)
         watch(client, "send_outputs", lambda *_: "output")
         watch(client, "command", lambda kind, _: REPORTS.get(kind))
         watch(
