@@ -200,7 +200,8 @@ class Host:
             self._stops.report(self.kernel, self.kernel.stopped)
         self.queries.turn(now_s, mode)
         self.snapshots.turn(reported_at=self.requests.reported_at)
-        self._report_markers()
+        if self.snapshots.unreported:
+            self._report_markers()
         if is_current and self.kernel.is_in_charge and self.snapshots.wants_marker(now_s):
             self.requests.request_marker()
 
