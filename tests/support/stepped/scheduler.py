@@ -122,16 +122,17 @@ class Scheduler:
             self.node.run(0)
 
     def _run(self, runner: Runner) -> None:
-        for executor in runner.executors:
-            if executor.pending and not executor.is_running:
-                self._wake_in(0)
-                if self.random.getrandbits(1):
-                    executor.run_next()
-        if runner.turn is None:
-            return
-        runner.is_running = self._may_yield = True
+        # While a task waits, the turn of its program must not run: it might wait for that task.
+        runner.is_running = True
         try:
-            runner.turn()
+            for executor in runner.executors:
+                if executor.pending and not executor.is_running:
+                    self._wake_in(0)
+                    if self.random.getrandbits(1):
+                        executor.run_next()
+            if runner.turn is not None:
+                self._may_yield = True
+                runner.turn()
         except Exception as error:  # noqa: BLE001  # it ends this program, and not the one that waits
             runner.error = error
             runner.kill()

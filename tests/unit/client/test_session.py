@@ -1,7 +1,7 @@
 """Sessions of the asyncio client, mainly refusals and endings: errors of pending messages, and later publishing.
 
 Input: events in the format of the native client, and a fake native client with a limited window. The event loop and its
-wake-ups are real.
+wake-ups are real. The test decides the fate of each message; a stepped cluster has no descriptor for an event loop.
 """
 
 import asyncio

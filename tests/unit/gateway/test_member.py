@@ -1,7 +1,8 @@
 """A gateway as member of its group: when it becomes active, loses its lease, and gives up its role.
 
 Input: role frames, times, and the actions of a session; there is no log, no socket and no waiting. Like the real one,
-the fake session takes a role in the next iteration of the event loop.
+the fake session takes a role in the next iteration of the event loop. A real cluster cannot deliver a grant or end a
+session between two chosen steps of that loop.
 """
 
 import asyncio

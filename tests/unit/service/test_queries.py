@@ -1,7 +1,8 @@
 """When a replica answers a query: once its state has reached the position, in order, for a limited time, or never.
 
 Input: handwritten queries, a fake kernel at a fixed position, and a fake native client that records the answers. The
-test sets the time.
+test sets the time. A real leader cannot provide this input: it limits the queries that it gives to one replica, and
+hides a refusal by asking another one. `test_host.py` has queries on a stepped cluster.
 """
 
 from typing import Any, cast

@@ -17,8 +17,8 @@ from sequencer.state_machine import HandoverError, Kernel, migrates
 from sequencer.types import FrameKind
 from support.machines.bank import TAKE_OVER_S, Bank, FragileTill, Till, WrongTill
 
-TURNS = [1, 4, 8, 30, 55, 60, 70]
-"""Turns after which a replica is interrupted: while it connects, reads the log, waits, and takes over."""
+TURNS = [1, 2, 54, 55, 56, 57]
+"""Turns after which a replica is interrupted: before and after it reads the log, and at each step of a take-over."""
 
 
 def booked(host: Host) -> int:

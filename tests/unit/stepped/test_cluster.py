@@ -137,6 +137,15 @@ def test_tasks_run_only_in_rounds_or_when_their_result_is_needed(cluster):
     assert done == [0, 1, 2]
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_a_turn_may_wait_for_a_task_that_sleeps(seed):
+    cluster = SteppedCluster(seed)
+    program, slept = cluster.program(), []
+    task = program.environment.executor("tasks", 1).submit(program.environment.clock.sleep, 1)
+    program.run(lambda: slept.append(task.result()))
+    cluster.run_until(lambda: slept)
+
+
 def test_the_error_of_a_program_fails_the_test_unless_it_is_expected(cluster):
     expected = cluster.program()
     expected.run(lambda: 1 / 0, may_fail=True)
