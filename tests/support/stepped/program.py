@@ -134,9 +134,14 @@ class _Client:
         poll, scheduler = self.__getattr__("poll"), self._program.scheduler
         limit_s = FOREVER_S if timeout_s is None else timeout_s
         events: list[Any] = poll(0)
+
+        def has_events() -> bool:
+            events.extend(poll(0))
+            return bool(events)
+
         due_s = 0 if events else self.due_s()
         if not scheduler.yield_turn(limit_s if due_s is None else min(limit_s, due_s)) and not events:
-            scheduler.wait(limit_s, lambda: events.extend(poll(0)) or events, self.due_s)
+            scheduler.wait(limit_s, has_events, self.due_s)
             assert events or timeout_s is not None, "a poll without a timeout would wait for ever"
         count = self._program.frames_per_event
         return events if count is None else _regroup(events, count)
@@ -146,7 +151,7 @@ def _regroup(events: list[Any], count: int) -> list[Any]:
     """Cut the frames of consecutive events into events of `count` frames, as another node might have sent them."""
     joined: list[Any] = []
     for event in events:
-        last = joined[-1] if joined else ("",)
+        last: Any = joined[-1] if joined else ("",)
         if event[0] == last[0] == "frames" and last[1] + len(last[4]) == event[1]:
             joined[-1] = (*last[:3], event[3], last[4] + event[4])
         else:
