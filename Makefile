@@ -95,7 +95,7 @@ gen: $(UV) $(RUST_READY)  ## Regenerate uv.lock, test vectors, resource definiti
 	$(UV) lock --python "$(PYTHON)"
 	$(UV) sync --locked --python "$(PYTHON)" --quiet
 	$(UV) export --quiet --frozen --only-group exchange --no-header --output-file examples/exchange/requirements.txt
-	cd node && REGENERATE_VECTORS=1 cargo test -p sequencer-wire --locked --test vectors
+	cd node && REGENERATE_VECTORS=1 cargo test -p sequencer-wire --locked --test suite vectors::
 	$(BIN)/python scripts/generate_reference.py
 	$(BIN)/python scripts/generate_operator.py
 
@@ -158,7 +158,8 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	$(CARGO) run $(SIMULATOR) -- run --world streams --seeds $(SOAK_SEEDS)
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
 		cargo run --features mutations $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
-	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire -p sequencer-protocol --test 'fuzz_*'
+	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test suite fuzz_
+	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \

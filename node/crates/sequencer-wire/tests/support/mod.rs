@@ -1,7 +1,5 @@
-//! Code shared by the test suites: a slow and simple reference decoder for each format, written from `docs/reference/wire.md`, and functions that create and
-//! damage input.
-
-#![allow(dead_code, reason = "each suite uses a part")]
+//! Code shared by the tests: a slow and simple reference decoder for each format, written from `docs/reference/wire.md`, and functions that create and
+//! damage input. The reference decoders read the bytes in their own way on purpose, and share no decoding code with the crate.
 
 pub(crate) mod body_examples;
 pub(crate) mod body_json;

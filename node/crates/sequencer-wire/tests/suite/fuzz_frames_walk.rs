@@ -2,13 +2,11 @@
 //! them get a new checksum there. Checked: nothing panics, the iterator returns all original frames before the damage, ends after one error, and ends without
 //! an error only at the end of the bytes.
 
-mod support;
-
+use crate::support::build::{self, LogItem};
+use crate::support::mutate::{self, Mutation};
+use crate::support::{error_name, fuzz::bounded, twin_frame};
 use bolero::TypeGenerator;
 use sequencer_wire::{Frames, Position, Term, TermTable};
-use support::build::{self, LogItem};
-use support::mutate::{self, Mutation};
-use support::{error_name, fuzz::bounded, twin_frame};
 
 /// Decodes `bytes` with the slow reference decoder: returns the start of each frame, the term after it, its kind, and the final error.
 fn twin_walk(bytes: &[u8], at: u64, previous: u64) -> (Vec<(u64, u64, u8)>, Option<&'static str>) {

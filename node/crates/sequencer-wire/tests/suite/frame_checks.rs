@@ -1,13 +1,11 @@
 //! Checks of the frame decoder and their order, with one case for each. Damage must never look like a newer format, nor a newer format like damage.
 
-mod support;
-
+use crate::support::build::{frame, message_fields, new_term};
+use crate::support::mutate::reseal_frame;
 use sequencer_wire::{
     FRAME_BYTES_MAX, FrameFields, FrameKind, Frames, HEADER_BYTES, NewTerm, NodeId, Position, Term,
     WireError, decode_frame, encode_frame, encode_new_term, peek_length,
 };
-use support::build::{frame, message_fields, new_term};
-use support::mutate::reseal_frame;
 
 const AT: Position = Position(4096);
 

@@ -2,16 +2,14 @@
 //! Checked: the decoder does not panic, returns the same result as the slow reference decoder, ignores bytes after the frame, and every decoded frame encodes
 //! to the original bytes.
 
-mod support;
-
+use crate::support::mutate::{self, Mutation};
+use crate::support::twin_frame::{self, TwinFrame};
+use crate::support::{build, error_name, fuzz::bounded};
 use bolero::TypeGenerator;
 use sequencer_wire::{
     FrameFields, FrameKind, HEADER_BYTES, Position, Term, decode_frame, encode_frame, header_kind,
     header_timestamp_ns, peek_length,
 };
-use support::mutate::{self, Mutation};
-use support::twin_frame::{self, TwinFrame};
-use support::{build, error_name, fuzz::bounded};
 
 /// Checks all guarantees of the decoder for `bytes`, and returns the name of the error.
 fn check_decoder(bytes: &[u8], at: u64, previous: u64) -> Result<(), String> {

@@ -1,57 +1,18 @@
 //! Checks that the hot path does not allocate, with an allocator that counts.
 
-mod support;
-
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
-
+use crate::counting_allocator::allocated;
+use crate::support::body_examples;
+use crate::support::build::{self, CLUSTER, envelope, message_fields};
 use sequencer_wire::{
     Body, Frames, NewTerm, NodeId, Position, Term, TermTable, decode_frame, decode_peer, encode_frame,
     encode_new_term, encode_peer, frame_bytes,
 };
-use support::body_examples;
-use support::build::{self, CLUSTER, envelope, message_fields};
-
-thread_local! {
-    // One counter for each thread, because the test harness allocates in other threads.
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-// SAFETY: every call is forwarded unchanged to the system's allocator. The counter is a plain cell without a destructor, so using it does not allocate.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller fulfils the contract of `alloc`.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller fulfils the contract of `realloc`.
-        unsafe { System.realloc(pointer, layout, bytes) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller fulfils the contract of `dealloc`.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static COUNTING: Counting = Counting;
 
 /// Returns the number of allocations that `run` makes on this thread.
 fn allocations(run: impl FnOnce()) -> u64 {
-    let before = ALLOCATIONS.get();
+    let before = allocated();
     run();
-    ALLOCATIONS.get() - before
-}
-
-#[test]
-fn the_counter_counts() {
-    assert_eq!(allocations(|| drop(std::hint::black_box(Box::new(1)))), 1);
+    allocated() - before
 }
 
 #[test]

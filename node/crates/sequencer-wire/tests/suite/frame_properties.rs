@@ -1,15 +1,13 @@
 //! Property tests of frames. Input: fields and payloads of every kind and size. Checked: round trips, equality with the slow reference decoder, and that the
 //! decoder detects every flipped bit, wrong position, wrong term and missing end.
 
-mod support;
-
+use crate::support::properties::{config, config_for_slow};
+use crate::support::{build, twin_frame};
 use proptest::prelude::*;
 use sequencer_wire::{
     FRAME_BYTES_MAX, FrameFields, FrameKind, HEADER_BYTES, NewTerm, NodeId, PAYLOAD_BYTES_MAX, Position,
     Term, WireError, decode_frame, encode_frame, encode_new_term, frame_bytes,
 };
-use support::properties::{config, config_for_slow};
-use support::{build, twin_frame};
 
 fn any_kind_but_new_term() -> impl Strategy<Value = FrameKind> {
     (1..FrameKind::ALL.len()).prop_map(|index| FrameKind::ALL[index])

@@ -1,17 +1,15 @@
 //! Property tests of peer messages. Input: messages of every kind. Checked: round trips, several messages in one buffer, and that every flipped bit is
 //! detected; for the frames of an append, by the iterator over them.
 
-mod support;
-
+use crate::support::build::{self, CLUSTER, LogItem, envelope};
+use crate::support::properties::{config, config_for_slow};
+use crate::support::{mutate, twin_peer};
 use proptest::prelude::*;
 use sequencer_wire::{
     APPEND_FRAMES_BYTES_MAX, ClusterId, ENVELOPE_BYTES, Frames, LogEnd, NodeId, PEER_MESSAGE_BYTES_MAX,
     PeerMessage, Position, SNAPSHOT_CHUNK_BYTES_MAX, TERM_STARTS_MAX, Term, WireError, decode_peer,
     encode_append_header, encode_peer, peek_peer_length,
 };
-use support::build::{self, CLUSTER, LogItem, envelope};
-use support::properties::{config, config_for_slow};
-use support::{mutate, twin_peer};
 
 /// Values from which `build::peer` creates a message.
 #[derive(Debug, Clone)]

@@ -1,14 +1,12 @@
 //! Fuzz test of the term table while a log grows and is truncated. Input: frames and truncations in any order, and random bytes instead of frames. Checked
 //! after each step: the updated table equals a new one built from the log, and its suffixes survive the encoding in a message.
 
-mod support;
-
+use crate::support::build::{self, CLUSTER, LogItem, envelope};
+use crate::support::fuzz::bounded;
 use bolero::TypeGenerator;
 use sequencer_wire::{
     Frames, PeerMessage, Position, TERM_STARTS_MAX, Term, TermStart, TermTable, decode_peer,
 };
-use support::build::{self, CLUSTER, LogItem, envelope};
-use support::fuzz::bounded;
 
 #[derive(Debug, Clone, TypeGenerator)]
 enum Step {

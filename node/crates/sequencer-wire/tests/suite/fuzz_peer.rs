@@ -1,15 +1,13 @@
 //! Fuzz test of `decode_peer`. Input: random bytes, and damaged valid messages; half of them get a new checksum. Checked: the decoder does not panic, returns
 //! the same result as the slow reference decoder, ignores bytes after the message, and every decoded message encodes to the original bytes.
 
-mod support;
-
+use crate::support::build::{self, CLUSTER};
+use crate::support::mutate::{self, Mutation};
+use crate::support::{error_name, fuzz::bounded, twin_peer};
 use bolero::TypeGenerator;
 use sequencer_wire::{
     ClusterId, ENVELOPE_BYTES, LogEnd, PeerMessage, decode_peer, encode_peer, peek_peer_length,
 };
-use support::build::{self, CLUSTER};
-use support::mutate::{self, Mutation};
-use support::{error_name, fuzz::bounded, twin_peer};
 
 /// Returns the values of a body, in the order of the layout.
 fn in_numbers(message: &PeerMessage<'_>) -> Vec<u64> {

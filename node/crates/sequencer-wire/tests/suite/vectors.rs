@@ -3,19 +3,15 @@
 //!
 //! `REGENERATE_VECTORS=1` rewrites the files; review the difference before you commit it.
 
-mod support;
-mod vectors {
-    pub(crate) mod body_cases;
-    pub(crate) mod frame_cases;
-    pub(crate) mod peer_cases;
-}
+mod body_cases;
+mod frame_cases;
+mod peer_cases;
 
 use std::path::PathBuf;
 
+use crate::support::{body_examples, body_json, build, error_name, twin_body, twin_frame, twin_peer};
 use sequencer_wire::{Body, ClusterId, FrameKind, Position, Term, decode_frame, decode_peer};
 use serde_json::Value;
-use support::{body_examples, body_json, build, error_name, twin_body, twin_frame, twin_peer};
-use vectors::{body_cases, frame_cases, peer_cases};
 
 fn file(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "../../../tests/data/wire", name].iter().collect()
@@ -77,7 +73,7 @@ fn frames() {
     }
     for case in list(&file, "crc32c") {
         let crc = number(case, "crc32c") as u32;
-        assert_eq!(support::twin_crc::crc32c(bytes(case)), crc);
+        assert_eq!(crate::support::twin_crc::crc32c(bytes(case)), crc);
         assert_eq!(crc32c::crc32c(&bytes(case)), crc);
     }
 }

@@ -1,11 +1,9 @@
 //! Tests the injected bug of this crate: it has the documented effect, and none while it is inactive.
 #![cfg(feature = "mutations")]
 
-mod support;
-
+use crate::support::build::{frame, message_fields, new_term};
 use sequencer_wire::mutations::{Bug, activate};
 use sequencer_wire::{Position, Term, WireError, decode_frame};
-use support::build::{frame, message_fields, new_term};
 
 #[test]
 fn ghost_frames_verify_anywhere() {

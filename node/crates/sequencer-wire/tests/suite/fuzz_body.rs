@@ -1,13 +1,11 @@
 //! Fuzz test of `Body::decode`. Input: random bytes for every kind, and damaged valid bodies. Checked: the decoder does not panic, returns the same result
 //! and the same error facts as the slow reference decoder, and every decoded body encodes to the original bytes.
 
-mod support;
-
+use crate::support::body_examples::{encoded, good};
+use crate::support::mutate::{self, Mutation};
+use crate::support::{body_json, fuzz::bounded, twin_body};
 use bolero::TypeGenerator;
 use sequencer_wire::{Body, FrameKind};
-use support::body_examples::{encoded, good};
-use support::mutate::{self, Mutation};
-use support::{body_json, fuzz::bounded, twin_body};
 
 /// Checks all guarantees of the decoder for `bytes`, and returns the error with the name of the field.
 fn check_decoder(kind: FrameKind, bytes: &[u8]) -> Result<(), String> {

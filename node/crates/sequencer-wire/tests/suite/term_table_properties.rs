@@ -1,10 +1,8 @@
 //! Property tests of the term table, against a slow reference implementation: a list with the term of each 8-byte unit of the log.
 
-mod support;
-
+use crate::support::properties::config;
 use proptest::prelude::*;
 use sequencer_wire::{Position, TERM_STARTS_MAX, Term, TermStart, TermStarts, TermTable};
-use support::properties::config;
 
 /// Term of each unit, starting at position 0.
 fn units(starts: &[TermStart], log_end: u64) -> Vec<u64> {

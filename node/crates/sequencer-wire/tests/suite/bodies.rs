@@ -3,17 +3,15 @@
 //! Input: a body of each kind, the same bodies with a single error, bodies of random numbers, and random bytes. Checked: the bytes against the layouts in
 //! docs/reference/wire.md, round trips, and the error for each invalid body. No input may panic, or decode to a body with another encoding.
 
-mod support;
-
+use crate::support::body_examples::{encoded, members};
+use crate::support::build::{self, message_fields};
+use crate::support::properties::config;
 use proptest::prelude::*;
 use sequencer_wire::{
     BODY_BYTES_MAX, Body, BodyError, CloseReason, Diverged, Divergence, FrameFields, FrameKind, Membership,
     NodeId, Position, Progress, Promote, Query, Retention, RoleGranted, Rollback, Schema, SchemaOwner,
     Service, SessionClose, SessionOpen, SnapshotMarker, SnapshotStep, Term, TrimFloor, decode_frame,
 };
-use support::body_examples::{encoded, members};
-use support::build::{self, message_fields};
-use support::properties::config;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
