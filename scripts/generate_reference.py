@@ -19,6 +19,7 @@ ROOT = Path(__file__).parents[1]
 REFERENCE = ROOT / "docs" / "reference"
 LAYOUTS = ROOT / "tests" / "data" / "wire" / "layouts.json"
 """Frame kinds and the layouts of their bodies, as `sequencer-wire` defines them."""
+RECORDS = LAYOUTS.with_name("records.json")
 TYPES = ROOT / "node" / "python" / "sequencer" / "types.py"
 
 _NEXT = "\n\n@dataclass"
@@ -121,7 +122,7 @@ def frame_constants() -> str:
 
 
 def wire_page() -> str:
-    """Render the page about the wire format with the tables of frame kinds and bodies."""
+    """Render the page about the wire format with the tables of frame kinds, bodies and records."""
     kinds = ["| | kind | purpose | header: source; epoch; sequence; cause |", "| --- | --- | --- | --- |"]
     bodies = ["| kind | | field | type | meaning |", "| --- | --- | --- | --- | --- |"]
     for kind in _kinds():
@@ -132,10 +133,23 @@ def wire_page() -> str:
             bodies.append(f"| {name} | {field['at']} | {shown} | {_wire_type(field)} | {_meaning(field)} |")
             name = ""
     text = (REFERENCE / "wire.md").read_text(encoding="utf-8")
-    for mark, table in (("kinds", kinds), ("bodies", bodies)):
+    named = msgspec.json.decode(RECORDS.read_bytes())
+    records, requests = _variants("record", named["records"]), _variants("request", named["requests"])
+    for mark, table in (("kinds", kinds), ("bodies", bodies), ("records", records), ("requests", requests)):
         before, begin, rest = text.partition(f"<!-- generated: {mark} -->\n")
         text = before + begin + "\n".join(table) + "\n" + rest[rest.index("<!-- end -->") :]
     return text
+
+
+def _variants(heading: str, cases: list[dict[str, Any]]) -> list[str]:
+    rows = [f"| {heading} | since | kind | encoding | meaning |", "| --- | --- | --- | --- | --- |"]
+    for case in cases:
+        fields = (f"{one['at']} `{one.get('name', '0')}` {_wire_type(one)}" for one in case.get("fields", ()))
+        encoding = case.get("reserved") or "; ".join((f"type {case['type']}", *fields))
+        rows.append(
+            f"| `{case['name']}` | {case['since']} | `{case['kind_name']}` | {encoding} | {case['about']} |"
+        )
+    return rows
 
 
 def _kinds() -> list[dict[str, Any]]:

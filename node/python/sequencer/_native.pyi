@@ -29,13 +29,19 @@ __all__ = [
     "decode_body",
     "decode_frames",
     "decode_inputs",
+    "decode_record",
+    "decode_version",
     "encode_body",
     "encode_frame",
     "encode_new_term",
+    "encode_record",
+    "encode_request",
+    "encode_version",
     "read_log",
     "run_load",
     "scan_log",
     "seal",
+    "successor_number",
     "unseal",
 ]
 
@@ -205,9 +211,51 @@ def encode_body(kind: int, **values: int | str | bytes) -> bytes:
 def decode_body(kind: int, body: bytes) -> dict[str, Any] | None:
     """Decode the body of a frame into the values of its fields; None for a layout that this release does not know.
 
+    Bytes behind the known fields are ignored, as a newer release may have appended fields.
+
     Raises:
         RejectedError: No kind has that number.
     """
+
+def encode_record(record: str, /, **values: int | str | bytes) -> tuple[int, int, bytes]:
+    """Encode a record from its name and the values of its fields; docs/reference/wire.md lists the records.
+
+    Returns:
+        Kind, source sequence and body of its frame.
+
+    Raises:
+        ValueError: No record has that name, or a field is missing or invalid.
+    """
+
+def decode_record(kind: int, body: bytes, *, epoch: int, sequence: int) -> tuple[str, dict[str, Any]] | None:
+    """Return the name and the fields of the record in a frame; None for an ordinary frame of its kind.
+
+    Raises:
+        RejectedError: No kind has that number.
+    """
+
+def encode_request(request: str, /, **values: int | str | bytes) -> tuple[int, int, bytes]:
+    """Encode a named request from its name and the values of its fields; docs/reference/wire.md lists the requests.
+
+    Returns:
+        Kind, sequence and body of its command.
+
+    Raises:
+        ValueError: No request has that name, or a field is missing or has a value of another type.
+    """
+
+def encode_version(code: int, runner: int) -> int:
+    """Return the number in the log of a version whose code the replicas of version `runner` run.
+
+    Raises:
+        ValueError: The versions differ, and one of them is too large for a return.
+    """
+
+def decode_version(number: int) -> tuple[int, int]:
+    """Decode the number of a version in the log: the version of the code, and the version whose replicas run it."""
+
+def successor_number(replica: int) -> int:
+    """Return the number with which a replica sends the outputs of an epoch that its version has taken over."""
 
 # kernel.rs
 

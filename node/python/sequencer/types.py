@@ -62,7 +62,7 @@ class FrameKind(IntEnum):
     ROLLBACK = 20
     """The previous version answers every cause again, from this position on."""
     CLUSTER_VERSION = 21
-    """Version of the cluster from this position on; 0 has no effect. Members compare their ledgers here."""
+    """Cluster version from this position on, where members compare their ledgers; with version 0, a typed record."""
     RETENTION = 22
     """Change of a hold on the trim floor: the position of an archive, a pin, or the removal of a hold."""
 

@@ -4,7 +4,7 @@
 //! frames advance the position, and the client requests frames from there on at every new connection. The only gaps are frames that the identity
 //! may not read.
 
-use sequencer_protocol::{Ask, EndReason};
+use sequencer_protocol::{Ask, EndReason, FROM_END};
 use sequencer_wire::{Frames, NodeId, Position, Term};
 
 use crate::error::Disconnect;
@@ -117,7 +117,7 @@ impl Subscription {
             send(into, tags, &Ask::ReadLocally);
         }
         if self.tag.is_none() && now_ns >= self.ask_ns {
-            let from = self.position.unwrap_or(Position(u64::MAX));
+            let from = self.position.unwrap_or(FROM_END);
             self.tag = Some(send(into, tags, &Ask::Subscribe { from }));
         }
     }

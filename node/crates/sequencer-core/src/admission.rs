@@ -26,11 +26,10 @@ mod abandonment;
 mod control;
 mod members;
 mod outputs;
+mod records;
 mod retention;
 mod sessions;
 mod switches;
-
-pub use self::abandonment::{ABANDON, ABANDON_IF_REPORTED, SUCCESSOR};
 
 /// Result of the admission rules for one request.
 pub(crate) type Ruling = Result<Outcome, Refusal>;
@@ -207,13 +206,25 @@ impl Core {
     ) -> Ruling {
         let mut payload = [0; sequencer_wire::BODY_BYTES_MAX];
         let payload = &mut payload[..body.payload_bytes()];
-        self.check_room(payload.len(), is_ingress)?;
         body.encode(payload);
+        self.append_encoded(head, body, payload, is_ingress, now)
+    }
+
+    /// As [`Self::append_control`], with the encoded body.
+    fn append_encoded(
+        &mut self,
+        head: &Head,
+        body: &Body<'_>,
+        payload: &[u8],
+        is_ingress: bool,
+        now: Now,
+    ) -> Ruling {
+        self.check_room(payload.len(), is_ingress)?;
         let (at, timestamp_ns) = self.append(head, payload, now);
         let fields = head.at_time(timestamp_ns);
         self.ledger
             .apply_control(at, self.log.end(), &fields, body)
-            .expect("the body was created above, so it is valid");
+            .expect("the admission rules have checked the body");
         self.follow_members();
         Ok(Outcome::Admitted { at, timestamp_ns })
     }

@@ -17,7 +17,7 @@
 //! of an older term nor leads in one. A leader, or a node that hears from a leader, does not answer: the leader's log settles the claim.
 //!
 //! If the missing bytes may hold a change of membership, the claim is not lowered at all: the node might not know all voters
-//! (`docs/internals/exactly-once.md`).
+//! (`docs/internals/membership.md`).
 //!
 //! Invariant: every byte of an older term that is or will be committed lies at or below the highest log end in the answers. The commit counted this node and
 //! at least one other voter, and that voter had the byte durable before it answered.

@@ -1,4 +1,5 @@
-//! Frames without admission rules of their own: operators and tools request them, and the core does not interpret their payload.
+//! Frames with any payload and no effect, with which tests, benchmarks and the simulator fill a log. No request of a client leads here: typed records, which
+//! have the same kind of frame, are checked in `admission`.
 
 use sequencer_wire::{FrameKind, Position, Term};
 

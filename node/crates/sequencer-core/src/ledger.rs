@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use sequencer_wire::{
     Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
-    Position, Retention as Hold, SnapshotStep,
+    PinId, Position, Retention as Hold, SnapshotStep,
 };
 
 mod codec;
@@ -28,13 +28,11 @@ pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
 pub use self::groups::{GROUP_SESSIONS_MAX, Group};
 use self::journal::{Before, Journal};
 pub(crate) use self::retention::bounded;
-pub use self::retention::{
-    DELETED, GATEWAYS_OFF, Holder, NOT_ARCHIVED, PINS_MAX, Pin, READS_ARCHIVE, REPLACED, Retention,
-};
+pub use self::retention::{Holder, PINS_MAX, Pin, Retention};
 pub use self::schemas::SCHEMA_ID_MAX;
 use self::schemas::Schemas;
-pub use self::services::{NOBODY, SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
 use self::services::{REPORTS_MAX, SKIPS_MAX};
+pub use self::services::{SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
 pub use self::sessions::WINDOW;
 pub(crate) use self::sessions::{Hot, Sessions};
 
@@ -279,7 +277,8 @@ impl Ledger {
 
     fn apply_hold(&mut self, hold: &Hold) {
         match *hold {
-            Hold::Archived { to } => self.retention.archived = Some(to).filter(|to| *to != NOT_ARCHIVED),
+            Hold::ARCHIVE_ENDED => self.retention.archived = None,
+            Hold::Archived { to } => self.retention.archived = Some(to),
             Hold::Pin { id, position, bytes_max } => {
                 let pins = &mut self.retention.pins;
                 pins.retain(|pin| pin.id != id);
@@ -316,7 +315,7 @@ impl Ledger {
         self.members = None;
         self.members_end = Position::START;
         let archived = self.retention.archived.map(|_| start);
-        let off = Pin { id: GATEWAYS_OFF, position: Position::START, bytes_max: 0 };
+        let off = Pin { id: PinId::GatewaysOff.number(), position: Position::START, bytes_max: 0 };
         self.retention =
             Retention { floor: start, archived, pins: is_copy.then_some(off).into_iter().collect() };
         self.journal = Journal::default();

@@ -37,7 +37,6 @@ mod transfer;
 mod versions;
 mod voting;
 
-pub use crate::admission::{ABANDON, ABANDON_IF_REPORTED, SUCCESSOR};
 pub use crate::claim::ClaimMismatch;
 pub use crate::config::{Config, ConfigError, VOTERS_MAX};
 pub use crate::control_frames::{Admitted, Proposal};
@@ -45,9 +44,8 @@ pub use crate::core::Core;
 pub use crate::effect::{Effect, Effects, FrameSource, Outgoing};
 pub use crate::event::{Event, Now};
 pub use crate::ledger::{
-    DELETED, GATEWAYS_OFF, GROUP_SESSIONS_MAX, Group, Holder, Ledger, NOBODY, NOT_ARCHIVED, PINS_MAX, Pin,
-    READS_ARCHIVE, REPLACED, Retention, SCHEMA_ID_MAX, SWITCHES_MAX, ServiceProgress, ServiceState,
-    SnapshotError, Switch, WINDOW,
+    GROUP_SESSIONS_MAX, Group, Holder, Ledger, PINS_MAX, Pin, Retention, SCHEMA_ID_MAX, SWITCHES_MAX,
+    ServiceProgress, ServiceState, SnapshotError, Switch, WINDOW,
 };
 pub use crate::log_buffer::{LogBuffer, Slices};
 pub use crate::log_clock::{CLOCK_SKEW_NS_MAX, LogClock};

@@ -3,7 +3,7 @@
 //! 1. The newest list in the log is in effect from the moment it is appended, until it is truncated. Without a list in the log the voters are those of the
 //!    configuration.
 //! 2. Elections use the newest list. Commits are counted with the newest list that is durable on the leader's own disk. So every byte that a list counts was
-//!    durable on a voter of the list before it (see `docs/internals/exactly-once.md`).
+//!    durable on a voter of the list before it (see `docs/internals/membership.md`).
 //! 3. A member is identified by its id and the UUID of its data. A known id with another UUID is a member that lost its disk. Its messages are rejected,
 //!    because it has forgotten its votes and acknowledgements.
 //!

@@ -150,6 +150,10 @@ pub enum Refusal {
     MemberSilent { id: NodeId },
     #[error("node {id} supports cluster version {supported}, but not {version}; upgrade it first")]
     MemberOutdated { id: NodeId, supported: ClusterVersion, version: ClusterVersion },
+    #[error(
+        "this request needs cluster version {needs}, but the cluster has version {current}; upgrade all members, and run `sequencer finalize`"
+    )]
+    NotFinalized { needs: u32, current: ClusterVersion },
 
     // Permissions.
     #[error(

@@ -131,6 +131,13 @@ pub enum Request<'a> {
     Finalize(ClusterVersion),
     /// Makes all members compute the digest of their ledgers at one position.
     Checkpoint,
+    /// Appends a typed record.
+    Record {
+        /// The service that the record concerns; 0 for the cluster.
+        service: u32,
+        /// The record in its envelope.
+        envelope: &'a [u8],
+    },
     /// A request of an operator or tool with its body still encoded.
     Encoded {
         /// Kind of the frame.

@@ -15,6 +15,8 @@ use crate::query::{Query, QueryAnswer, QueryAnswered, QueryWanted, Serve};
 pub const HEAD_BYTES: usize = 16;
 /// Maximum size of a message, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 2 << 20;
+/// Subscribing from this position means from the end of the committed log.
+pub const FROM_END: Position = Position(u64::MAX);
 
 /// Kind of a message; the numbers are those on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::FromRepr)]
@@ -103,7 +105,7 @@ pub enum Ask<'a> {
     Command(Command<'a>),
     /// Subscribes to the committed frames from a position on. A connection has one subscription; a new one replaces it.
     Subscribe {
-        /// Position of the first frame.
+        /// Position of the first frame, or [`FROM_END`].
         from: Position,
     },
     /// Ends the subscription.

@@ -1,61 +1,66 @@
-//! `encode_body` and `decode_body`: access to the bodies of frames by the names of their fields, as defined in `sequencer-wire`.
+//! Access to bodies of frames, records and named requests by the names of their fields, as defined in `sequencer-wire`.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
-use sequencer_wire::{Body, FrameKind, Value};
+use sequencer_wire::{
+    Body, Encoded, FrameKind, LogVersion, Named, NamedRequest, OutputSender, Record, Value,
+};
 
 use crate::error::Error;
+
+/// Kind of the frame, source sequence and payload.
+type Parts<'py> = (u8, u64, Bound<'py, PyBytes>);
+
+/// Owned value, from which a body can borrow.
+#[derive(FromPyObject)]
+enum Owned {
+    Number(u64),
+    Text(String),
+    Bytes(Vec<u8>),
+}
+
+/// Keyword arguments that give the values of fields.
+struct Fields(Vec<(String, Owned)>);
+
+impl Fields {
+    fn extract(values: Option<&Bound<'_, PyDict>>) -> PyResult<Self> {
+        let pairs = values.into_iter().flatten().map(|(name, value)| Ok((name.extract()?, value.extract()?)));
+        pairs.collect::<PyResult<_>>().map(Self)
+    }
+
+    fn get(&self, name: &str) -> Option<Value<'_>> {
+        let (_, value) = self.0.iter().find(|(known, _)| known == name)?;
+        Some(match value {
+            Owned::Number(number) => Value::Number(*number),
+            Owned::Text(text) => Value::Text(text),
+            Owned::Bytes(bytes) => Value::Bytes(bytes),
+        })
+    }
+
+    fn variant<'a, T: Named<'a>>(&'a self, name: &str) -> PyResult<T> {
+        let found = T::from_values(name, &|field| self.get(field));
+        found
+            .ok_or_else(|| invalid(format!("no record or request of this sort is called {name:?}")))?
+            .map_err(invalid)
+    }
+}
+
+fn invalid(problem: impl std::fmt::Display) -> PyErr {
+    PyValueError::new_err(problem.to_string())
+}
 
 fn kind_of(kind: u8) -> Result<FrameKind, Error> {
     FrameKind::try_from(kind).map_err(|kind| Error::UnknownKind { kind })
 }
 
-/// Encode the body of a frame of this kind from the values of its fields.
-#[pyfunction]
-#[pyo3(signature = (kind, **values))]
-pub(crate) fn encode_body<'py>(
-    py: Python<'py>,
-    kind: u8,
-    values: Option<&Bound<'py, PyDict>>,
-) -> PyResult<Bound<'py, PyBytes>> {
-    /// Owned value, from which a body can borrow.
-    #[derive(FromPyObject)]
-    enum Given {
-        Number(u64),
-        Text(String),
-        Bytes(Vec<u8>),
-    }
-    let kind = kind_of(kind)?;
-    let mut given: Vec<(String, Given)> = Vec::new();
-    for (name, value) in values.into_iter().flatten() {
-        given.push((name.extract()?, value.extract()?));
-    }
-    let find = |name: &str| {
-        let (_, value) = given.iter().find(|(known, _)| known == name)?;
-        Some(match value {
-            Given::Number(number) => Value::Number(*number),
-            Given::Text(text) => Value::Text(text),
-            Given::Bytes(bytes) => Value::Bytes(bytes),
-        })
-    };
-    let refused = |error: String| PyValueError::new_err(error);
-    let body = Body::from_values(kind, &find).map_err(|error| refused(error.to_string()))?;
-    let mut bytes = vec![0; body.payload_bytes()];
-    body.encode(&mut bytes);
-    Ok(PyBytes::new(py, &bytes))
+fn to_parts<'py>(py: Python<'py>, encoded: &Encoded) -> Parts<'py> {
+    (encoded.kind as u8, encoded.sequence, PyBytes::new(py, &encoded.body))
 }
 
-/// Return the values of a body's fields by name; `None` if this release does not know the layout.
-#[pyfunction]
-pub(crate) fn decode_body<'py>(
-    py: Python<'py>,
-    kind: u8,
-    body: &[u8],
-) -> PyResult<Option<Bound<'py, PyDict>>> {
-    let Ok(body) = Body::decode(kind_of(kind)?, body) else { return Ok(None) };
+fn to_dict<'py>(py: Python<'py>, values: Vec<(&str, Value<'_>)>) -> PyResult<Bound<'py, PyDict>> {
     let found = PyDict::new(py);
-    for (name, value) in body.values() {
+    for (name, value) in values {
         match value {
             Value::Number(number) => found.set_item(name, number)?,
             Value::Word(text) | Value::Text(text) => found.set_item(name, text)?,
@@ -66,5 +71,104 @@ pub(crate) fn decode_body<'py>(
             }
         }
     }
-    Ok(Some(found))
+    Ok(found)
+}
+
+/// Encode the body of a frame of this kind from the values of its fields.
+#[pyfunction]
+#[pyo3(signature = (kind, **values))]
+pub(crate) fn encode_body<'py>(
+    py: Python<'py>,
+    kind: u8,
+    values: Option<&Bound<'py, PyDict>>,
+) -> PyResult<Bound<'py, PyBytes>> {
+    let fields = Fields::extract(values)?;
+    let body = Body::from_values(kind_of(kind)?, &|name| fields.get(name)).map_err(invalid)?;
+    Ok(PyBytes::new(py, &Encoded::of(&body, 0).body))
+}
+
+/// Return the values of a body's fields by name; `None` if this release does not know the layout.
+#[pyfunction]
+pub(crate) fn decode_body<'py>(
+    py: Python<'py>,
+    kind: u8,
+    body: &[u8],
+) -> PyResult<Option<Bound<'py, PyDict>>> {
+    let body = Body::decode_known(kind_of(kind)?, body).ok();
+    body.map(|body| to_dict(py, body.values())).transpose()
+}
+
+/// Encode a record from its name and the values of its fields.
+#[pyfunction]
+#[pyo3(signature = (record, /, **values))]
+pub(crate) fn encode_record<'py>(
+    py: Python<'py>,
+    record: &str,
+    values: Option<&Bound<'py, PyDict>>,
+) -> PyResult<Parts<'py>> {
+    let fields = Fields::extract(values)?;
+    let record: Record<'_> = fields.variant(record)?;
+    let encoded = record.encode();
+    let body = Body::decode(encoded.kind, &encoded.body).map_err(invalid)?;
+    let decoded = Record::of(&body, 0, encoded.sequence);
+    if decoded.is_none_or(|decoded| decoded.variant() != record.variant()) {
+        return Err(invalid(format!(
+            "these values would not be read as the record {}",
+            record.variant().name
+        )));
+    }
+    Ok(to_parts(py, &encoded))
+}
+
+/// Return the name and the fields of the record in a frame; `None` for an ordinary frame.
+#[pyfunction]
+#[pyo3(signature = (kind, body, *, epoch, sequence))]
+pub(crate) fn decode_record<'py>(
+    py: Python<'py>,
+    kind: u8,
+    body: &[u8],
+    epoch: u32,
+    sequence: u64,
+) -> PyResult<Option<(&'static str, Bound<'py, PyDict>)>> {
+    let body = Body::decode_known(kind_of(kind)?, body).ok();
+    let record = body.and_then(|body| Record::of(&body, epoch, sequence));
+    record.map(|record| Ok((record.variant().name, to_dict(py, record.values())?))).transpose()
+}
+
+/// Encode a named request from its name and the values of its fields.
+#[pyfunction]
+#[pyo3(signature = (request, /, **values))]
+pub(crate) fn encode_request<'py>(
+    py: Python<'py>,
+    request: &str,
+    values: Option<&Bound<'py, PyDict>>,
+) -> PyResult<Parts<'py>> {
+    let fields = Fields::extract(values)?;
+    let request: NamedRequest<'_> = fields.variant(request)?;
+    Ok(to_parts(py, &request.encode()))
+}
+
+/// Return the number in the log of a version whose code the replicas of `runner` run.
+#[pyfunction]
+pub(crate) fn encode_version(code: u64, runner: u64) -> PyResult<u64> {
+    let version = LogVersion { code, runner };
+    if code != runner && LogVersion::read(version.number()) != version {
+        return Err(invalid(format!(
+            "the log cannot encode a return from version {runner} to version {code}"
+        )));
+    }
+    Ok(version.number())
+}
+
+/// Decode the number of a version in the log: the version whose code answers, and the version whose replicas run it.
+#[pyfunction]
+pub(crate) fn decode_version(number: u64) -> (u64, u64) {
+    let LogVersion { code, runner } = LogVersion::read(number);
+    (code, runner)
+}
+
+/// Return the number with which a replica sends the outputs of an epoch that its version has taken over.
+#[pyfunction]
+pub(crate) fn successor_number(replica: u32) -> u32 {
+    OutputSender { replica, is_successor: true }.number()
 }

@@ -35,7 +35,10 @@ mod _native {
     use super::kernel::{Engine, MachineContext, ServiceClock};
 
     #[pymodule_export]
-    use super::bodies::{decode_body, encode_body};
+    use super::bodies::{
+        decode_body, decode_record, decode_version, encode_body, encode_record, encode_request,
+        encode_version, successor_number,
+    };
 
     #[pymodule_export]
     use super::node::Node;

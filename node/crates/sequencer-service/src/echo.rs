@@ -1,4 +1,4 @@
-//! State machine for `sequencer bench --service echo-native`, and the smallest example of one.
+//! State machine for `sequencer bench --echo native`, and the smallest example of one.
 
 use crate::{BadState, Context, Failure, Handled, Message, Moment, Schema, StateMachine, Undecodable};
 

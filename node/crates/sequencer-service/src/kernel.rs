@@ -124,7 +124,7 @@ impl<M: StateMachine> DerefMut for Kernel<M> {
     }
 }
 
-const CONTINUES: &str = "this version was promoted with the state of the version before, which a state machine in Rust cannot continue: run it beside the old version from the start of the log, and promote it with `sequencer service promote`";
+const CONTINUES: &str = "this version was promoted with the state of the version before, which a state machine in Rust cannot continue: run it beside the old version from the start of the log, and promote it with `sequencer service force-promote`";
 
 /// Returns the stop at a return to older code.
 fn lacking(version: u64, position: u64) -> Stop<Fault> {

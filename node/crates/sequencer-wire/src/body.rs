@@ -1,6 +1,6 @@
 //! Kinds of frames and their bodies, each defined once. Encoder, decoder, the Python interface, the tables of `docs/reference/wire.md` and the constants in
-//! `sequencer/types.py` are derived from these lists. A new kind needs an entry in `frames!`, a `body!`, and the rule that uses it; `make gen` writes the
-//! generated files.
+//! `sequencer/types.py` are derived from these lists. `make gen` writes the generated files. Do not add a kind, because released programs stop at it: a new
+//! fact is a typed [`Record`](crate::Record).
 //!
 //! Fields are little endian, reserved bytes are 0. `decode_frame` does not decode bodies, because messages and outputs on the hot path are opaque. Bodies are
 //! decoded when a frame is applied.
@@ -112,8 +112,8 @@ frames! {
     19 Cancel "cancel" Service ("service; the cancelled epoch") => Cancel;
     /// The previous version answers every cause again, from this position on.
     20 Rollback "rollback" Service ("service; the new epoch") => Rollback(body: Rollback);
-    /// Version of the cluster from this position on; 0 has no effect. Members compare their ledgers here.
-    21 ClusterVersion "cluster_version" Cluster ("–; the version") => ClusterVersion(body: &'a [u8]);
+    /// Cluster version from this position on, where members compare their ledgers; with version 0, a typed record.
+    21 ClusterVersion "cluster_version" Cluster ("the service of a record, if any; the version") => ClusterVersion(body: &'a [u8]);
     /// Change of a hold on the trim floor: the position of an archive, a pin, or the removal of a hold.
     22 Retention "retention" Cluster ("–") => Retention(body: Retention);
 }
@@ -161,7 +161,7 @@ choice! {
 body! {
     /// Difference between a replica and the log; epoch, output sequence and cause are in the header.
     Divergence {
-        /// Number of the replica; 2^32 - 1 means that the epoch is abandoned: the next version, whose epoch begins at the cause, ends it.
+        /// Number of the replica. The record `take_over` reserves one number.
         replica: u32,
         /// Kind of the difference.
         what: Diverged [3 reserved],
@@ -264,9 +264,9 @@ body! {
     Service<'a> {
         /// Version that is active in the first epoch.
         version: u64,
-        /// Whether the log is retained for the service from its registration on: 0 means no, any other value yes; bit 63 means that its replicas also read archived log.
+        /// Whether the log is retained for the service from its registration on: 0 means no, any other value yes. The record `archive_reader` reserves one bit.
         hold_bytes_max: u64,
-        /// Maximum time without a frame, in ns, after which the service needs a tick; 0 for none; bit 63 marks a deleted service.
+        /// Maximum time without a frame, in ns, after which the service needs a tick; 0 for none. The record `service_deleted` reserves one bit.
         tick_ns: u64,
         /// Number of replicas that must send an equal output before it is admitted.
         agree: u16 [not zero: "agree"],
@@ -278,7 +278,7 @@ body! {
 body! {
     /// Promotion of another version; service and epoch are in the header.
     Promote {
-        /// Version that becomes active. With bit 63, replicas of the version in bits 32 to 62 return to the code of the one in bits 0 to 31.
+        /// Version that becomes active. The record `return` reserves the highest numbers.
         version: u64,
         /// Start of the new epoch, unless the frame's own position is later.
         at: Position,
@@ -305,6 +305,17 @@ impl NewTerm {
     #[inline]
     pub(crate) fn from_payload(payload: &[u8]) -> Option<NewTerm> {
         Source { kind: FrameKind::NewTerm, bytes: payload }.body().ok()
+    }
+}
+
+impl<'a> Query<'a> {
+    /// Decodes the payload of a sequenced query. This is for the hot path of replicas: a [`Body`] is much larger.
+    ///
+    /// # Errors
+    /// [`BodyError`]: the payload is not a valid body.
+    #[inline]
+    pub fn decode(payload: &'a [u8]) -> Result<Self, BodyError> {
+        Source { kind: FrameKind::SequencedQuery, bytes: payload }.body()
     }
 }
 

@@ -18,10 +18,11 @@ mod frame_seal;
 mod frame_walk;
 mod hard_state;
 mod identity;
-mod log_version;
 pub mod mutations;
 pub mod peer;
 mod position;
+mod record;
+mod reserved;
 mod term_starts;
 mod term_table;
 
@@ -43,12 +44,18 @@ pub use frame_encode::{encode_frame, encode_new_term};
 pub use frame_walk::Frames;
 pub use hard_state::{Claim, HardState};
 pub use identity::{ClusterId, NodeId};
-pub use log_version::LogVersion;
 pub use peer::{
     APPEND_FRAMES_BYTES_MAX, ENVELOPE_BYTES, Envelope, LogHealth, PEER_MESSAGE_BYTES_MAX, PEER_VERSION,
     PeerKind, PeerMessage, SNAPSHOT_CHUNK_BYTES_MAX, decode_peer, encode_append_header, encode_peer,
     peek_peer_length,
 };
 pub use position::{LogEnd, Position, Term};
+pub use record::{
+    Carrier, Continuation, Encoded, Lease, Named, NamedRequest, Record, RecordEnvelope, Return, ServiceName,
+    StartState, Variant,
+};
+pub use reserved::{
+    Agreement, EndSequence, LogVersion, OutputSender, PinId, Reporter, ServiceHold, TickInterval,
+};
 pub use term_starts::{TERM_STARTS_MAX, TermStarts};
 pub use term_table::{TermStart, TermTable};

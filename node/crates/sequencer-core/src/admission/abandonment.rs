@@ -2,9 +2,9 @@
 //!
 //! An epoch ends with the last output of its own version. A halted version sends none, so a promotion would wait forever. Therefore:
 //!
-//! 1. A replica of the next version, once its own epoch has begun, or an operator asks the leader to *abandon* the previous epoch ([`ABANDON_IF_REPORTED`],
-//!    [`ABANDON`]). The leader appends a divergence report with the replica number [`NOBODY`].
-//! 2. From that frame on only the next version may write in the epoch. Its replicas mark their numbers with [`SUCCESSOR`].
+//! 1. A replica of the next version, once its own epoch has begun, or an operator asks the leader to *abandon* the previous epoch (see [`EndSequence`]).
+//!    The leader appends the divergence report [`Divergence::TAKE_OVER`].
+//! 2. From that frame on only the next version may write in the epoch. Its replicas mark their numbers as those of successors (see [`OutputSender`]).
 //! 3. Each of them computes from the log which outputs are missing. It sends them with the next output sequences, and then the end of the epoch, as any
 //!    version does.
 //!
@@ -19,23 +19,16 @@
 //! abandoned under a leader that would not reject the old version. A leader of an earlier release that succeeds a newer one admits outputs of both versions.
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, Diverged, Divergence, FrameKind, LogVersion};
+use sequencer_wire::{Body, Divergence, EndSequence, FrameKind, LogVersion, OutputSender};
 
 use super::outputs::{check_committed, check_epoch};
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
-use crate::ledger::{NOBODY, ServiceState};
+use crate::ledger::ServiceState;
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 use crate::request::OutputEnd;
-
-/// Output sequence of an `output_end` that abandons the epoch if a replica has reported a divergence from the log.
-pub const ABANDON_IF_REPORTED: u64 = u64::MAX;
-/// Output sequence of an `output_end` that abandons the epoch unconditionally: the sender knows that its replicas are gone.
-pub const ABANDON: u64 = u64::MAX - 1;
-/// Set in the number of a replica that sends outputs of an abandoned epoch. Replicas of the old version whose number has this bit cannot be distinguished.
-pub const SUCCESSOR: u32 = 1 << 31;
 
 impl Core {
     /// Admits a request to abandon the current epoch. Epoch 0 means the current one.
@@ -54,7 +47,7 @@ impl Core {
         if state.is_abandoned() {
             return Ok(Outcome::AlreadyAdmitted { last: state.last_k });
         }
-        if k == ABANDON_IF_REPORTED && !state.has_reports() {
+        if EndSequence::read(k) == EndSequence::TakeOverIfReported && !state.has_reports() {
             let expected = state.last_k + 1;
             return Err(Refusal::OutputGap { service, epoch: current, found: k, expected });
         }
@@ -64,8 +57,7 @@ impl Core {
             cause: until,
             ..Head::of(FrameKind::DivergenceReport, service)
         };
-        let report = Divergence { replica: NOBODY, what: Diverged::Output, expected: 0, actual: 0 };
-        let ruling = self.append_control(&head, &Body::Divergence(report), false, now)?;
+        let ruling = self.append_control(&head, &Body::Divergence(Divergence::TAKE_OVER), false, now)?;
         // Outputs that the old version sent early must not be admitted behind this frame.
         self.leadership.forget_votes(service);
         Ok(ruling)
@@ -76,7 +68,7 @@ impl Core {
 pub(super) fn check_writer(state: &ServiceState, service: u32, replica: u32) -> Result<(), Refusal> {
     match state.switches.first() {
         Some(next)
-            if replica & SUCCESSOR == 0
+            if !OutputSender::read(replica).is_successor
                 && state.is_abandoned()
                 && !mutations::is_active(Bug::AdmitBothVersions) =>
         {

@@ -1,16 +1,15 @@
 //! Admission rules for requests of operators and tools: registrations, reports, and requests with an encoded body.
 
 use sequencer_wire::{
-    Body, BodyError, CloseReason, Divergence, FrameKind, NAME_BYTES_MAX, Position, Schema, SchemaOwner,
-    Service,
+    Body, CloseReason, Continuation, Divergence, FrameKind, NAME_BYTES_MAX, NamedRequest, Position, Reporter,
+    Schema, SchemaOwner, Service,
 };
 
-use super::retention::READER;
 use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
-use crate::ledger::{DELETED, NOBODY, READS_ARCHIVE, SCHEMA_ID_MAX, ServiceState};
+use crate::ledger::{SCHEMA_ID_MAX, ServiceState};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 use crate::request::Request;
@@ -44,6 +43,7 @@ impl Core {
             Request::DeleteService { id } => self.delete_service(id, now),
             Request::Finalize(version) => self.admit_finalization(version, now),
             Request::Checkpoint => self.append_version(self.ledger.version(), now),
+            Request::Record { service, envelope } => self.admit_record(service, envelope, now),
             Request::Encoded { kind, source_id, epoch, cause, body } => {
                 let decoded = decode(kind, source_id, epoch, cause, body)?;
                 self.admit_control(&decoded, now)
@@ -65,7 +65,7 @@ impl Core {
     }
 
     fn admit_report(&mut self, head: &Head, report: &Divergence, now: Now) -> Ruling {
-        check_range("replica", u64::from(report.replica), 0, u64::from(NOBODY) - 1)?;
+        check_range("replica", u64::from(report.replica), 0, u64::from(Reporter::TakeOver.number()) - 1)?;
         let state = self.known_service(head.source_id)?;
         // Only the first report of a replica matters; later ones follow from it. An abandoned epoch needs no further reports. The ledger keeps a limited
         // number of reports, and new ones could evict the report that marks the epoch as abandoned.
@@ -100,11 +100,10 @@ impl Core {
             }
             _ => {}
         }
-        if service.tick_ns & DELETED != 0 {
-            return self.delete_service(id, now);
-        }
-        if service.agree == READER && service.hold_bytes_max & READS_ARCHIVE != 0 {
-            return self.note_reader(id, now);
+        match NamedRequest::of_registration(service) {
+            Some(NamedRequest::DeleteService(_)) => return self.delete_service(id, now),
+            Some(NamedRequest::DeclareArchiveReader(_)) => return self.note_reader(id, now),
+            _ => {}
         }
         check_range("agree", u64::from(service.agree), 1, AGREE_MAX)?;
         self.append_control(
@@ -128,28 +127,20 @@ impl Core {
     }
 }
 
-/// Bytes of the body that requests a [`Request::Continue`]: the body of a promotion, the newest epoch u32, and four zeros. Leaders that do not know this request
-/// refuse the body.
-const CONTINUATION_BYTES: usize = 24;
-
 /// Decodes the body into a request.
 fn decode(
     kind: FrameKind,
     source_id: u32,
     epoch: u32,
     cause: Position,
-    body: &[u8],
+    payload: &[u8],
 ) -> Result<Request<'_>, Refusal> {
-    if kind == FrameKind::Promote
-        && let Some((switch, [a, b, c, d, 0, 0, 0, 0])) = body.split_last_chunk()
-        && body.len() == CONTINUATION_BYTES
-        && let Ok(Body::Promote(sequencer_wire::Promote { version, at })) = Body::decode(kind, switch)
+    if let Some(NamedRequest::Continue(Continuation { version, at, seen })) =
+        NamedRequest::decode(kind, 0, payload)
     {
-        let seen = u32::from_le_bytes([*a, *b, *c, *d]);
         return Ok(Request::Continue { service: source_id, version, at, seen });
     }
-    let body = Body::decode(kind, body).map_err(|error: BodyError| Refusal::Malformed(error))?;
-    Ok(match body {
+    Ok(match Body::decode(kind, payload)? {
         Body::SessionClose(_) => Request::Revoke { session: source_id },
         Body::Divergence(report) => Request::Divergence { service: source_id, epoch, k: 0, cause, report },
         Body::Schema(schema) => Request::RegisterSchema(schema),
@@ -163,6 +154,7 @@ fn decode(
         Body::SnapshotMarker(marker) => Request::Snapshot { service: source_id, marker },
         Body::Retention(retention) => Request::Retain(retention),
         Body::TrimFloor(floor) => Request::Trim { floor: floor.floor },
+        Body::ClusterVersion(envelope) if epoch == 0 => Request::Record { service: source_id, envelope },
         _ => return Err(Refusal::ReservedKind { kind }),
     })
 }

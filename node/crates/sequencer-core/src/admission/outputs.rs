@@ -1,10 +1,10 @@
 //! Admission rules for outputs of services: order, duplicates, epoch, cause, and the number of matching replicas.
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, FrameKind, Position, SchemaOwner};
+use sequencer_wire::{Body, EndSequence, FrameKind, Position, SchemaOwner};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::abandonment::{ABANDON, check_writer};
+use super::abandonment::check_writer;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
@@ -92,7 +92,7 @@ impl Core {
 
     pub(super) fn admit_output_end(&mut self, end: &OutputEnd, now: Now) -> Ruling {
         let OutputEnd { service, epoch, k, at, replica } = *end;
-        if k >= ABANDON {
+        if let EndSequence::TakeOver | EndSequence::TakeOverIfReported = EndSequence::read(k) {
             return self.admit_abandonment(end, now);
         }
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;

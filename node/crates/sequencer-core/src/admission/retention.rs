@@ -3,30 +3,28 @@
 //! 1. A registered service holds the log from its registration on. Its state can be recomputed only from there, because its replicas keep their snapshots on
 //!    disks that may be lost together with them. So a marker for a verified snapshot releases nothing. The hold in bytes of the registration releases nothing
 //!    either, except for 0: such a service needs no part of the log.
-//! 2. Deleting a service releases its hold. The leader appends the registration again, with a hold of 0 and with [`DELETED`] set in the tick interval.
+//! 2. Deleting a service releases its hold. The leader appends the registration again, with a hold of 0 and a [`TickInterval`] that says so.
 //!    Members of every release understand that frame.
 //! 3. A deleted service that reports progress is running again, and holds the log again.
 //! 4. The archive holds the part of the log that it has not stored. While there is an archive, it holds the log also for those services whose replicas read
-//!    archived log: they find everything else there. A replica declares this with a registration whose agreement is [`READER`], which changes nothing else.
-//! 5. A pin holds the log from its position on, up to its limit in bytes. Two reserved pins hold nothing: [`REPLACED`] and [`GATEWAYS_OFF`].
+//!    archived log: they find everything else there. A replica declares this with a request that changes nothing else.
+//! 5. A pin holds the log from its position on, up to its limit in bytes. Two reserved pins hold nothing: see [`PinId`].
 //!
 //! Invariant: the trim floor never rises above a position that a hold needs. Only the leader enforces this rule. Followers apply every floor in the log,
 //! whatever rules the release had that wrote it.
 
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
-    Body, FrameKind, Position, Retention, Service, SnapshotMarker, SnapshotStep, TrimFloor,
+    Body, FrameKind, PinId, Position, Retention, Service, ServiceHold, SnapshotMarker, SnapshotStep,
+    TickInterval, TrimFloor,
 };
 
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
-use crate::ledger::{DELETED, GATEWAYS_OFF, Holder, NOT_ARCHIVED, PINS_MAX, READS_ARCHIVE, bounded};
+use crate::ledger::{Holder, PINS_MAX, bounded};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
-
-/// Agreement in a registration that only declares that replicas read archived log. It is above the maximum, so that leaders of the first release refuse it.
-pub(super) const READER: u16 = u16::MAX;
 
 /// Retention hold of a service that runs again after its deletion, in bytes. Leaders of the first release treat it as a limit.
 const HOLD_AGAIN_BYTES: u64 = 1 << 30;
@@ -56,7 +54,7 @@ impl Core {
         if known.is_deleted() {
             return Ok(Outcome::AlreadyAdmitted { last: known.verified.0 });
         }
-        let tick_ns = known.tick_ns | DELETED;
+        let tick_ns = TickInterval { is_deleted: true, ..TickInterval::read(known.tick_ns) }.number();
         self.register_again(id, 0, tick_ns, now)
     }
 
@@ -67,13 +65,14 @@ impl Core {
         if hold_bytes_max == 0 || known.reads_archive() {
             return Ok(Outcome::AlreadyAdmitted { last: known.verified.0 });
         }
-        self.register_again(id, hold_bytes_max | READS_ARCHIVE, tick_ns, now)
+        let hold = ServiceHold { bytes: hold_bytes_max, reads_archive: true };
+        self.register_again(id, hold.number(), tick_ns, now)
     }
 
     /// Restores the hold of a deleted service when it has reported progress.
     pub(super) fn hold_again(&mut self, id: u32, now: Now) {
         let deleted = self.ledger.services.get(&id).filter(|known| known.is_deleted());
-        if let Some(tick_ns) = deleted.map(|known| known.tick_ns & !DELETED) {
+        if let Some(tick_ns) = deleted.map(|known| TickInterval::read(known.tick_ns).ns) {
             // Without room, the next progress report restores the hold.
             let _ = self.register_again(id, HOLD_AGAIN_BYTES, tick_ns, now);
         }
@@ -89,7 +88,7 @@ impl Core {
     pub(super) fn admit_retention(&mut self, retention: &Retention, now: Now) -> Ruling {
         let kept = &self.ledger.retention;
         match *retention {
-            Retention::Archived { to: NOT_ARCHIVED } => {
+            Retention::ARCHIVE_ENDED => {
                 if kept.archived.is_none() {
                     return Ok(Outcome::AlreadyAdmitted { last: 0 });
                 }
@@ -104,7 +103,7 @@ impl Core {
             }
             Retention::Pin { id, .. } => {
                 let is_known = kept.pins.iter().any(|pin| pin.id == id);
-                if is_known && id >= GATEWAYS_OFF {
+                if is_known && !matches!(PinId::read(id), PinId::Reader(_)) {
                     return Ok(Outcome::AlreadyAdmitted { last: id });
                 }
                 if kept.pins.len() >= PINS_MAX && !is_known {

@@ -1,16 +1,13 @@
 //! Admission rules for epochs: promotion, cancellation and rollback.
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, FrameKind, Position};
+use sequencer_wire::{Body, FrameKind, Position, StartState};
 
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
 use crate::ledger::{SWITCHES_MAX, ServiceState};
 use crate::refusal::Refusal;
-
-/// Source sequence of a promotion whose version continues the state of the one before. Other versions compute theirs from the start of the log.
-const CONTINUES: u64 = 1;
 
 impl Core {
     /// Admits a promotion with the state of the version before.
@@ -28,20 +25,24 @@ impl Core {
         if newest != seen && !mutations::is_active(Bug::SwitchTwice) {
             return Err(Refusal::EpochChanged { service, seen, newest });
         }
-        self.promote(service, version, at, CONTINUES, now)
+        self.promote(service, version, at, StartState::Continued, now)
     }
 
     pub(super) fn admit_promote(&mut self, service: u32, version: u64, at: Position, now: Now) -> Ruling {
-        self.promote(service, version, at, 0, now)
+        self.promote(service, version, at, StartState::Recomputed, now)
     }
 
-    fn promote(&mut self, service: u32, version: u64, at: Position, sequence: u64, now: Now) -> Ruling {
+    fn promote(&mut self, service: u32, version: u64, at: Position, start: StartState, now: Now) -> Ruling {
         let end = self.log.end();
         let state = self.switching(service, at, end)?;
         if let Some(next) = state.switches.last() {
             return Err(Refusal::SwitchPending { service, epoch: next.epoch, at: next.at });
         }
-        let head = Head { epoch: state.newest_epoch + 1, sequence, ..Head::of(FrameKind::Promote, service) };
+        let head = Head {
+            epoch: state.newest_epoch + 1,
+            sequence: start.number(),
+            ..Head::of(FrameKind::Promote, service)
+        };
         self.append_control(&head, &Body::Promote(sequencer_wire::Promote { version, at }), false, now)
     }
 

@@ -2,31 +2,13 @@
 
 use std::fmt;
 
-use sequencer_wire::Position;
 use sequencer_wire::mutations::{self, Bug};
+use sequencer_wire::{PinId, Position, ServiceHold, TickInterval};
 
 use super::services::ServiceState;
 
 /// Largest number of pins.
 pub const PINS_MAX: usize = 64;
-
-/// Set in the tick interval of a deleted service; the other bits are the interval that the service requested. Members of the first release read an interval
-/// of centuries, so they never append a tick for such a service.
-pub const DELETED: u64 = 1 << 63;
-
-/// Set in the hold of a service whose replicas read archived log; the other bits are the hold that the service requested. Leaders of the first release treat
-/// the value as a limit that no log reaches, so they retain more.
-pub const READS_ARCHIVE: u64 = 1 << 63;
-
-/// End of the archived part in the report that the log is no longer archived. Members of the first release store it, and no trim reaches it.
-pub const NOT_ARCHIVED: Position = Position(u64::MAX);
-
-/// Id of the pin that ends a cluster, because one that was restored from its log replaces it: no client may write any more. Two reserved pins state what a
-/// restored cluster and its ancestor may do. They need no log, so members of the first release store and ignore them.
-pub const REPLACED: u64 = u64::MAX;
-
-/// Id of the pin that keeps the roles of all gateways vacant in a restored copy of a cluster.
-pub const GATEWAYS_OFF: u64 = u64::MAX - 1;
 
 /// A reader that still needs the log from a position on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,12 +38,14 @@ impl Retention {
     /// Whether another cluster replaces this one.
     #[inline]
     pub fn is_replaced(&self) -> bool {
-        self.pins.last().is_some_and(|pin| pin.id == REPLACED)
+        self.pins.last().is_some_and(|pin| PinId::read(pin.id) == PinId::Replaced)
     }
 
     /// Whether no gateway may become active.
     pub fn are_gateways_off(&self) -> bool {
-        self.pins.last().is_some_and(|pin| pin.id >= GATEWAYS_OFF)
+        self.pins
+            .last()
+            .is_some_and(|pin| matches!(PinId::read(pin.id), PinId::GatewaysOff | PinId::Replaced))
     }
 
     /// First position that a service needs on the members of the cluster; `None` if it needs nothing, or can read it elsewhere.
@@ -101,12 +85,12 @@ impl fmt::Display for Holder {
 impl ServiceState {
     /// Whether the service was deleted. It holds nothing until it runs again.
     pub fn is_deleted(&self) -> bool {
-        self.hold_bytes_max == 0 && self.tick_ns & DELETED != 0
+        self.hold_bytes_max == 0 && TickInterval::read(self.tick_ns).is_deleted
     }
 
     /// Whether replicas of the service read the part of the log that is only in the archive.
     pub fn reads_archive(&self) -> bool {
-        self.hold_bytes_max & READS_ARCHIVE != 0
+        ServiceHold::read(self.hold_bytes_max).reads_archive
     }
 
     /// Start of the service's retention hold without an archive: the position of its registration. `None` if the service was deleted, or registered without a hold.

@@ -1,17 +1,11 @@
 //! Services: epochs, the last output admitted in each, and what their replicas reported.
 
-use sequencer_wire::Position;
+use sequencer_wire::{Position, Reporter};
 
 /// Largest number of switches that wait for the end of an earlier epoch: a promotion, its rollback, and both once more.
 pub const SWITCHES_MAX: usize = 4;
 /// Number of divergence reports remembered for each service.
 pub(crate) const REPORTS_MAX: usize = 16;
-/// Replica number in the report that marks an epoch as abandoned: its version sends no more outputs, and the next version sends the missing ones.
-///
-/// The mark is a divergence report, because every release can read and store one.
-/// Invariant: the report lies behind the position where the next epoch begins. So replicas of every release read it in an epoch to which it does not belong,
-/// and skip it.
-pub const NOBODY: u32 = u32::MAX;
 /// Number of skipped frames remembered for each service.
 pub(crate) const SKIPS_MAX: usize = 16;
 
@@ -48,7 +42,7 @@ pub struct ServiceState {
     pub agree: u16,
     /// 0 if the service holds no part of the log. For other values see [`ServiceState::held_from`].
     pub hold_bytes_max: u64,
-    /// Tick interval: the leader appends a tick when the log has had no frame for this long; 0 for none. [`super::DELETED`] marks a deleted service.
+    /// Tick interval: the leader appends a tick when the log has had no frame for this long; 0 for none. [`sequencer_wire::TickInterval`] decodes it.
     pub tick_ns: u64,
     /// The current epoch: its outputs are admitted.
     pub current: Switch,
@@ -80,7 +74,15 @@ impl ServiceState {
 
     /// Whether the log marks the current epoch as abandoned: its version sends no more outputs.
     pub fn is_abandoned(&self) -> bool {
-        self.reports.contains(&(self.current.epoch, NOBODY))
+        self.reports.contains(&(self.current.epoch, Reporter::TakeOver.number()))
+    }
+
+    /// Replicas that have reported a divergence in the current epoch.
+    pub fn diverged(&self) -> impl Iterator<Item = u32> {
+        self.reports.iter().filter_map(|(epoch, replica)| match Reporter::read(*replica) {
+            Reporter::Replica(replica) if *epoch == self.current.epoch => Some(replica),
+            _ => None,
+        })
     }
 
     /// Whether a replica has reported a divergence in the current epoch.

@@ -6,12 +6,16 @@
 use crate::kit::cases;
 use crate::kit::desk::{LeaderRequests, output};
 use proptest::prelude::*;
-use sequencer_core::{
-    ABANDON, ABANDON_IF_REPORTED, NOBODY, Outcome, Output, OutputEnd, Refusal, Request, SUCCESSOR,
-};
-use sequencer_wire::{Diverged, Divergence, LogVersion, Position};
+use sequencer_core::{Outcome, Output, OutputEnd, Refusal, Request};
+use sequencer_wire::{Diverged, Divergence, EndSequence, LogVersion, OutputSender, Position, Reporter};
 
 const SERVICE: u32 = 7;
+const ABANDON: u64 = EndSequence::TakeOver.number();
+const ABANDON_IF_REPORTED: u64 = EndSequence::TakeOverIfReported.number();
+
+fn successor_number(replica: u32) -> u32 {
+    OutputSender { replica, is_successor: true }.number()
+}
 
 fn end(epoch: u32, k: u64, at: Position, replica: u32) -> Request<'static> {
     Request::OutputEnd(OutputEnd { service: SERVICE, epoch, k, at, replica })
@@ -87,7 +91,7 @@ fn an_epoch_is_abandoned_once_behind_the_switch_and_only_where_a_replica_differs
     );
     let (mut desk, _, _) = halted(1);
     assert!(
-        matches!(desk.get(report(NOBODY, input)), Err(Refusal::OutOfRange { .. })),
+        matches!(desk.get(report(Reporter::TakeOver.number(), input)), Err(Refusal::OutOfRange { .. })),
         "no replica has that number"
     );
 }
@@ -99,7 +103,7 @@ fn behind_that_frame_the_next_version_answers_what_is_left_and_ends_the_epoch() 
     let over = Refusal::EpochOver { service: SERVICE, found: 1, current: 2 };
     assert_eq!(desk.get(Request::Output(output(SERVICE, 1, 2, left))), Err(over));
     assert_eq!(desk.get(end(1, 2, switch, 1)), Err(over));
-    let successor = 3 | SUCCESSOR;
+    let successor = successor_number(3);
     let rest = Output { replica: successor, ..output(SERVICE, 1, 2, left) };
     assert!(is_admitted(desk.get(Request::Output(rest))));
     assert!(is_admitted(desk.get(end(1, 3, switch, successor))));
@@ -117,7 +121,7 @@ fn votes_of_the_old_version_do_not_count_behind_it() {
     }
     assert!(is_admitted(desk.get(end(0, ABANDON, switch, 0))));
     for replica in [3, 4] {
-        let next = Output { replica: replica | SUCCESSOR, ..output(SERVICE, 1, 2, left) };
+        let next = Output { replica: successor_number(replica), ..output(SERVICE, 1, 2, left) };
         desk.get(Request::Output(next)).expect("is counted");
     }
     assert_eq!(
@@ -136,7 +140,7 @@ proptest! {
         let (mut desk, [_, left], switch) = halted(1);
         let (mut last_k, mut is_abandoned, mut is_ended) = (1, false, false);
         for (what, ahead) in steps {
-            let (k, successor) = (last_k + ahead, 3 | SUCCESSOR);
+            let (k, successor) = (last_k + ahead, successor_number(3));
             match what {
                 0 | 1 => {
                     let replica = if what == 0 { 1 } else { successor };

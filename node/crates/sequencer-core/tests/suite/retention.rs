@@ -5,12 +5,10 @@
 
 use crate::kit::desk::{LeaderRequests, message, open};
 use crate::kit::{Cluster, Node, TIMEOUT_NS, at, config};
-use sequencer_core::{
-    DELETED, Holder, NOT_ARCHIVED, Outcome, OutputEnd, Progress, READS_ARCHIVE, REPLACED, Refusal, Request,
-    ServiceState, Snapshot,
-};
+use sequencer_core::{Holder, Outcome, OutputEnd, Progress, Refusal, Request, ServiceState, Snapshot};
 use sequencer_wire::{
-    FrameKind, Frames, PeerMessage, Position, Retention, Service, SnapshotMarker, SnapshotStep, Term,
+    Agreement, FrameKind, Frames, PeerMessage, PinId, Position, Retention, Service, ServiceHold,
+    SnapshotMarker, SnapshotStep, Term, TickInterval,
 };
 
 /// A single leader that has saved a snapshot at the end of its log, and the position of the snapshot.
@@ -91,16 +89,19 @@ fn a_trim_names_who_needs_what_it_would_remove() {
 #[test]
 fn a_replaced_cluster_refuses_messages_until_it_is_opened_again() {
     let (mut desk, _) = with_snapshot();
-    let pin = Retention::Pin { id: REPLACED, position: Position(0), bytes_max: 0 };
+    let pin = PinId::Replaced.pin();
     desk.get(Request::Retain(pin)).expect("there is room for a pin");
-    assert_eq!(desk.get(Request::Retain(pin)), Ok(Outcome::AlreadyAdmitted { last: REPLACED }));
+    assert_eq!(
+        desk.get(Request::Retain(pin)),
+        Ok(Outcome::AlreadyAdmitted { last: PinId::Replaced.number() })
+    );
     assert_eq!(desk.get(Request::Message(message(1, 1, 11))), Err(Refusal::Replaced));
     assert!(!Refusal::Replaced.is_retryable());
     let Ok(Outcome::Repeat { .. }) = desk.get(Request::Message(message(1, 1, 10))) else {
         panic!("a repeat is answered")
     };
     desk.get(Request::Trim { floor: Position(400) }).expect("the pin needs no log");
-    desk.get(Request::Retain(Retention::Unpin { id: REPLACED })).expect("it is there");
+    desk.get(Request::Retain(PinId::Replaced.unpin())).expect("it is there");
     desk.get(Request::Message(message(1, 1, 11))).expect("the cluster is open again");
 }
 
@@ -263,10 +264,10 @@ fn a_deleted_service_holds_nothing_until_it_runs_again() {
     let message = desk.send(1, 1, 11);
     let saved = save_snapshot(&mut desk);
     // A tool that knows neither the tick interval nor the agreement sends the registration in this form.
-    desk.get(registration(0, DELETED)).expect("it is known");
+    desk.get(registration(0, TickInterval { ns: 0, is_deleted: true }.number())).expect("it is known");
     let known = desk.node.core.ledger().service(7).expect("it stays known").clone();
     assert!(known.is_deleted());
-    assert_eq!((known.tick_ns, known.agree), (DELETED | 5, 2));
+    assert_eq!((TickInterval::read(known.tick_ns).ns, known.agree), (5, 2));
     let repeat = Ok(Outcome::AlreadyAdmitted { last: registered.0 });
     assert_eq!(desk.get(Request::DeleteService { id: 7 }), repeat);
     assert_eq!(desk.node.core.trim_limit(), (saved, Holder::Snapshot));
@@ -289,8 +290,13 @@ fn a_service_that_reads_archived_log_needs_only_the_rest() {
     desk.get(archived(message)).expect("it is committed");
     assert_eq!(desk.node.core.trim_limit(), (registered, Holder::Service(7)));
     // The declaration changes nothing else.
-    let reader =
-        Service { version: 9, hold_bytes_max: READS_ARCHIVE, tick_ns: 0, agree: u16::MAX, name: "service" };
+    let reader = Service {
+        version: 9,
+        hold_bytes_max: ServiceHold { bytes: 0, reads_archive: true }.number(),
+        tick_ns: 0,
+        agree: Agreement::Unchanged.number(),
+        name: "service",
+    };
     let declare = Request::RegisterService { id: 7, service: reader };
     admitted_at(desk.get(declare));
     let known = desk.node.core.ledger().service(7).expect("it is known").clone();
@@ -300,8 +306,8 @@ fn a_service_that_reads_archived_log_needs_only_the_rest() {
     desk.get(archived(later)).expect("it is committed");
     assert_eq!(desk.node.core.trim_limit(), (later, Holder::Archive));
     // Without the archive, the service needs everything.
-    desk.get(archived(NOT_ARCHIVED)).expect("there is an archive");
-    assert_eq!(desk.get(archived(NOT_ARCHIVED)), Ok(Outcome::AlreadyAdmitted { last: 0 }));
+    desk.get(Request::Retain(Retention::ARCHIVE_ENDED)).expect("there is an archive");
+    assert_eq!(desk.get(Request::Retain(Retention::ARCHIVE_ENDED)), Ok(Outcome::AlreadyAdmitted { last: 0 }));
     assert_eq!(desk.node.core.trim_limit(), (registered, Holder::Service(7)));
     desk.get(Request::DeleteService { id: 7 }).expect("it is known");
     assert_eq!(desk.node.core.trim_limit(), (saved, Holder::Snapshot));

@@ -2,9 +2,9 @@
 //!
 //! In: clusters on a network that the test controls. Checked: refusals with their values, what outdated members receive, and the version of snapshots.
 
-use crate::kit::Cluster;
+use crate::kit::{Cluster, message};
 use sequencer_core::{Outcome, Refusal, Request, Snapshot};
-use sequencer_wire::{ClusterVersion, NodeId};
+use sequencer_wire::{BodyError, ClusterVersion, FrameKind, NodeId, Position, RecordEnvelope};
 
 const OLD: ClusterVersion = ClusterVersion::FIRST;
 const NEW: ClusterVersion = ClusterVersion::NEWEST;
@@ -86,4 +86,41 @@ fn all_members_have_the_same_checkpoint_until_they_restart() {
     cluster.crash(2);
     cluster.restart(2);
     assert_eq!(cluster.node(2).core.checkpoint(), None);
+}
+
+fn encoded(epoch: u32, body: &[u8]) -> Request<'_> {
+    Request::Encoded { kind: FrameKind::ClusterVersion, source_id: 0, epoch, cause: Position(0), body }
+}
+
+fn unknown_record(needs: ClusterVersion) -> Vec<u8> {
+    RecordEnvelope { record_type: u32::MAX, needs: needs.0.into(), body: b"fields" }.encode().body
+}
+
+#[test]
+fn a_leader_refuses_records_before_their_version_and_records_of_unknown_types() {
+    let (mut cluster, record) = (upgraded(), unknown_record(NEW));
+    let early = Refusal::NotFinalized { needs: NEW.0.into(), current: OLD };
+    assert_eq!(ask(&mut cluster, encoded(0, &record)), Err(early));
+    ask(&mut cluster, Request::Finalize(NEW)).expect("all support it");
+
+    let (end, kind) = (cluster.status(1).end, FrameKind::ClusterVersion);
+    let unknown = BodyError::Value { kind, field: "record type", found: u32::MAX.into() };
+    assert_eq!(ask(&mut cluster, encoded(0, &record)), Err(Refusal::Malformed(unknown)));
+    let short = BodyError::Length { kind, expected: 8, found: 0 };
+    assert_eq!(ask(&mut cluster, encoded(0, b"")), Err(Refusal::Malformed(short)));
+    assert_eq!(ask(&mut cluster, encoded(1, &record)), Err(Refusal::ReservedKind { kind }));
+    assert_eq!(cluster.status(1).end, end);
+}
+
+#[test]
+fn a_follower_stores_a_record_of_an_unknown_type_without_an_effect() {
+    let mut cluster = upgraded();
+    let (before, now) = (cluster.node(2).core.ledger().digest(), cluster.now);
+    let record = unknown_record(ClusterVersion(u8::MAX));
+    let admitted = cluster.node(1).core.propose(&message(&record), now).expect("it is ready");
+    cluster.heartbeat(1);
+    cluster.settle();
+    assert_eq!(cluster.status(2).end.position, admitted.end);
+    let follower = &cluster.node(2).core;
+    assert_eq!((follower.ledger().digest(), follower.checkpoint()), (before, None));
 }

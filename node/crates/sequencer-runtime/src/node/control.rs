@@ -3,12 +3,12 @@
 use std::sync::mpsc::SyncSender;
 
 use sequencer_core::{
-    Answer, Checkpoint, MemberChange, Message, NOBODY, Now, Open, Outcome, Refusal, Request, Role,
-    ServiceState, TransferError,
+    Answer, Checkpoint, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, ServiceState,
+    TransferError,
 };
 use sequencer_sockets::{Listener, Network};
 use sequencer_storage::Disk;
-use sequencer_wire::{ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, Term};
+use sequencer_wire::{ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, SessionOpen, Term};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -21,9 +21,6 @@ use crate::node::pending_replies::{Answers, Asker, encode_reply};
 use crate::node::replica_outputs::Shares;
 use crate::node::retention;
 use crate::replica::Replica;
-
-/// Class of the sessions that hold leases; credentials should use lower classes.
-const LEASE_CLASS: u16 = u16::MAX;
 
 /// One request to the hot loop.
 pub(crate) enum Control {
@@ -155,7 +152,7 @@ pub(crate) fn carry_out<D: Disk, N: Network>(
         Do::LeaseTake { name, timeout_ms } => {
             let open = Open {
                 name,
-                class: LEASE_CLASS,
+                class: SessionOpen::LEASE_CLASS,
                 group: 0,
                 timeout_ns: timeout_ms.saturating_mul(1_000_000),
                 resume: None,
@@ -352,8 +349,6 @@ fn service_status(id: u32, state: &ServiceState, held_from: Option<Position>, sh
             })
         })
         .collect();
-    let reports =
-        state.reports.iter().filter(|(epoch, replica)| *epoch == state.current.epoch && *replica != NOBODY);
     let LogVersion { code, runner } = LogVersion::read(state.current.version);
     json!({
         "id": id,
@@ -369,7 +364,7 @@ fn service_status(id: u32, state: &ServiceState, held_from: Option<Position>, sh
         "applied": state.progress.applied,
         "held_from": held_from,
         "replicas": replicas,
-        "diverged": reports.map(|(_, replica)| *replica).collect::<Value>(),
+        "diverged": state.diverged().collect::<Value>(),
         "is_deleted": state.is_deleted(),
     })
 }

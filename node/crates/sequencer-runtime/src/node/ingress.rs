@@ -9,7 +9,7 @@
 
 use sequencer_core::{Answer, Message, Now, Open, Outcome, Output, OutputEnd, Progress, Refusal, Request};
 use sequencer_protocol::{
-    Ask, Batch, BatchKind, Command, EndReason, LinkError, Role, Tell, decode_ask, decode_ask_again,
+    Ask, Batch, BatchKind, Command, EndReason, FROM_END, LinkError, Role, Tell, decode_ask, decode_ask_again,
     encode_frames_head, encode_tell, peek_message,
 };
 use sequencer_sockets::Stream;
@@ -26,8 +26,6 @@ use crate::replica::Replica;
 
 /// Limit of a client's unread and pending replies, in bytes. Above it the node reads nothing more from the client.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 4 << 20;
-/// Subscribing from this position means from the end of the committed log.
-const FROM_END: Position = Position(u64::MAX);
 
 /// Progress in a connection's input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,7 +12,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sequencer_wire::{FrameKind, Subject, WireError};
+use sequencer_wire::{FrameKind, Query, Subject, WireError};
 
 use super::{Engine, HANDLED, NOT_WANTED};
 use crate::epochs::NOWHERE;
@@ -21,8 +21,6 @@ use crate::frame_header::{Frames, Head, Listed, Walk};
 use crate::machine::Schema;
 use crate::program::{Program, Stop, Trouble};
 
-/// Size of the header before the payload of a query, which contains the id of the service.
-const QUERY_HEAD_BYTES: usize = 8;
 const NO_SCHEMA: Schema = Schema { id: 0, version: 0 };
 
 /// Kinds of frames that every engine reads, whatever its state machines handle.
@@ -297,8 +295,8 @@ impl<P: Program> Engine<P> {
     }
 
     fn dispatch_query(&mut self, head: &Head<'_>, is_tried: bool) -> Result<(), Trouble<P::Fault>> {
-        let Some((asked, request)) = head.payload.split_at_checked(QUERY_HEAD_BYTES) else { return Ok(()) };
-        if asked[..4] != self.settings.service.to_le_bytes() {
+        let Ok(Query { service, request }) = Query::decode(head.payload) else { return Ok(()) };
+        if service != self.settings.service {
             return Ok(());
         }
         self.acting = (head.at, head.schema, false);

@@ -13,16 +13,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{FrameKind, LogVersion};
+use sequencer_wire::{FrameKind, LogVersion, StartState};
 
 use super::{Engine, table};
 use crate::epochs::{NOWHERE, runner_of};
 use crate::frame_header::Head;
 use crate::program::{Program, Trouble};
 use crate::replica_state::{Divergence, Switch};
-
-/// Source sequence of a `promote` frame whose version continues the state of the one before.
-pub(super) const CONTINUES: u64 = 1;
 
 /// Versions whose code the owner has; empty if it has only that of one version.
 #[derive(Debug, Default)]
@@ -141,7 +138,7 @@ impl<P: Program> Engine<P> {
             && self.versions.changed_at != Some(head.at)
             && self.early_at(head.at).is_none()
             && head.kind == FrameKind::Promote
-            && head.sequence == CONTINUES
+            && StartState::read(head.sequence) == StartState::Continued
             && self.state.announced(head).is_some_and(is_own);
         if is_wrong {
             self.acting = (head.at, head.schema, false);

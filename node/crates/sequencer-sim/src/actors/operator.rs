@@ -3,9 +3,9 @@
 //!
 //! The operator sees the committed log and the lost hosts, and repeats requests that had no effect.
 
-use sequencer_core::{GATEWAYS_OFF, NOT_ARCHIVED, Outcome, READS_ARCHIVE, REPLACED};
+use sequencer_core::Outcome;
 use sequencer_storage::SplitMix64;
-use sequencer_wire::{FrameKind, Position, Retention, Schema, SchemaOwner};
+use sequencer_wire::{Agreement, FrameKind, PinId, Position, Retention, Schema, SchemaOwner, ServiceHold};
 
 use super::service::{PINS_OF_SERVICES, is_poison, pin_of};
 use super::{Actor, Asked, Control, Reply, Told, View, client, member_changes::Fleet};
@@ -93,7 +93,7 @@ impl Operator {
                 let declares = self.readers.contains(id) && view.rng.coin();
                 let hold_bytes_max = match has_pin {
                     true => 0,
-                    false if declares => READS_ARCHIVE | 1 << 40,
+                    false if declares => ServiceHold { bytes: 1 << 40, reads_archive: true }.number(),
                     false => 1 << 40,
                 };
                 let name = format!("service-{id}");
@@ -180,7 +180,7 @@ impl Operator {
             }
             1..3 => Control::Retain(Retention::Unpin { id }),
             3 => match view.rng.below(12) {
-                0 => Control::Retain(Retention::Archived { to: NOT_ARCHIVED }),
+                0 => Control::Retain(Retention::ARCHIVE_ENDED),
                 1..4 => Control::Retain(Retention::Archived { to: somewhere }),
                 _ => match pick(&self.readers, view.rng) {
                     Some(id) => declare_reader(id),
@@ -195,11 +195,11 @@ impl Operator {
 
     /// Replaces the cluster by another one, or turns its gateways off, and takes that back soon.
     fn replace(&self, view: &mut View<'_>) {
-        for id in [REPLACED, GATEWAYS_OFF] {
-            if view.rules.is_pinned(id) {
-                self.ask(Control::Retain(Retention::Unpin { id }), view);
+        for id in [PinId::Replaced, PinId::GatewaysOff] {
+            if view.rules.is_pinned(id.number()) {
+                self.ask(Control::Retain(id.unpin()), view);
             } else if !view.is_healed && view.rng.below(60) == 0 {
-                self.ask(Control::Retain(Retention::Pin { id, position: Position(0), bytes_max: 0 }), view);
+                self.ask(Control::Retain(id.pin()), view);
             }
         }
     }
@@ -315,8 +315,9 @@ fn epoch_at(view: &View<'_>, at: Position) -> Option<u32> {
 
 /// Declares that the replicas of a service read archived log.
 fn declare_reader(id: u32) -> Control {
-    let (name, agree) = (format!("service-{id}"), u16::MAX);
-    Control::RegisterService { id, name, version: 1, hold_bytes_max: READS_ARCHIVE, tick_ns: 0, agree }
+    let (name, agree) = (format!("service-{id}"), Agreement::Unchanged.number());
+    let hold_bytes_max = ServiceHold { bytes: 0, reads_archive: true }.number();
+    Control::RegisterService { id, name, version: 1, hold_bytes_max, tick_ns: 0, agree }
 }
 
 /// Registers a service without replicas, which holds the log, or deletes it again.

@@ -104,9 +104,9 @@ impl<'a> Layout<'a> for Retention {
         into.extend([
             field("what", 0, 1, Shape::Choice { called: "what", words: WORDS.to_vec() }, " Kind of the request or report."),
             field("", 1, 7, Shape::Reserved, "reserved"),
-            field("position", 8, 8, Shape::Number, " The log before this position is archived, or no longer needed; 2^64 - 1 if it is no longer archived; reserved for `unpin`."),
+            field("position", 8, 8, Shape::Number, " The log before this position is archived, or no longer needed; reserved for `unpin`. The record `archive_ended` reserves one position."),
             field("bytes_max", 16, 8, Shape::Number, " Maximum part of the log that the pin retains, in bytes before the end of the log; reserved except for `pin`."),
-            field("id", 24, 8, Shape::Number, " Id of the pin; reserved for `archived`."),
+            field("id", 24, 8, Shape::Number, " Id of the pin; reserved for `archived`. Records reserve the two highest ids."),
         ]);
     }
 }

@@ -79,7 +79,7 @@ fn the_checks_after_the_checksum_have_an_order() {
     let mut names = Vec::new();
     for (offset, right) in [(8, 1), (9, 2), (10, 0), (63, 0)] {
         reseal_frame(&mut bytes, AT.0, 5);
-        names.push(support::error_name(&decode_error(&bytes, 5)));
+        names.push(crate::support::error_name(&decode_error(&bytes, 5)));
         bytes[offset] = right;
     }
     let order = ["UnsupportedVersion", "UnsupportedKind", "UnsupportedFlags", "NonZeroPadding"];

@@ -15,6 +15,7 @@ mod fuzz_body;
 mod fuzz_frame;
 mod fuzz_frames_walk;
 mod fuzz_peer;
+mod fuzz_record;
 mod fuzz_term_table;
 mod mutations;
 mod no_allocation;

@@ -6,11 +6,14 @@
 mod body_cases;
 mod frame_cases;
 mod peer_cases;
+pub(crate) mod record_cases;
 
 use std::path::PathBuf;
 
 use crate::support::{body_examples, body_json, build, error_name, twin_body, twin_frame, twin_peer};
-use sequencer_wire::{Body, ClusterId, FrameKind, Position, Term, decode_frame, decode_peer};
+use sequencer_wire::{
+    Body, ClusterId, FrameKind, Named, NamedRequest, Position, Record, Term, decode_frame, decode_peer,
+};
 use serde_json::Value;
 
 fn file(name: &str) -> PathBuf {
@@ -137,4 +140,37 @@ fn bodies() {
         assert_eq!(body_json::fault(&error), fault, "{}", case["name"]);
         assert_eq!(twin_body::decode(kind as u8, &bytes), Err(fault), "{}", case["name"]);
     }
+}
+
+#[test]
+fn records_and_named_requests() {
+    let file = compared("records.json", &record_cases::made());
+    let kind = |case: &Value| FrameKind::try_from(number(case, "kind") as u8).expect("a known kind");
+    fn check<'a>(found: Option<impl Named<'a>>, case: &Value) {
+        let found = found.unwrap_or_else(|| panic!("{} is not recognised", case["name"]));
+        assert_eq!(found.variant().name, case["name"]);
+        assert_eq!(found.variant().carrier.kind().name(), case["kind_name"]);
+        assert_eq!(body_json::fields(found.values()), case["decoded"], "{}", case["name"]);
+    }
+    for case in list(&file, "records") {
+        let bytes = bytes(case);
+        let body = Body::decode(kind(case), &bytes).expect("a valid body");
+        check(Record::of(&body, 0, number(case, "sequence")), case);
+    }
+    for case in list(&file, "requests") {
+        check(NamedRequest::decode(kind(case), number(case, "sequence"), &bytes(case)), case);
+    }
+}
+
+#[test]
+fn only_bodies_with_reserved_values_are_records() {
+    let good = body_examples::good();
+    let found = good.iter().filter_map(|(name, body)| Some((*name, Record::of(body, 0, 0)?.variant().name)));
+    let expected = [
+        ("a session in a group, with the longest name", "lease_taken"),
+        ("a promotion", "return"),
+        ("a pin", "cluster_replaced"),
+        ("a pin is removed", "cluster_reopened"),
+    ];
+    assert_eq!(found.collect::<Vec<_>>(), expected, "these examples have the highest number in a field");
 }

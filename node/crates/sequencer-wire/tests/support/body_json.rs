@@ -13,13 +13,18 @@ fn member(member: &Member) -> Value {
 
 /// Returns the fields of a body by name.
 pub(crate) fn described(body: &Body<'_>) -> Value {
+    fields(body.values())
+}
+
+/// Returns named values as an object.
+pub(crate) fn fields(values: Vec<(&str, Field<'_>)>) -> Value {
     let shown = |value| match value {
         Field::Number(number) => json!(number),
         Field::Word(text) | Field::Text(text) => json!(text),
         Field::Bytes(bytes) => json!(hex(bytes)),
         Field::Members(members) => members.as_slice().iter().map(member).collect(),
     };
-    body.values().into_iter().map(|(name, value)| (name.to_owned(), shown(value))).collect()
+    values.into_iter().map(|(name, value)| (name.to_owned(), shown(value))).collect()
 }
 
 /// Returns the error of a payload, with its name and facts.
@@ -35,7 +40,8 @@ pub(crate) fn fault(error: &BodyError) -> Value {
     }
 }
 
-fn field(field: &FieldLayout) -> Value {
+/// Returns the layout of a field.
+pub(crate) fn field(field: &FieldLayout) -> Value {
     let mut found = Map::new();
     found.insert("at".to_owned(), json!(field.at));
     let mut put = |name: &str, value: Value| found.insert(name.to_owned(), value);

@@ -6,7 +6,6 @@
 //! 3. If the log declares an epoch abandoned, the version of the next epoch ends it.
 //! 4. Once everything before the start of the next epoch is applied, an epoch emits its end, and nothing after that.
 
-use sequencer_core::NOBODY;
 use sequencer_wire::{Body, Frame, FrameKind, Position};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +65,7 @@ impl Epochs {
                 }
             }
             Body::Cancel => self.known.retain(|epoch| epoch.number != number || epoch.from <= frame.at),
-            Body::Divergence(report) if report.replica == NOBODY => {
+            Body::Divergence(report) if report.is_take_over() => {
                 if let Some(next) = self.version_after(number)
                     && let Some(epoch) = self.known.iter_mut().find(|epoch| epoch.number == number)
                 {

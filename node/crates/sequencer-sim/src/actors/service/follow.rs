@@ -1,6 +1,5 @@
 //! Reading the log: a replica applies the frames, and removes admitted outputs from its outbox.
 
-use sequencer_core::NOBODY;
 use sequencer_wire::{Body, Diverged, Divergence, Frame, FrameKind, Frames, Position};
 
 use super::epochs::is_output_of;
@@ -112,7 +111,7 @@ impl Replica {
         let epoch = frame.fields.epoch;
         let is_own = frame.fields.source_id == self.service;
         if let (true, Ok(Body::Divergence(report))) = (is_own, frame.body())
-            && report.replica == NOBODY
+            && report.is_take_over()
             && let Some(writer) = self.machine.epochs.writer_of(epoch)
         {
             stats.hit("epochs abandoned");

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sequencer_core::NOBODY;
 use sequencer_wire::{Body, Frame, FrameKind, Frames, Position};
 
 use super::machine::Machine;
@@ -36,7 +35,7 @@ impl Record {
         if fields.kind == FrameKind::Output {
             self.last.insert(fields.epoch, fields.source_sequence);
         } else if let Ok(Body::Divergence(report)) = frame.body()
-            && report.replica == NOBODY
+            && report.is_take_over()
         {
             self.abandoned.insert(fields.epoch, self.last.get(&fields.epoch).copied().unwrap_or(0));
         }

@@ -1,6 +1,7 @@
 //! Messages of a replica: its outputs, its progress, and reports of its own errors.
 
-use sequencer_core::{ABANDON, OutputEnd, Progress, SUCCESSOR};
+use sequencer_core::{OutputEnd, Progress};
+use sequencer_wire::{EndSequence, OutputSender};
 
 use super::machine::Emitted;
 use super::{OTHER, REPORT, Replica, Report};
@@ -28,7 +29,7 @@ impl Replica {
         for Emitted { epoch, k, cause, schema_id, payload, is_end, .. } in self.outbox.take_due(self.window) {
             let (epoch, k, cause, schema_id) = (*epoch, *k, *cause, *schema_id);
             let is_successor = self.machine.epochs.version_of(epoch) != Some(self.version);
-            let replica = self.replica | if is_successor { SUCCESSOR } else { 0 };
+            let replica = OutputSender { replica: self.replica, is_successor }.number();
             let asked = if *is_end {
                 Asked::OutputEnd(OutputEnd { service, epoch, k, at: cause, replica })
             } else {
@@ -43,7 +44,7 @@ impl Replica {
     pub(super) fn abandon(&self, view: &mut View<'_>) {
         if let (Some((epoch, at)), Some(leader)) = (self.machine.epochs.awaited(self.version), view.leader) {
             let (service, replica) = (self.service, self.replica);
-            let end = OutputEnd { service, epoch, k: ABANDON, at, replica };
+            let end = OutputEnd { service, epoch, k: EndSequence::TakeOver.number(), at, replica };
             view.send(leader, OTHER, Asked::OutputEnd(end));
         }
     }

@@ -7,7 +7,8 @@ use sequencer_wire::{Frame, Position, Retention};
 use super::services::Need;
 use crate::checker::Verdict;
 
-/// Reserved pins: another cluster replaces this one, and no gateway may be active.
+/// Reserved pins: another cluster replaces this one, and no gateway may be active. The checker has its own numbers on purpose, so that it
+/// notices if `sequencer-wire` changes them.
 const REPLACED: u64 = u64::MAX;
 const GATEWAYS_OFF: u64 = u64::MAX - 1;
 

@@ -7,7 +7,8 @@ use sequencer_wire::{Body, Frame, Position, SnapshotStep};
 use super::switches::Switches;
 use crate::checker::Verdict;
 
-/// Bit of a registration's hold: the replicas also read log that is only in the archive.
+/// Bit of a registration's hold: the replicas also read log that is only in the archive. The checker has its own number on purpose, so that it
+/// notices if `sequencer-wire` changes it.
 const READS_ARCHIVE: u64 = 1 << 63;
 
 /// Part of the log that a service needs.

@@ -1,9 +1,8 @@
 //! A scripted log with one leader, one session and one service.
 
-use sequencer_core::NOBODY;
 use sequencer_wire::{
-    BODY_BYTES_MAX, Body, Diverged, Divergence, FrameFields, Frames, NewTerm, NodeId, Position, Progress,
-    Promote, Query, Rollback, Schema, SchemaOwner, Service, SessionOpen, Term, encode_frame,
+    BODY_BYTES_MAX, Body, Divergence, FrameFields, Frames, NewTerm, NodeId, Position, Progress, Promote,
+    Query, Rollback, Schema, SchemaOwner, Service, SessionOpen, Term, encode_frame,
 };
 
 use crate::actors::operator::output_schema;
@@ -123,7 +122,7 @@ impl TestLog {
     }
 
     pub(super) fn abandon(&mut self, epoch: u32, next: Position) -> Position {
-        let report = Divergence { replica: NOBODY, what: Diverged::Output, expected: 0, actual: 0 };
+        let report = Divergence::TAKE_OVER;
         self.write(Header { cause: next, ..of(epoch) }, &Body::Divergence(report))
     }
 

@@ -1,8 +1,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use sequencer_core::{ABANDON, Outcome, OutputEnd, Refusal, SUCCESSOR};
-use sequencer_wire::Position;
+use sequencer_core::{Outcome, OutputEnd, Refusal};
+use sequencer_wire::{EndSequence, OutputSender, Position};
 
 use super::log::{SERVICE, TestLog};
 use super::run;
@@ -144,7 +144,9 @@ fn what_is_left_of_an_abandoned_epoch_is_sent_by_the_next_version_alone() {
     assert_eq!(outputs(&stage.act(&mut old)).len(), 4);
     assert_eq!(outputs(&stage.act(&mut new)), [(2, 1)]);
     let asked = stage.with(|view| new.abandon(view)).1;
-    assert!(matches!(asked[..], [(_, Asked::OutputEnd(OutputEnd { epoch: 1, k: ABANDON, .. }))]));
+    assert!(
+        matches!(asked[..], [(_, Asked::OutputEnd(OutputEnd { epoch: 1, k, .. }))] if k == EndSequence::TakeOver.number())
+    );
     log.abandon(1, emitted[5].cause);
     stage.commit(&log);
     assert_eq!(outputs(&stage.act(&mut old)), []);
@@ -157,7 +159,7 @@ fn what_is_left_of_an_abandoned_epoch_is_sent_by_the_next_version_alone() {
             _ => None,
         })
         .collect();
-    let successor = 10 | SUCCESSOR;
+    let successor = OutputSender { replica: 10, is_successor: true }.number();
     assert_eq!(numbers, [(1, successor, 2), (1, successor, 2), (1, successor, 2), (2, 10, 2)]);
     let written = |output: &Emitted| output.clone().written_by(2);
     log.outputs(&emitted[2..].iter().map(written).collect::<Vec<_>>());

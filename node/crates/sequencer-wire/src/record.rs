@@ -1,0 +1,219 @@
+//! Records: the facts in the log that the kind of their frame does not name, such as a take-over or a deleted service.
+//!
+//! Released programs stop at an unknown kind of frame, so records lie inside the kinds that they know. The records of 0.1.0 and 0.2.0 are reserved values of
+//! fields, which `reserved` defines. All later ones are typed records in an envelope; `docs/reference/wire.md` lists the steps for adding one.
+
+mod envelope;
+mod named;
+mod request;
+
+use self::named::named;
+use crate::body::definitions::{body, choice};
+use crate::body::layout::{BodyError, Field, FieldLayout, Given, Layout, Shape, Source, Value, ValueError};
+use crate::{
+    Body, ClusterVersion, Divergence, FrameKind, LogVersion, PinId, Position, Promote, Retention, Service,
+    ServiceHold, SessionOpen, TickInterval,
+};
+
+pub use self::envelope::RecordEnvelope;
+pub use self::named::{Carrier, Encoded, Named, Variant};
+pub use self::request::{Continuation, NamedRequest, ServiceName};
+
+named! {
+    /// Fact that a frame of the log states.
+    Record {
+        /// An administrator has taken the lease that lets one tool at a time change the cluster.
+        LeaseTaken(body: Lease<'a>) "lease_taken" since 1, Carrier::Reserved(FrameKind::SessionOpen, "`class` is 65 535");
+        /// The service is deleted, and holds no part of the log until it runs again.
+        ServiceDeleted(body: Service<'a>) "service_deleted" since 2,
+            Carrier::Reserved(FrameKind::ServiceRegistration, "bit 63 of `tick_ns` is set, and `hold_bytes_max` is 0");
+        /// The replicas of the service also read archived log.
+        ArchiveReader(body: Service<'a>) "archive_reader" since 2,
+            Carrier::Reserved(FrameKind::ServiceRegistration, "bit 63 of `hold_bytes_max` is set");
+        /// The log is no longer archived.
+        ArchiveEnded "archive_ended" since 2, Carrier::Reserved(FrameKind::Retention, "`archived` with the position 2^64 - 1");
+        /// A restored cluster has replaced this one, which admits no more messages of clients.
+        ClusterReplaced "cluster_replaced" since 2, Carrier::Reserved(FrameKind::Retention, "`pin` with the id 2^64 - 1");
+        /// A replaced cluster admits messages again.
+        ClusterReopened "cluster_reopened" since 2, Carrier::Reserved(FrameKind::Retention, "`unpin` with the id 2^64 - 1");
+        /// No gateway gets a role. A restored copy of a cluster begins in this state.
+        GatewaysOff "gateways_off" since 2, Carrier::Reserved(FrameKind::Retention, "`pin` with the id 2^64 - 2");
+        /// Gateways get roles again.
+        GatewaysOn "gateways_on" since 2, Carrier::Reserved(FrameKind::Retention, "`unpin` with the id 2^64 - 2");
+        /// The leader has abandoned the epoch. The next version, whose epoch begins at the cause, sends the missing outputs and the end.
+        TakeOver "take_over" since 2, Carrier::Reserved(FrameKind::DivergenceReport, "`replica` is 2^32 - 1");
+        /// The promoted version continues the state of the one before.
+        Continuation(body: Promote) "continuation" since 2, Carrier::Reserved(FrameKind::Promote, "the source sequence is 1");
+        /// The replicas of one version return to the code of an earlier one.
+        Return(body: Return) "return" since 2, Carrier::Reserved(
+            FrameKind::Promote,
+            "`version` has bit 63, the runner in bits 32 to 62, and the version of the code in bits 0 to 31",
+        );
+        /// A typed record that this release cannot decode. Readers skip it.
+        Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
+            Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");
+    }
+}
+
+body! {
+    /// Lease of an administrator; its session and epoch are in the header.
+    Lease<'a> {
+        /// Timeout of the lease, in ns of log time.
+        timeout_ns: u64,
+        /// Name of the lease.
+        name: &'a str,
+    }
+}
+
+choice! {
+    /// Origin of the state of a promoted version. The number is the source sequence of the `promote` frame.
+    StartState {
+        /// The version computes its state from the start of the log.
+        Recomputed = 0 "recomputed",
+        /// The version continues the state of the one before.
+        Continued = 1 "continued",
+    }
+}
+
+impl StartState {
+    /// Decodes the source sequence of a `promote` frame.
+    #[must_use]
+    pub const fn read(sequence: u64) -> Self {
+        if sequence == Self::Continued.number() { Self::Continued } else { Self::Recomputed }
+    }
+
+    /// Returns the source sequence of the `promote` frame.
+    #[must_use]
+    pub const fn number(self) -> u64 {
+        self as u64
+    }
+}
+
+body! {
+    /// Return to the code of an earlier version; service and epoch are in the header.
+    Return {
+        /// Version whose code answers.
+        version: u32,
+        /// Version whose replicas run that code.
+        runner: u32,
+        /// Start of the new epoch, unless the frame's own position is later.
+        at: Position,
+        /// Origin of the state.
+        state: StartState,
+    }
+}
+
+impl<'a> Record<'a> {
+    /// Returns the record in a frame with this body, epoch and source sequence; `None` for an ordinary frame of its kind.
+    #[must_use]
+    pub fn of(body: &Body<'a>, epoch: u32, sequence: u64) -> Option<Self> {
+        match *body {
+            Body::SessionOpen(SessionOpen { class: SessionOpen::LEASE_CLASS, timeout_ns, name, .. }) => {
+                Some(Self::LeaseTaken(Lease { timeout_ns, name }))
+            }
+            Body::Service(service) => Self::of_registration(service),
+            Body::Retention(Retention::ARCHIVE_ENDED) => Some(Self::ArchiveEnded),
+            Body::Retention(Retention::Pin { id, .. }) => match PinId::read(id) {
+                PinId::Replaced => Some(Self::ClusterReplaced),
+                PinId::GatewaysOff => Some(Self::GatewaysOff),
+                PinId::Reader(_) => None,
+            },
+            Body::Retention(Retention::Unpin { id }) => match PinId::read(id) {
+                PinId::Replaced => Some(Self::ClusterReopened),
+                PinId::GatewaysOff => Some(Self::GatewaysOn),
+                PinId::Reader(_) => None,
+            },
+            Body::Divergence(report) => report.is_take_over().then_some(Self::TakeOver),
+            Body::Promote(promote) => Self::of_promotion(promote, StartState::read(sequence)),
+            Body::ClusterVersion(payload) if epoch == 0 => {
+                let envelope = RecordEnvelope::decode(payload).ok()?;
+                Some(envelope.open().unwrap_or(Self::Unknown(envelope)))
+            }
+            _ => None,
+        }
+    }
+
+    fn of_registration(service: Service<'a>) -> Option<Self> {
+        let (tick, hold) = (TickInterval::read(service.tick_ns), ServiceHold::read(service.hold_bytes_max));
+        if tick.is_deleted && service.hold_bytes_max == 0 {
+            return Some(Self::ServiceDeleted(Service { tick_ns: tick.ns, ..service }));
+        }
+        hold.reads_archive.then_some(Self::ArchiveReader(Service { hold_bytes_max: hold.bytes, ..service }))
+    }
+
+    fn of_promotion(promote: Promote, state: StartState) -> Option<Self> {
+        let LogVersion { code, runner } = LogVersion::read(promote.version);
+        if code != runner {
+            // Both numbers of a return have at most 32 bits.
+            return Some(Self::Return(Return {
+                version: code as u32,
+                runner: runner as u32,
+                at: promote.at,
+                state,
+            }));
+        }
+        (state == StartState::Continued).then_some(Self::Continuation(promote))
+    }
+
+    /// Encodes the record. This does not check the values; decode the result if they come from outside.
+    #[must_use]
+    pub fn encode(&self) -> Encoded {
+        if let Carrier::Typed(record_type) = self.variant().carrier {
+            return envelope::enclose(self, record_type);
+        }
+        let plain = |body| Encoded::of(&body, 0);
+        match *self {
+            Self::LeaseTaken(Lease { timeout_ns, name }) => plain(Body::SessionOpen(SessionOpen {
+                timeout_ns,
+                group: 0,
+                class: SessionOpen::LEASE_CLASS,
+                name,
+            })),
+            Self::ServiceDeleted(service) => {
+                let tick_ns = TickInterval { ns: service.tick_ns, is_deleted: true }.number();
+                plain(Body::Service(Service { hold_bytes_max: 0, tick_ns, ..service }))
+            }
+            Self::ArchiveReader(service) => {
+                let hold_bytes_max =
+                    ServiceHold { bytes: service.hold_bytes_max, reads_archive: true }.number();
+                plain(Body::Service(Service { hold_bytes_max, ..service }))
+            }
+            Self::ArchiveEnded => plain(Body::Retention(Retention::ARCHIVE_ENDED)),
+            Self::ClusterReplaced => plain(Body::Retention(PinId::Replaced.pin())),
+            Self::ClusterReopened => plain(Body::Retention(PinId::Replaced.unpin())),
+            Self::GatewaysOff => plain(Body::Retention(PinId::GatewaysOff.pin())),
+            Self::GatewaysOn => plain(Body::Retention(PinId::GatewaysOff.unpin())),
+            Self::TakeOver => plain(Body::Divergence(Divergence::TAKE_OVER)),
+            Self::Continuation(promote) => {
+                Encoded::of(&Body::Promote(promote), StartState::Continued.number())
+            }
+            Self::Return(Return { version, runner, at, state }) => {
+                let version = LogVersion { code: version.into(), runner: runner.into() }.number();
+                Encoded::of(&Body::Promote(Promote { version, at }), state.number())
+            }
+            Self::Unknown(envelope) => envelope.encode(),
+            #[allow(unreachable_patterns, reason = "for typed records, which need no arm")]
+            _ => unreachable!("every record with reserved values has an arm"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn names_and_type_numbers_differ() {
+        let (mut names, mut types) = (BTreeSet::new(), BTreeSet::from([0]));
+        for variant in Record::VARIANTS.iter().chain(NamedRequest::VARIANTS) {
+            assert!(names.insert(variant.name), "{variant:?}");
+            assert!(variant.since <= ClusterVersion::NEWEST, "raise the cluster version for {variant:?}");
+            if let Carrier::Typed(number) = variant.carrier {
+                assert!(types.insert(number), "{variant:?}");
+                assert!(variant.since > ClusterVersion(2), "released members would skip {variant:?}");
+            }
+        }
+    }
+}
