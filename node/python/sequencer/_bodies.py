@@ -1,29 +1,25 @@
-"""Bodies of the frames that a host proposes; docs/reference/wire.md describes their layout."""
+"""Encodes and decodes the bodies of frames, and names the records in them.
 
-import struct
-from enum import IntEnum
-
-from sequencer._native import decode_body, encode_body
-from sequencer.state_machine import Diverged
-from sequencer.types import FrameKind
-
-_DELETED = 1 << 63
-_AGREE_REFUSED = 2**16 - 1
-READS_ARCHIVE = 1 << 63
-"""Flag in the hold of a service whose replicas read archived log."""
-NOBODY = 2**32 - 1
-"""Replica number in a report that abandons its epoch, so that the next version ends it.
-
-The leader interprets this number and the next ones; see `admission/abandonment.rs` of `sequencer-core`.
+The layouts and all reserved values are defined in the crate `sequencer-wire`; docs/reference/wire.md describes them.
+No other module takes a body apart.
 """
-SUCCESSOR = 1 << 31
-"""Flag in the number of a replica that sends outputs of an abandoned epoch."""
-ABANDON_IF_REPORTED = 2**64 - 1
-"""Sequence of an `output_end` that abandons the epoch if a replica has reported a difference from the log."""
-ABANDON = 2**64 - 2
-"""Sequence of an `output_end` that abandons the epoch unconditionally."""
-CONTINUES = 1
-"""Sequence of a `promote` frame whose version continues the state of the one before."""
+
+from collections.abc import Iterable
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+from sequencer._native import (
+    Frame,
+    decode_body,
+    decode_record,
+    encode_body,
+    encode_record,
+    encode_request,
+)
+from sequencer.errors import FailedError
+from sequencer.types import FrameKind, Position
+
+_DIFFERENCES = ("output", "digest")
 NO_SKIP = "a skip does not help"
 """First words of a halted replica's reason, if only other code lets it continue. `service status` looks for them."""
 
@@ -35,32 +31,84 @@ class OwnerKind(IntEnum):
     CLASS = 1
 
 
-def service_body(*, name: str, version: int, hold_bytes: int, tick_ns: int, agree: int) -> bytes:
-    """Encode the registration of a service."""
+class Record(NamedTuple):
+    """Fact that a frame states beyond its kind, such as `take_over` or `service_deleted`."""
+
+    name: str
+    fields: dict[str, Any]
+
+    def __str__(self) -> str:
+        shown = (
+            f"{name}={f'0x{value.hex()}' if isinstance(value, bytes) else value}"
+            for name, value in self.fields.items()
+        )
+        return " ".join((self.name, *shown))
+
+
+def read_record(frame: Frame) -> Record | None:
+    """Decode the record in a frame; None for an ordinary frame of its kind."""
+    found = decode_record(frame.kind, frame.payload, epoch=frame.epoch, sequence=frame.source_sequence)
+    return None if found is None else Record(*found)
+
+
+def _fields(kind: FrameKind, body: bytes) -> dict[str, Any]:
+    """Decode a body that the caller cannot do without."""
+    found = decode_body(kind, body)
+    if found is None:
+        raise FailedError(
+            f"This release cannot read the body 0x{body.hex()} of a {kind.name.lower()} frame. Upgrade it."
+        )
+    return found
+
+
+def service_body(
+    *, name: str, version: int, hold_bytes: int, tick_ns: int, agree: int, reads_archive: bool = False
+) -> bytes:
+    """Encode the registration of a service; `reads_archive` declares that its replicas read archived log."""
     settings = {"version": version, "hold_bytes_max": hold_bytes, "tick_ns": tick_ns, "agree": agree}
+    if reads_archive:
+        return encode_record("archive_reader", name=name, **settings)[2]
     return encode_body(FrameKind.SERVICE_REGISTRATION, name=name, **settings)
 
 
-def deletion_body(*, name: str) -> bytes:
-    """Encode the registration that releases the service's retention hold on the log.
+def registered_names(frames: Iterable[Frame]) -> dict[int, str]:
+    """Return the names of the services that these frames register, by id."""
+    kind = FrameKind.SERVICE_REGISTRATION
+    bodies = ((frame.source_id, decode_body(kind, frame.payload)) for frame in frames if frame.kind == kind)
+    return {service: body["name"] for service, body in bodies if body is not None}
 
-    The highest bit of the tick marks it; a leader keeps the service's previous tick and agreement. Leaders of the first
-    release would overwrite both. The agreement is therefore above the maximum, so that they refuse the registration.
-    """
-    return service_body(name=name, version=1, hold_bytes=0, tick_ns=_DELETED, agree=_AGREE_REFUSED)
+
+def deletion_body(*, name: str) -> bytes:
+    """Encode the registration that releases the service's retention hold on the log."""
+    return encode_request("delete_service", name=name)[2]
 
 
 def reader_body(*, name: str) -> bytes:
-    """Encode the registration that only declares that the replicas of a service read archived log.
+    """Encode the registration that only declares that the replicas of a service read archived log."""
+    return encode_request("declare_archive_reader", name=name)[2]
 
-    The agreement is above the maximum, so leaders of the first release refuse it.
-    """
-    return service_body(name=name, version=1, hold_bytes=READS_ARCHIVE, tick_ns=0, agree=_AGREE_REFUSED)
+
+def read_query(body: bytes) -> bytes:
+    """Decode a sequenced query: the request, without the id of its service."""
+    request: bytes = _fields(FrameKind.SEQUENCED_QUERY, body)["request"]
+    return request
+
+
+def read_role_grant(body: bytes) -> tuple[int, int] | None:
+    """Decode the grant of a role: the group, and the epoch of the session; None if a newer release wrote it."""
+    found = decode_body(FrameKind.ROLE_GRANTED, body)
+    return None if found is None else (found["group"], found["session_epoch"])
 
 
 def progress_body(digest: int) -> bytes:
     """Encode a report of progress."""
     return encode_body(FrameKind.PROGRESS, digest=digest)
+
+
+def read_digest(body: bytes) -> int:
+    """Decode the digest in a report of progress."""
+    digest: int = _fields(FrameKind.PROGRESS, body)["digest"]
+    return digest
 
 
 def promote_body(*, version: int, at: int) -> bytes:
@@ -70,7 +118,19 @@ def promote_body(*, version: int, at: int) -> bytes:
 
 def read_promotion(body: bytes) -> int:
     """Decode the version of a promotion, as `LogVersion.read` takes it."""
-    return int.from_bytes(body[:8], "little")
+    version: int = _fields(FrameKind.PROMOTE, body)["version"]
+    return version
+
+
+def continues_state(body: bytes, *, sequence: int) -> bool:
+    """Return whether a promotion with this source sequence continues the state of the version before."""
+    found = decode_record(FrameKind.PROMOTE, body, epoch=0, sequence=sequence)
+    return found is not None and (found[0] == "continuation" or found[1]["state"] == "continued")
+
+
+def read_epoch_start(frame: Frame) -> Position:
+    """Return the position at which the epoch of a promotion or a rollback begins."""
+    return Position(max(frame.at, _fields(FrameKind(frame.kind), frame.payload)["at"]))
 
 
 def continue_body(*, version: int, at: int, seen: int) -> bytes:
@@ -79,7 +139,7 @@ def continue_body(*, version: int, at: int, seen: int) -> bytes:
     Args:
         seen: Newest epoch that the caller has seen; the leader refuses the request if there is a newer one.
     """
-    return promote_body(version=version, at=at) + struct.pack("<II", seen, 0)
+    return encode_request("continue", version=version, at=at, seen=seen)[2]
 
 
 def rollback_body(*, at: int) -> bytes:
@@ -93,12 +153,8 @@ def wanted_body() -> bytes:
 
 
 def registered_body() -> bytes:
-    """Encode a marker that changes nothing; the leader's answer contains the position of the service's registration.
-
-    It reports a verified snapshot at position 0. Leaders of every release answer that they know a newer one, because
-    the registration counts as the first.
-    """
-    return encode_body(FrameKind.SNAPSHOT_MARKER, what="verified", position=0)
+    """Encode a marker that changes nothing; the leader's answer contains the position of the service's registration."""
+    return encode_request("find_registration")[2]
 
 
 def is_wanted(body: bytes) -> bool:
@@ -108,16 +164,49 @@ def is_wanted(body: bytes) -> bool:
 
 
 def divergence_body(*, replica: int, what: int, expected: int, actual: int) -> bytes:
-    """Encode a report of divergence."""
+    """Encode a report of divergence; `what` is a number of `Diverged`."""
     numbers = {"replica": replica, "expected": expected, "actual": actual}
-    return encode_body(FrameKind.DIVERGENCE_REPORT, what=Diverged(what).name.lower(), **numbers)
+    return encode_body(FrameKind.DIVERGENCE_REPORT, what=_DIFFERENCES[what], **numbers)
 
 
 def read_divergence(body: bytes) -> tuple[int, int, int, int]:
-    """Decode a report of divergence: the replica or `NOBODY`, the kind of difference, expected, actual."""
-    found = decode_body(FrameKind.DIVERGENCE_REPORT, body)
-    assert found is not None, "the leader has checked it"  # noqa: S101  # a bug, not an error of the user
-    return found["replica"], Diverged[found["what"].upper()], found["expected"], found["actual"]
+    """Decode a report of divergence: the replica, the number of `Diverged`, expected, actual.
+
+    The values of a take-over have no meaning; see `is_take_over`.
+    """
+    found = _fields(FrameKind.DIVERGENCE_REPORT, body)
+    return found["replica"], _DIFFERENCES.index(found["what"]), found["expected"], found["actual"]
+
+
+def is_take_over(body: bytes) -> bool:
+    """Return whether this divergence report abandons an epoch, so that the next version ends it."""
+    return decode_record(FrameKind.DIVERGENCE_REPORT, body, epoch=0, sequence=0) == ("take_over", {})
+
+
+def take_over_sequence(*, if_reported: bool = False) -> int:
+    """Return the output sequence of an `output_end` that asks the leader to abandon the epoch.
+
+    Args:
+        if_reported: The leader refuses unless a replica has reported a difference from the log.
+    """
+    return encode_request("take_over_if_reported" if if_reported else "take_over_now")[1]
+
+
+def archived_body(position: Position | None) -> bytes:
+    """Encode the report that the log up to a position is archived; None reports that it is no longer copied."""
+    if position is None:
+        return encode_record("archive_ended")[2]
+    return encode_body(FrameKind.RETENTION, what="archived", position=position, bytes_max=0, id=0)
+
+
+def replaced_body() -> bytes:
+    """Encode the change after which a cluster refuses all messages, because a restored one replaces it."""
+    return encode_record("cluster_replaced")[2]
+
+
+def activating_bodies() -> tuple[bytes, ...]:
+    """Encode the change that opens a replaced cluster again, and the one that turns on the gateways of a copy."""
+    return encode_record("cluster_reopened")[2], encode_record("gateways_on")[2]
 
 
 def schema_body(*, schema_id: int, version: int, owner_kind: OwnerKind, owner: int) -> bytes:

@@ -9,7 +9,7 @@ import json
 from functools import partial
 
 import pytest
-from sequencer._bodies import ABANDON, continue_body, promote_body
+from sequencer._bodies import continue_body, promote_body, take_over_sequence
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.local import LocalCluster, LocalNode
@@ -100,7 +100,7 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         # After a take-over, connected replicas of the replaced version no longer count.
         new.pause()
         send(FrameKind.PROMOTE, promote_body(version=8, at=0))
-        send(FrameKind.OUTPUT_END, b"", sequence=ABANDON)
+        send(FrameKind.OUTPUT_END, b"", sequence=take_over_sequence())
         new.resume()
         assert "--version 8 --replica 3" in remedies(cluster, "down")
         start(3, "--version", "8")

@@ -7,7 +7,7 @@ from pathlib import Path
 from sequencer._native import encode_frame, encode_new_term
 from sequencer.testing._frames import LoggedFrame
 from sequencer.types import FrameKind, NodeId, Position, Term
-from support.reference.frames import crc32c
+from support.reference.checksum import crc32c
 
 SECTOR_BYTES = 512
 FRAMES_AT = 4096
@@ -56,15 +56,19 @@ class LogWriter:
 
     def message(self, sequence: int, payload: bytes) -> int:
         """Append a message and return its position. A new segment starts when the current one is full."""
+        return self.add(FrameKind.MESSAGE, payload, sequence=sequence, epoch=1)
+
+    def add(self, kind: FrameKind, payload: bytes, *, sequence: int = 0, epoch: int = 0) -> int:
+        """Append a frame of any kind and return its position."""
         frame = encode_frame(
-            FrameKind.MESSAGE,
+            kind,
             payload,
             at=Position(self.end),
             term=Term(self.term),
             source_id=7,
             source_sequence=sequence,
             timestamp_ns=1_700_000_000_123_456_789,
-            epoch=1,
+            epoch=epoch,
         )
         at = self.end
         self._append(frame)

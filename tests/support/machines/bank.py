@@ -8,13 +8,13 @@ from typing import Any
 
 import msgspec
 from sequencer._bodies import (
-    ABANDON,
     OwnerKind,
     divergence_body,
     promote_body,
     rollback_body,
     schema_body,
     service_body,
+    take_over_sequence,
     wanted_body,
 )
 from sequencer.canary import Expectation
@@ -201,7 +201,7 @@ class Bank:
 
     def take_over(self, epoch: int) -> int:
         """Abandon an epoch, so that the next version ends it."""
-        return self._command(FrameKind.OUTPUT_END, epoch=epoch, sequence=ABANDON)
+        return self._command(FrameKind.OUTPUT_END, epoch=epoch, sequence=take_over_sequence())
 
     def skip(self, position: int) -> int:
         """Skip the input at a position."""

@@ -2,7 +2,8 @@
 
 import msgspec
 import pytest
-from sequencer._bodies import NOBODY, divergence_body, promote_body, rollback_body
+from sequencer._bodies import promote_body, rollback_body
+from sequencer._native import encode_record
 from sequencer.admin._canary_reports import Found, Reports, Unread
 from sequencer.admin._rewind_check import find_promotion_harm, find_rewind_harm, read_history
 from sequencer.admin._service_health import judge_service
@@ -67,7 +68,7 @@ def write(story):
         elif word == "cancel":
             log.add(FrameKind.CANCEL, source=9, epoch=epoch)
         elif word == "take-over":
-            body = divergence_body(replica=NOBODY, what=0, expected=0, actual=0)
+            body = encode_record("take_over")[2]
             log.add(FrameKind.DIVERGENCE_REPORT, body, source=9, epoch=epoch - 1, cause=8)
         elif word == "rollback":
             log.add(FrameKind.ROLLBACK, rollback_body(at=0), source=9, epoch=(epoch := epoch + 1))

@@ -49,7 +49,7 @@ class BackupAdmin:
 
         Each service then holds the log from its registration on, even if it has a stored snapshot.
         """
-        from sequencer.archiving import archived_body
+        from sequencer._bodies import archived_body
 
         return self._admin.log.send(FrameKind.RETENTION, archived_body(None))
 
@@ -63,7 +63,7 @@ class BackupAdmin:
             ConfigError: Only some of the stores have the cluster's log; or none has, and the cluster is no copy with
                 inactive gateways. Nothing was changed.
         """
-        from sequencer.archiving import activating_bodies
+        from sequencer._bodies import activating_bodies
         from sequencer.backup import LogArchive, forget_replacement, replacement_of
         from sequencer.object_store import ObjectStore
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from sequencer._bodies import CONTINUES, NOBODY, read_divergence, read_promotion
+from sequencer._bodies import continues_state, is_take_over, read_promotion
 from sequencer.admin._canary_reports import Reports
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
@@ -160,7 +160,9 @@ def _note(epochs: list[_Epoch], item: Input) -> None:
     kind, number = item[KIND], item[EPOCH]
     if kind == FrameKind.PROMOTE:
         version = LogVersion.read(read_promotion(item[PAYLOAD]))
-        epochs.append(_Epoch(number, version, is_continued=item[SEQUENCE] == CONTINUES))
+        epochs.append(
+            _Epoch(number, version, is_continued=continues_state(item[PAYLOAD], sequence=item[SEQUENCE]))
+        )
     elif kind == FrameKind.ROLLBACK:
         epochs.append(_Epoch(number, epochs[-2].version) if len(epochs) > 1 else _Epoch(number))
     elif kind == FrameKind.CANCEL:
@@ -169,5 +171,5 @@ def _note(epochs: list[_Epoch], item: Input) -> None:
         epoch = next((one for one in reversed(epochs) if one.number == number), epochs[0])
         if kind != FrameKind.DIVERGENCE_REPORT:
             epoch.has_run = True
-        elif read_divergence(item[PAYLOAD])[0] == NOBODY:
+        elif is_take_over(item[PAYLOAD]):
             epoch.is_taken_over = True

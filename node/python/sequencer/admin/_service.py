@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer._bodies import ABANDON, deletion_body, promote_body, registered_body, rollback_body
+from sequencer._bodies import deletion_body, promote_body, registered_body, rollback_body, take_over_sequence
 from sequencer.admin._canary import Canary
 from sequencer.admin._canary_reports import ReportReader
 from sequencer.admin._log import Appended
@@ -30,7 +30,7 @@ from sequencer.types import FrameKind, service_id
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
 
-_BEYOND_ANY_LOG = 1 << 63
+_BEYOND_ANY_LOG = 2**63
 _TAKE_OVER_HINTS = {
     "no_switch": "No replicas of another version wait for the end of this epoch. Promote a version first with "
     "`sequencer service force-promote`. After `canary rollback`, or a promotion of the active version, the same "
@@ -202,7 +202,7 @@ class Service:
         Args:
             wait_s: Longest wait for the end of the previous epoch, and then for an answer; 0 returns at once.
         """
-        request = self._log.send(FrameKind.OUTPUT_END, sequence=ABANDON, hints=_TAKE_OVER_HINTS)
+        request = self._log.send(FrameKind.OUTPUT_END, sequence=take_over_sequence(), hints=_TAKE_OVER_HINTS)
         on_progress(done := TakeOver(request=request))
         if not wait_s:
             return done

@@ -6,6 +6,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from sequencer._native import successor_number
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.types import service_id
 
@@ -83,7 +84,6 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
 
 def _find_trouble(service: ServiceStatus, active: list[ConnectedReplica], working: int) -> _Trouble:
     # This module loads the SDK, which is slow; most users of `sequencer.admin` do not need it.
-    from sequencer._bodies import SUCCESSOR
 
     if service.connected is None:
         return _Trouble("unknown", "the leader's release does not report replicas.", {})
@@ -99,7 +99,9 @@ def _find_trouble(service: ServiceStatus, active: list[ConnectedReplica], workin
         if _is_followed(service):
             return _Trouble("down", why, {"If none runs, start one": _run(service, version, free)})
         # An older leader may have let replicas take over from themselves. They then need the flag in their number.
-        return _Trouble("down", why, {"Start one with this number": _run(service, version, SUCCESSOR | free)})
+        return _Trouble(
+            "down", why, {"Start one with this number": _run(service, version, successor_number(free))}
+        )
     if service.diverged:
         why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
         command = f"force-promote {shlex.quote(service.name)} --version {service.version}"

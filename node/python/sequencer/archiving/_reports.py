@@ -9,30 +9,13 @@ from typing import Any, Final
 import msgspec
 
 from sequencer import _native
+from sequencer._bodies import archived_body, replaced_body
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 REPORT_BYTES: Final = 16 << 20
 """Amount of log between two reports. Each report is a frame of the log, which is copied, too."""
 _RETRY_TURNS: Final = 50
-_NOT_ARCHIVED: Final = 2**64 - 1
-_REPLACED: Final = 2**64 - 1
-_GATEWAYS_OFF: Final = 2**64 - 2
-
-
-def archived_body(position: Position | None) -> bytes:
-    """Encode the report that the log up to a position is archived; None reports that it is no longer copied."""
-    to = _NOT_ARCHIVED if position is None else position
-    return _native.encode_body(FrameKind.RETENTION, what="archived", position=to, bytes_max=0, id=0)
-
-
-def _pin_body(what: str, pin: int) -> bytes:
-    return _native.encode_body(FrameKind.RETENTION, what=what, position=0, bytes_max=0, id=pin)
-
-
-def activating_bodies() -> tuple[bytes, ...]:
-    """Encode the change that opens a replaced cluster again, and the one that turns on the gateways of a copy."""
-    return tuple(_pin_body("unpin", pin) for pin in (_REPLACED, _GATEWAYS_OFF))
 
 
 class ArchiveReports:
@@ -68,7 +51,7 @@ class ArchiveReports:
             self._pause -= 1
         elif self._asked is None and replaced_by is not None and replaced_by not in self._closed_for:
             self._closing_for = replaced_by
-            self._asked = (self._client.command(FrameKind.RETENTION, _pin_body("pin", _REPLACED)), None)
+            self._asked = (self._client.command(FrameKind.RETENTION, replaced_body()), None)
         elif self._asked is None and position >= self._due:
             self._asked = (self._client.command(FrameKind.RETENTION, archived_body(position)), position)
         for event in self._client.poll(wait_s):

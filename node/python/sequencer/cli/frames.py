@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from sequencer._bodies import read_record
 from sequencer._native import Frame
 from sequencer._printable import printable
 from sequencer.cli.output import Output, print_note
@@ -68,11 +69,7 @@ def print_frames(frames: Iterable[Frame], output: Output, types: "MessageTypes |
 
 def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as a line of text."""
-    content = heartbeat_text(frame) or (
-        payload_text(frame.payload)
-        if types is None or not frame.schema_id
-        else types.show(*content_of(frame))
-    )
+    content = _content_text(frame, types)
     source = service_name(frame, types) or frame.source_id
     return (
         printable(
@@ -81,6 +78,16 @@ def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
         )
         + "\n"
     )
+
+
+def _content_text(frame: Frame, types: "MessageTypes | None") -> str:
+    if (record := read_record(frame)) is not None:
+        return str(record)
+    if heartbeat := heartbeat_text(frame):
+        return heartbeat
+    if types is None or not frame.schema_id:
+        return payload_text(frame.payload)
+    return types.show(*content_of(frame))
 
 
 def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
@@ -102,6 +109,8 @@ def to_json(frame: Frame, types: "MessageTypes | None" = None) -> str:
     text = decoded(frame.payload)
     if text is not None:
         fields["text"] = text
+    if (record := read_record(frame)) is not None:
+        fields |= {"record": record.name, "record_fields": record.fields}
     if heartbeat_text(frame):
         fields["heartbeat"] = True
     if (message := message_of(frame, types)) is not None:

@@ -38,7 +38,7 @@ def to_label(hop: Hop, *, is_root: bool = False) -> Text:
     who = hop.source_name or f"{'service' if hop.is_from_service else 'session'} {hop.source}"
     words = [
         f"{hop.position}",
-        "heartbeat" if hop.is_heartbeat else hop.kind,
+        "heartbeat" if hop.is_heartbeat else hop.record or hop.kind,
         f"{who} {hop.epoch}:{hop.sequence}",
     ]
     if hop.schema_id:

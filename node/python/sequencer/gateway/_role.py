@@ -10,15 +10,14 @@
 docs/internals/gateways.md explains why half is enough.
 """
 
-import struct
 from typing import Final, NamedTuple
 
 import msgspec
 
+from sequencer._bodies import read_role_grant
 from sequencer.client.messages import DECODING_ERRORS
 from sequencer.types import FrameKind
 
-_GRANTED: Final = struct.Struct("<II")
 _SIGN_MAGIC: Final = b"seqgwsn1"
 _RELAY_MAGIC: Final = b"seqgwrl1"
 _SIGNS_KEPT: Final = 64
@@ -55,8 +54,8 @@ class RoleView:
     def read(self, kind: int, source: int, epoch: int, payload: bytes) -> None:
         """Process the next frame of the log, of any kind."""
         if kind == FrameKind.ROLE_GRANTED:
-            if len(payload) >= _GRANTED.size:
-                group, session_epoch = _GRANTED.unpack_from(payload)
+            if (granted := read_role_grant(payload)) is not None:
+                group, session_epoch = granted
                 if group == self._group:
                     self.grant = Grant(epoch, source, session_epoch)
                     self.address = self.relay = self.name = ""

@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from sequencer._native import Frame
+from sequencer._bodies import read_query, registered_names
+from sequencer._native import SERVICE_KINDS, Frame
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
@@ -13,20 +14,6 @@ if TYPE_CHECKING:
 
 _NAMES = {kind.value: kind.name.lower() for kind in FrameKind}
 _OF_GATEWAYS = b"seqgw"
-_OF_SERVICES = frozenset(
-    {
-        FrameKind.OUTPUT,
-        FrameKind.OUTPUT_END,
-        FrameKind.PROGRESS,
-        FrameKind.SKIP,
-        FrameKind.DIVERGENCE_REPORT,
-        FrameKind.SNAPSHOT_MARKER,
-        FrameKind.SERVICE_REGISTRATION,
-        FrameKind.PROMOTE,
-        FrameKind.CANCEL,
-        FrameKind.ROLLBACK,
-    }
-)
 WITH_MESSAGES = frozenset({FrameKind.MESSAGE, FrameKind.OUTPUT, FrameKind.SEQUENCED_QUERY})
 KINDS = {name: FrameKind(number) for number, name in _NAMES.items()}
 """Frame kinds by their names on the command line."""
@@ -53,24 +40,20 @@ def heartbeat_text(frame: Frame) -> str | None:
 
 def is_from_service(frame: Frame) -> bool:
     """Return whether the source of a frame is a service."""
-    return frame.kind in _OF_SERVICES
+    # A sequenced query concerns a service, but comes from a session.
+    return frame.kind != FrameKind.SEQUENCED_QUERY and bool(SERVICE_KINDS & 1 << frame.kind)
 
 
 def learn_names(frames: Iterable[Frame], types: "MessageTypes | None") -> None:
     """Record the names of the services that these frames register."""
     if types is not None:
-        registrations = (frame for frame in frames if frame.kind == FrameKind.SERVICE_REGISTRATION)
-        types.services |= {frame.source_id: frame.payload[32:].decode() for frame in registrations}
+        types.services |= registered_names(frames)
 
 
 def content_of(frame: Frame) -> tuple[int, int, bytes]:
     """Return schema id, schema version and payload of the message in a frame."""
-    # A sequenced query begins with the id of its service.
-    return (
-        frame.schema_id,
-        frame.schema_version,
-        frame.payload[8 * (frame.kind == FrameKind.SEQUENCED_QUERY) :],
-    )
+    is_query = frame.kind == FrameKind.SEQUENCED_QUERY
+    return frame.schema_id, frame.schema_version, read_query(frame.payload) if is_query else frame.payload
 
 
 def service_name(frame: Frame, types: "MessageTypes | None") -> str | None:

@@ -1,17 +1,15 @@
 """Metrics of one service, computed from the log: outputs, applied position and latency."""
 
-import struct
 from collections import deque
 
 import msgspec
 
-from sequencer._bodies import NOBODY
+from sequencer._bodies import is_take_over
+from sequencer._native import decode_body, decode_version
 from sequencer.monitoring.durations import Percentiles, SlidingDurations
 from sequencer.monitoring.frame_times import FrameTimes
+from sequencer.types import FrameKind
 
-_REGISTRATION = struct.Struct("<QQQHHI")
-_PROMOTE = struct.Struct("<QQ")
-_REPORT = struct.Struct("<IB3xQQ")
 REPORTS_MAX = 16
 """Number of divergence reports to keep. The log accepts one for each replica and epoch."""
 
@@ -125,16 +123,13 @@ class ServiceFigures:
 
     def take_registration(self, body: bytes) -> None:
         """Process the service's registration, if this release knows its format."""
-        if len(body) < _REGISTRATION.size:
-            return
-        version, _, _, _, name_bytes, _ = _REGISTRATION.unpack_from(body)
-        self._version = version
-        self._name = body[_REGISTRATION.size : _REGISTRATION.size + name_bytes].decode(errors="replace")
+        if (found := decode_body(FrameKind.SERVICE_REGISTRATION, body)) is not None:
+            self._name, self._version = found["name"], found["version"]
 
     def take_promotion(self, body: bytes) -> None:
         """Process a promotion: another version answers, from this position or a later one."""
-        if len(body) == _PROMOTE.size:
-            self._version = _PROMOTE.unpack(body)[0]
+        if (found := decode_body(FrameKind.PROMOTE, body)) is not None:
+            self._version, _ = decode_version(found["version"])
 
     def take_rollback(self) -> None:
         """Process a rollback to the previous version. The frame does not contain its number."""
@@ -142,19 +137,17 @@ class ServiceFigures:
 
     def take_report(self, position: int, epoch: int, k: int, cause: int, body: bytes) -> None:
         """Process a divergence report."""
-        if len(body) != _REPORT.size:
-            return
-        replica, what, _, _ = _REPORT.unpack(body)
-        if replica == NOBODY:
+        found = decode_body(FrameKind.DIVERGENCE_REPORT, body)
+        if found is None or is_take_over(body):
             return
         self._divergences.append(
             DivergenceSeen(
                 position=position,
-                replica=replica,
+                replica=found["replica"],
                 epoch=epoch,
                 k=k,
                 cause=cause,
-                what="output" if what == 0 else "digest",
+                what=found["what"],
             )
         )
 

@@ -1,20 +1,19 @@
 """Creates a trace: reads the causes of a frame backwards, one by one, and then its effects forwards."""
 
-import struct
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from types import MappingProxyType
 from typing import Protocol
 
+from sequencer._bodies import registered_names
 from sequencer._native import Frame
 from sequencer.errors import FailedError
 from sequencer.monitoring.tree import Ended, Hop, Trace, Tracer, cause_of, to_hop
 from sequencer.state_machine.message_types import MessageTypes
-from sequencer.types import FrameKind, Position
+from sequencer.types import Position
 
 CAUSES_MAX = 32
 """Limit for the chain of causes, because each cause needs a separate read."""
-_REGISTRATION = struct.Struct("<QQQHHI")
 
 
 class FrameSource(Protocol):
@@ -60,7 +59,7 @@ def make_trace(
     tracer = Tracer(root, types, within_ns=within_ns, effects_max=effects_max)
     known = dict(names)
     for frames in chain([first[1:]], pieces):
-        _learn(frames, known)
+        known = registered_names(frames) | known
         if not tracer.take(frames):
             break
     tracer.root.after_cause_ns = None if not causes else root.timestamp_ns - causes[-1].timestamp_ns
@@ -104,12 +103,6 @@ def _causes(source: FrameSource, root: Frame, types: MessageTypes) -> tuple[list
         hops.append(to_hop(frame, types, root.timestamp_ns, before_ns))
         before_ns = frame.timestamp_ns
     return hops, note
-
-
-def _learn(frames: list[Frame], names: dict[int, str]) -> None:
-    for frame in frames:
-        if frame.kind == FrameKind.SERVICE_REGISTRATION and len(frame.payload) >= _REGISTRATION.size:
-            names.setdefault(frame.source_id, frame.payload[_REGISTRATION.size :].decode(errors="replace"))
 
 
 def _name(hops: list[Hop], names: dict[int, str]) -> None:

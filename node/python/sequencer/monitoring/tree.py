@@ -10,6 +10,7 @@ from enum import StrEnum
 
 import msgspec
 
+from sequencer._bodies import read_record
 from sequencer._native import Frame
 from sequencer.monitoring.frames import heartbeat_text, is_from_service, kind_name, message_of
 from sequencer.state_machine.json_values import json_fields
@@ -54,6 +55,7 @@ class Hop(msgspec.Struct, kw_only=True):
         message: Decoded payload; None if its class is unknown.
         message_type: Name of the message class.
         is_heartbeat: Whether the frame is a heartbeat of a gateway.
+        record: Name of the record in the frame, such as `take_over`; None for an ordinary frame.
         effects: Direct effects of the frame, in the order of the log.
     """
 
@@ -74,6 +76,7 @@ class Hop(msgspec.Struct, kw_only=True):
     message: object = None
     message_type: str | None = None
     is_heartbeat: bool = False
+    record: str | None = None
     effects: list["Hop"] = []
 
 
@@ -123,6 +126,7 @@ def to_hop(frame: Frame, types: MessageTypes, root_ns: int, cause_ns: int | None
         message=None if message is None else json_fields(message),
         message_type=None if message is None else type(message).__qualname__,
         is_heartbeat=heartbeat_text(frame) is not None,
+        record=record.name if (record := read_record(frame)) else None,
         effects=[],
     )
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from sequencer._bodies import registered_names
 from sequencer._native import Frame
 from sequencer.errors import ConfigError
 from sequencer.replay._earlier_log import EarlierLog, Part
@@ -144,8 +145,7 @@ class LogHistory(ABC):
                     terms.append((frame.at, frame.term))
                 elif frame.source_id == service:
                     frames.append(frame)
-                if frame.kind == FrameKind.SERVICE_REGISTRATION:
-                    names[frame.source_id] = frame.payload[32:].decode()
+                names |= registered_names([frame])
             on_progress(end)
         return Survey(begin, end, count, terms, frames, names, part_ends)
 

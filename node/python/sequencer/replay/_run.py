@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+from sequencer._bodies import read_digest, read_epoch_start
 from sequencer._native import Frame, decode_inputs
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
@@ -194,7 +195,7 @@ class Run:
         if not kernel.is_in_charge or kernel.epoch != progress.epoch:
             return
         own = kernel.measure()
-        logged = int.from_bytes(progress.payload[:8], "little")
+        logged = read_digest(progress.payload)
         self._digests += 1
         if (own.k, own.digest) == (progress.source_sequence, logged):
             return
@@ -297,10 +298,8 @@ class Run:
 def _epoch_starts(survey: Survey) -> Iterator[int]:
     """Return the positions at which another epoch may begin."""
     for frame in survey.frames:
-        if frame.kind == FrameKind.PROMOTE:
-            yield max(frame.at, int.from_bytes(frame.payload[8:16], "little"))
-        elif frame.kind == FrameKind.ROLLBACK:
-            yield max(frame.at, int.from_bytes(frame.payload[:8], "little"))
+        if frame.kind in (FrameKind.PROMOTE, FrameKind.ROLLBACK):
+            yield read_epoch_start(frame)
 
 
 def _is_frame_of(item: Input, divergence: Divergence, service: int) -> bool:

@@ -14,7 +14,7 @@ input.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer._bodies import NOBODY, read_divergence
+from sequencer._bodies import is_take_over
 from sequencer.state_machine import Input, OutputBatch, Record
 from sequencer.state_machine.engine_view import OUTPUT_OVERHEAD_BYTES
 from sequencer.state_machine.inputs import CAUSE, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SEQUENCE, Awaited
@@ -89,7 +89,7 @@ class EpochRemainder:
                 first = self._read_output(item, first)
             elif item[KIND] == FrameKind.OUTPUT_END:
                 self.is_closed = True
-            elif item[KIND] == FrameKind.DIVERGENCE_REPORT and read_divergence(item[PAYLOAD])[0] == NOBODY:
+            elif item[KIND] == FrameKind.DIVERGENCE_REPORT and is_take_over(item[PAYLOAD]):
                 self.is_open, self.answered = True, self._k
         del self._left[:first]
         self._sent = max(self._sent - first, 0)

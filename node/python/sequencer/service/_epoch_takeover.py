@@ -23,7 +23,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from sequencer import _native
-from sequencer._bodies import ABANDON_IF_REPORTED, NOBODY, SUCCESSOR
+from sequencer._bodies import take_over_sequence
+from sequencer._native import successor_number
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._answer_differences import write_differences
 from sequencer.service._divergence import NOWHERE, first_doubt, read_report
@@ -147,7 +148,7 @@ class EpochTakeover:
                 b"",
                 source_id=self._settings.service,
                 epoch=awaited.epoch,
-                sequence=ABANDON_IF_REPORTED,
+                sequence=take_over_sequence(if_reported=True),
                 cause=awaited.end,
                 replica=self._settings.replica,
             )
@@ -203,7 +204,7 @@ class EpochTakeover:
             extra={"facts": {"epoch": awaited.epoch, "end": awaited.end}},
         )
         self.remainder = EpochRemainder(awaited.epoch, since=awaited.end)
-        self._open_outputs(SUCCESSOR)
+        self._open_outputs(successor_number(self._settings.replica))
         self.restart = Restart(self._first_difference(awaited.epoch) or awaited.end)
         return self.restart
 
@@ -235,17 +236,15 @@ class EpochTakeover:
     def _end(self) -> None:
         self.remainder, self.restart = None, Restart()
         self._snapshots.need(None)
-        self._open_outputs(0)
+        self._open_outputs(self._settings.replica)
 
-    def _open_outputs(self, mark: int) -> None:
+    def _open_outputs(self, replica: int) -> None:
         settings = self._settings
-        self._native.open_outputs(
-            settings.service, replica=settings.replica | mark, window_bytes=settings.window_bytes
-        )
+        self._native.open_outputs(settings.service, replica=replica, window_bytes=settings.window_bytes)
 
     def _note(self, reports: Iterable[Divergence]) -> None:
         for one in reports:
-            if one.replica == NOBODY:
+            if one.is_take_over:
                 self._abandoned = one.epoch
             else:
                 self._reported.setdefault(one.epoch, {}).setdefault(one.replica, one)

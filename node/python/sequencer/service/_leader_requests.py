@@ -16,7 +16,6 @@ from typing import Any
 import msgspec
 
 from sequencer._bodies import (
-    READS_ARCHIVE,
     OwnerKind,
     SchemaOwner,
     divergence_body,
@@ -117,7 +116,8 @@ class LeaderRequests:
             body = service_body(
                 name=settings.name,
                 version=settings.version,
-                hold_bytes=settings.hold_bytes | (READS_ARCHIVE if self._reads_archive else 0),
+                hold_bytes=settings.hold_bytes,
+                reads_archive=self._reads_archive,
                 tick_ns=round(settings.tick_s * 1e9),
                 agree=settings.agree,
             )

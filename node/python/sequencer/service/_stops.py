@@ -16,9 +16,8 @@ import logging
 from typing import Final
 
 from sequencer import _native
-from sequencer._bodies import NO_SKIP, NOBODY, read_promotion
+from sequencer._bodies import NO_SKIP, is_take_over, read_promotion
 from sequencer.hosting.service_frames import frames_of_service
-from sequencer.service._divergence import read_report
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import HandoverError, Kernel, StoppedError
@@ -67,7 +66,7 @@ class StopResolver:
                 # The cause of progress is the end of the applied log.
                 last = item[CAUSE] - (kind == FrameKind.PROGRESS)
                 self._is_passed |= epoch == kernel.epoch and last >= position
-            elif kind == FrameKind.DIVERGENCE_REPORT and read_report(item).replica == NOBODY:
+            elif kind == FrameKind.DIVERGENCE_REPORT and is_take_over(item[PAYLOAD]):
                 end = item[AT] - at
                 if self._is_skipped(kernel, frames[begin:end], at + begin):
                     return True

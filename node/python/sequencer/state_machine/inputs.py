@@ -7,6 +7,7 @@ fields. Inputs are plain tuples to keep them cheap, because every message become
 from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple, TypeAlias
 
+from sequencer._bodies import divergence_body, is_take_over
 from sequencer._native import SERVICE_KINDS
 from sequencer.types import FrameKind, Position
 
@@ -100,6 +101,11 @@ class Divergence(NamedTuple):
     """Value of this replica: hash of its output (0 without an output), or its digest."""
     actual: int
     """Value in the log."""
+
+    @property
+    def is_take_over(self) -> bool:
+        """Whether this is the report with which the leader has abandoned the epoch, and not that of a replica."""
+        return is_take_over(divergence_body(replica=self.replica, what=self.what, expected=0, actual=0))
 
 
 class BadInputPolicy(StrEnum):

@@ -7,14 +7,13 @@ the log and the code, also across promotions, and a replica can start from any p
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from sequencer._native import decode_version, encode_version
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._running_machines import RunningMachines
 
 VERSION_MAX: Final = 2**31 - 1
 """Largest version that can continue the state of another one."""
-_RETURNED: Final = 1 << 63
-_RUNNER_AT: Final = 32
 
 
 class LogVersion(NamedTuple):
@@ -33,18 +32,12 @@ class LogVersion(NamedTuple):
     @classmethod
     def read(cls, number: int) -> "LogVersion":
         """Decode the number of a version in the log."""
-        if number < _RETURNED:
-            return cls(number, number)
-        return cls(number & (1 << _RUNNER_AT) - 1, (number - _RETURNED) >> _RUNNER_AT)
+        return cls(*decode_version(number))
 
     @property
     def number(self) -> int:
         """Number in the log. Replicas of the old version do not recognise a return to it as their own promotion."""
-        return (
-            self.version
-            if self.version == self.runner
-            else _RETURNED | self.runner << _RUNNER_AT | self.version
-        )
+        return encode_version(self.version, self.runner)
 
     def __str__(self) -> str:
         if self.version == self.runner:

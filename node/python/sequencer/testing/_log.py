@@ -1,12 +1,13 @@
 """In-memory log that admits frames like a leader, and the services that follow it."""
 
-import struct
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
+from sequencer._bodies import promote_body, service_body
+from sequencer._native import encode_body, encode_record
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.state_machine import (
     BadInputPolicy,
@@ -67,7 +68,9 @@ class MemoryLog:
         self._known: dict[tuple[int, int], type[msgspec.Struct]] = {}
         self.readers: list[Callable[[Input], None]] = []
         """Functions that receive each new frame."""
-        self._append(FrameKind.NEW_TERM, struct.pack("<QQII", 1, 0, 1, 0), source=1)
+        self._append(
+            FrameKind.NEW_TERM, encode_body(FrameKind.NEW_TERM, term=1, previous=0, leader=1), source=1
+        )
 
     @property
     def end(self) -> Position:
@@ -125,8 +128,7 @@ class MemoryLog:
             self._registered.add(service)
             if is_unnumbered:
                 self._unnumbered[service] = added.kernels[0].name
-            name = added.kernels[0].name.encode()
-            body = struct.pack("<QQQHHI", version, 0, 0, 1, len(name), 0) + name
+            body = service_body(name=added.kernels[0].name, version=version, hold_bytes=0, tick_ns=0, agree=1)
             added.apply(self._inputs, self.end)
             self._append(FrameKind.SERVICE_REGISTRATION, body, source=service)
             if any(START in machine._spec.timers for machine in machines):
@@ -212,7 +214,7 @@ class MemoryLog:
             StoppedError: As `publish`.
         """
         schema = schema_of(type(query), "ask")
-        payload = struct.pack("<II", service.id, 0) + encode_checked(query)
+        payload = encode_body(FrameKind.SEQUENCED_QUERY, service=service.id, request=encode_checked(query))
         at = self._append(
             FrameKind.SEQUENCED_QUERY,
             payload,
@@ -318,12 +320,13 @@ class MemoryLog:
     def _promote(self, to: TestedService, number: int) -> Position:
         switches = (FrameKind.SERVICE_REGISTRATION, FrameKind.PROMOTE)
         epoch = 1 + sum(item[KIND] in switches and item[SOURCE_ID] == to.id for item in self._inputs)
+        sequence = encode_record("continuation", version=1, at=0)[1] if to._replicas.previous else 0
         at = self._append(
             FrameKind.PROMOTE,
-            struct.pack("<QQ", number, 0),
+            promote_body(version=number, at=0),
             source=to.id,
             epoch=epoch,
-            sequence=int(bool(to._replicas.previous)),
+            sequence=sequence,
         )
         self._settle()
         return at
