@@ -12,7 +12,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from support.processes.dev_cluster import WAIT_S
-from support.reference.frames import crc32c
+from support.reference.checksum import crc32c
 
 HELLO, CHALLENGE, PROOF, WELCOME, REFUSED = 1, 2, 3, 4, 5
 PEER, CLIENT, OPERATOR = 1, 2, 3

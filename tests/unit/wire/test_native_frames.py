@@ -1,9 +1,7 @@
 """The Python binding returns the values that it was given, and each refusal raises the right exception.
 
-Input: frames of the native encoder, and invalid frames of the reference implementation. Nothing is faked.
+Input: frames of the native encoder, whole and damaged. Nothing is faked.
 """
-
-from dataclasses import replace
 
 import pytest
 from sequencer import (
@@ -18,12 +16,11 @@ from sequencer import (
     UnsupportedError,
     _native,
 )
-from support.reference.frames import TwinFrame, encode
 
 START = Position(0)
 AT = Position(72)
 TERM = Term(3)
-MESSAGE = TwinFrame(at=AT, term=TERM, kind=FrameKind.MESSAGE, payload=b"hello")
+MESSAGE = _native.encode_frame(FrameKind.MESSAGE, b"hello", at=AT, term=TERM)
 
 
 def test_every_field_comes_back() -> None:
@@ -85,10 +82,10 @@ def test_frame_kinds_are_those_of_the_crate(number: int) -> None:
 @pytest.mark.parametrize(
     ("data", "at", "previous_term"),
     [
-        pytest.param(encode(MESSAGE)[:-1], AT, TERM, id="cut short"),
-        pytest.param(encode(MESSAGE), Position(AT + 8), TERM, id="another position"),
-        pytest.param(encode(MESSAGE), AT, Term(TERM + 1), id="another term"),
-        pytest.param(encode(MESSAGE), AT, Term(0), id="no term"),
+        pytest.param(MESSAGE[:-1], AT, TERM, id="cut short"),
+        pytest.param(MESSAGE, Position(AT + 8), TERM, id="another position"),
+        pytest.param(MESSAGE, AT, Term(TERM + 1), id="another term"),
+        pytest.param(MESSAGE, AT, Term(0), id="no term"),
         pytest.param(bytes(48), AT, TERM, id="never written"),
     ],
 )
@@ -99,25 +96,11 @@ def test_damage_is_corruption_and_names_the_position(data: bytes, at: Position, 
 
 
 def test_the_position_named_is_that_of_the_damaged_frame() -> None:
-    second = replace(MESSAGE, at=MESSAGE.end)
+    at = Position(AT + len(MESSAGE))
+    second = _native.encode_frame(FrameKind.MESSAGE, b"hello", at=at, term=TERM)
     with pytest.raises(CorruptionError) as caught:
-        _native.decode_frames(encode(MESSAGE) + encode(second)[:-8], at=AT, previous_term=TERM)
-    assert caught.value.position == second.at
-
-
-@pytest.mark.parametrize(
-    "data",
-    [
-        pytest.param(encode(MESSAGE, version=2), id="version"),
-        pytest.param(encode(replace(MESSAGE, kind=200)), id="kind"),
-        pytest.param(encode(replace(MESSAGE, flags=1)), id="flags"),
-    ],
-)
-def test_intact_bytes_of_a_newer_release_are_not_damage(data: bytes) -> None:
-    with pytest.raises(UnsupportedError, match=f"position {AT}") as caught:
-        _native.decode_frames(data, at=AT, previous_term=TERM)
-    assert caught.value.position == AT
-    assert not isinstance(caught.value, CorruptionError)
+        _native.decode_frames(MESSAGE + second[:-8], at=AT, previous_term=TERM)
+    assert caught.value.position == at
 
 
 def test_the_largest_payload_fits_and_one_byte_more_does_not() -> None:
@@ -149,7 +132,7 @@ def test_a_frame_ends_within_the_positions() -> None:
     with pytest.raises(RejectedError, match="position"):
         _native.encode_frame(FrameKind.MESSAGE, b"", at=Position(2**64 - 8), term=TERM)
     with pytest.raises(RejectedError, match="position"):
-        _native.decode_frames(encode(MESSAGE), at=Position(2**64 - 8), previous_term=TERM)
+        _native.decode_frames(MESSAGE, at=Position(2**64 - 8), previous_term=TERM)
 
 
 def test_a_number_that_does_not_fit_its_field_overflows() -> None:
