@@ -25,6 +25,7 @@ __all__ = [
     "NativeEcho",
     "Node",
     "ServiceClock",
+    "SteppedNode",
     "certified_name",
     "decode_body",
     "decode_frames",
