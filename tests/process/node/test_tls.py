@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from sequencer._tls import Tls
+from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
@@ -226,6 +227,16 @@ def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureClust
             status("/metrics", "desk"),
             status("/canary", "monitor"),
         } == {403}
+        # This replica is no canary, so a page that can be read contains no report.
+        for identity, words in (("operator", r"found\. Start one"), ("monitor", "only to the identities")):
+            endpoints = [config.admin for config in cluster.configs.values()]
+            connection = Connection(admin_endpoints=endpoints, tls=cluster.certificates.write(identity))
+            service = Admin(connection).service("divider")
+            wait_for(
+                lambda s=service: any(it.metrics_port for it in s.status().connected) or None, "the offer"
+            )
+            with pytest.raises(FailedError, match=words):
+                service.canary().reports()
 
 
 def test_unfinished_handshakes_lock_nobody_out(cluster: SecureCluster) -> None:
