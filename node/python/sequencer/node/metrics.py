@@ -15,6 +15,42 @@ from sequencer.node.status import NodeStatus, Role
 
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
 
+COUNTERS = {
+    "turns": "Turns of the event loop.",
+    "received_bytes": "Bytes received from members and clients.",
+    "sent_bytes": "Bytes sent to members and clients.",
+    "connections_accepted": "Connections that members and clients have opened to this node.",
+    "connections_dialed": "Connections that this node has opened to members.",
+    "connections_refused": "Connections that this node has refused, for example because of wrong credentials.",
+    "connections_closed": "Connections that have ended, for any reason.",
+    "connections_not_accepted": "Connections that could not be accepted, for example for lack of file descriptors.",
+    "peer_connections_silent": "Connections to members that were closed because nothing arrived.",
+    "peer_messages_dropped": "Raft messages that were not sent, because no connection to the member could take them.",
+    "messages_acknowledged": "Messages of clients that this node has acknowledged.",
+    "messages_dropped": "Raft messages that were ignored, because they were invalid or came from no member.",
+    "answers_waiting": "Replies to clients that wait for the commit of their request.",
+    "answers_voided": "Pending replies that became void, for example because this node lost the leadership.",
+    "subscribers_local": "Subscribers on this host that read the log from shared memory.",
+    "subscribers_sent_bytes": "Bytes of the log that were sent to subscribers over their connections.",
+    "query_replicas": "Replicas that offer to answer queries through this node.",
+    "queries_waiting": "Queries that wait for a replica's answer.",
+    "queries_asked": "Queries that clients have sent to this node.",
+    "queries_answered": "Queries that a replica has answered.",
+    "queries_refused": "Queries that ended with a refusal.",
+    "queries_asked_again": "Number of times that a query was sent to another replica.",
+    "campaigns": "Elections that this node has started.",
+    "elections_won": "Elections that this node has won.",
+    "quorums_lost": "Number of times that this node stopped leading because no majority responded.",
+    "transfers": "Transfers of the leadership that this node has started.",
+    "catch_up_reads": "Reads from the disk for followers that lag behind the log in memory.",
+    "appends_damaged": "Appends from the leader with a frame that failed verification.",
+    "frames_unsupported": "Frames from the leader whose kind or version this release does not know; upgrade the node.",
+    "frames_too_large": "Frames from the leader that exceed the size limit of this node.",
+    "snapshots_installed": "Snapshots from the leader that have replaced the log of this node.",
+    "clock_jumps": "Jumps of the wall clock against the monotonic clock.",
+}
+"""Meaning of the values of the counters file that become metrics."""
+
 # Values of the counters file that can decrease, and values that the status already contains.
 _GAUGES = {"subscribers_local", "answers_waiting", "queries_waiting", "query_replicas"}
 _IN_STATUS = {
@@ -213,7 +249,7 @@ def counter_metrics(values: dict[str, int]) -> Iterator[Metric]:
     for name, value in values.items():
         if name in _IN_STATUS:
             continue
-        help_text = f"{name.replace('_', ' ').capitalize()}."
+        help_text = COUNTERS.get(name, name)
         if name in _GAUGES:
             yield _gauge(name, help_text, value)
         else:
