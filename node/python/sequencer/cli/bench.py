@@ -24,16 +24,25 @@ class _OldEcho(StrEnum):
 
 def bench(
     options: ConnectionOptions,
-    nodes: Annotated[int, typer.Option("--nodes", "-n", help="Number of nodes.", min=1, max=VOTERS_MAX)] = 3,
-    size: Annotated[int, typer.Option("--size", help="Message size in bytes.", min=16)] = Load.size,
+    nodes: Annotated[
+        int,
+        typer.Option("--nodes", metavar="COUNT", help="Number of nodes.", min=1, max=VOTERS_MAX),
+        OldFlag("-n"),
+    ] = 3,
+    size: Annotated[
+        int, typer.Option("--size", metavar="BYTES", help="Message size in bytes.", min=16)
+    ] = Load.size,
     rate: Annotated[
         float,
         typer.Option(
-            "--rate", help="Messages per second; 0 sends a new message for each one that returns.", min=0.0
+            "--rate",
+            metavar="PER_SECOND",
+            help="Messages per second; 0 sends a new message for each one that returns.",
+            min=0.0,
         ),
     ] = 0.0,
     window: Annotated[
-        int, typer.Option("--window", help="Limit for messages in flight.", min=1)
+        int, typer.Option("--window", metavar="COUNT", help="Limit for messages in flight.", min=1)
     ] = Load.window,
     seconds: Annotated[
         float, typer.Option("--seconds", metavar="SECONDS", help="Duration of the measurement.", min=0.1)
@@ -57,6 +66,7 @@ def bench(
         int,
         typer.Option(
             "--keep-mib",
+            metavar="MIB",
             help="MiB of log that each node keeps; older files are reused. 0 keeps everything.",
             min=0,
         ),
@@ -64,7 +74,9 @@ def bench(
     parent: Annotated[
         Path | None,
         typer.Option(
-            "--parent", help="Parent directory for the cluster's files; default: the temporary directory."
+            "--parent",
+            metavar="DIRECTORY",
+            help="Parent directory for the cluster's files; default: the temporary directory.",
         ),
     ] = None,
     echo: Annotated[
@@ -75,7 +87,10 @@ def bench(
         OldFlag("--service", type=_OldEcho, convert=lambda old: Echo[old.name]),
     ] = Echo.NONE,
     replicas: Annotated[
-        int, typer.Option("--replicas", help="Number of replicas of the echo service.", min=1, max=9)
+        int,
+        typer.Option(
+            "--replicas", metavar="COUNT", help="Number of replicas of the echo service.", min=1, max=9
+        ),
     ] = 1,
     existing: Annotated[
         bool,
@@ -95,7 +110,7 @@ def bench(
     the service's answer instead. Round trips start at the intended send time. Compare only results from the same host
     and time.
 
-    Example: sequencer bench --durability fsync --rate 20000 --seconds 10
+    Example: sequencer bench --rate 20000 --seconds 10
     """
     load = Load(size=size, rate=rate, window=window, seconds=seconds, warmup_seconds=warmup, idle=idle)
     options = replace(options, directory=options.directory or old_directory)

@@ -13,6 +13,7 @@ import typer
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer._stop_requests import hangup_signals
 from sequencer.cli.dev_events import EventPrinter
+from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.local import ClusterSettings, DevService, run_dev
 from sequencer.local.examples import LEDGER, ledger_project, run_example
@@ -23,6 +24,7 @@ DevDirOption = Annotated[
     typer.Option(
         "--dir",
         "-d",
+        metavar="PATH",
         help="Directory of the cluster; an existing cluster continues.",
         envvar="SEQUENCER_DIR",
     ),
@@ -38,7 +40,8 @@ def dev(
         ),
     ] = None,
     replicas: Annotated[
-        int, typer.Option("--replicas", help="Number of replicas of the service.", min=1, max=9)
+        int,
+        typer.Option("--replicas", metavar="COUNT", help="Number of replicas of the service.", min=1, max=9),
     ] = 2,
     reload: Annotated[
         bool,
@@ -50,13 +53,17 @@ def dev(
         list[int] | None,
         typer.Option(
             "--client-schema",
+            metavar="SCHEMA",
             help="Schema id of a message that clients send; may be repeated. No service can emit it afterwards.",
             show_default="the handled messages that no state machine in the project emits",
         ),
     ] = None,
     nodes: Annotated[
         int | None,
-        typer.Option("--nodes", "-n", help="Number of nodes.", show_default="3", min=1, max=VOTERS_MAX),
+        typer.Option(
+            "--nodes", metavar="COUNT", help="Number of nodes.", show_default="3", min=1, max=VOTERS_MAX
+        ),
+        OldFlag("-n"),
     ] = None,
     directory: DevDirOption = DEFAULT_DIRECTORY,
     durability: Annotated[
@@ -78,6 +85,7 @@ def dev(
         int | None,
         typer.Option(
             "--base-port",
+            metavar="PORT",
             help="First port; each node uses two. Default: free ports.",
             min=1024,
             max=65500,

@@ -23,7 +23,9 @@ def add(
     member: IdArgument,
     data: Annotated[
         UUID | None,
-        typer.Option("--data", help="UUID of its data, as in its configuration; default: a new one."),
+        typer.Option(
+            "--data", metavar="UUID", help="UUID of its data, as in its configuration; default: a new one."
+        ),
     ] = None,
     options: ConnectionOptions,
     take_lease: LeaseOption = False,
@@ -86,9 +88,15 @@ def remove(
 def give_up_claim(
     *,
     member: IdArgument,
-    term: Annotated[int, typer.Option("--term", help="Term of the claim, as `sequencer status` shows it.")],
+    term: Annotated[
+        int,
+        typer.Option("--term", metavar="NUMBER", help="Term of the claim, as `sequencer status` shows it."),
+    ],
     position: Annotated[
-        int, typer.Option("--position", help="Position of the claim, as `sequencer status` shows it.")
+        int,
+        typer.Option(
+            "--position", metavar="POSITION", help="Position of the claim, as `sequencer status` shows it."
+        ),
     ],
     options: ConnectionOptions,
     output: OutputOption = Output.TEXT,

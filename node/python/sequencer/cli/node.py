@@ -24,7 +24,7 @@ _LOG = logging.getLogger(__name__)
 
 
 def node(
-    config: Annotated[Path, typer.Option("--config", "-c", help="TOML configuration file.")],
+    config: Annotated[Path, typer.Option("--config", "-c", metavar="PATH", help="TOML configuration file.")],
     init: Annotated[
         bool,
         typer.Option(

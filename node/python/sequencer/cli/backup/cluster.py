@@ -24,6 +24,7 @@ def archiver(
         float,
         typer.Option(
             "--report-mib",
+            metavar="MIB",
             help="MiB of log after which the nodes are told that they may trim what is stored.",
             min=0.01,
         ),
@@ -32,6 +33,7 @@ def archiver(
         int,
         typer.Option(
             "--keep-snapshots",
+            metavar="COUNT",
             help="Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. "
             "0 keeps all. The log is never deleted.",
             envvar="SEQUENCER_KEEP_SNAPSHOTS",

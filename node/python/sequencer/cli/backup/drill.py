@@ -22,17 +22,24 @@ def drill(
     machines: MachinesArgument,
     service: Annotated[
         str,
-        typer.Option("--service", metavar="NAME", help="Service to test.", show_default=False),
+        typer.Option("--service", metavar="NAME", help="Service to test; required.", show_default=False),
         OldFlag("--name"),
     ],
     version: Annotated[
         int | None,
-        typer.Option("--version", help="Service version.", min=1, show_default="1, as long as it is active"),
+        typer.Option(
+            "--version",
+            metavar="VERSION",
+            help="Service version.",
+            min=1,
+            show_default="1, as long as it is active",
+        ),
     ] = None,
     scratch: Annotated[
         Path | None,
         typer.Option(
             "--scratch",
+            metavar="DIRECTORY",
             help="Directory for the fetched snapshot and log, which are deleted afterwards; default: the temporary "
             "directory.",
         ),

@@ -15,6 +15,7 @@ from sequencer.cli.backup.stores import (
 )
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
+from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.node.config import VOTERS_MAX
@@ -25,7 +26,7 @@ def restore(
     options: ConnectionOptions,
     *,
     into: Annotated[
-        Path, typer.Option("--into", metavar="DIR", help="New directory for the restored cluster.")
+        Path, typer.Option("--into", metavar="DIRECTORY", help="New directory for the restored cluster.")
     ],
     point: Annotated[
         str,
@@ -37,7 +38,11 @@ def restore(
     ] = "latest",
     replace: ReplaceOption = False,
     ignored: IgnoreOption = None,
-    nodes: Annotated[int, typer.Option("--nodes", "-n", help="Number of nodes.", min=1, max=VOTERS_MAX)] = 3,
+    nodes: Annotated[
+        int,
+        typer.Option("--nodes", metavar="COUNT", help="Number of nodes.", min=1, max=VOTERS_MAX),
+        OldFlag("-n"),
+    ] = 3,
     old_cluster: OldClusterOption = None,
     log_level: LogLevelOption = LogLevel.WARNING,
     output: OutputOption = Output.TEXT,
@@ -82,7 +87,7 @@ def restore(
 def fetch(
     options: ConnectionOptions,
     *,
-    into: Annotated[Path, typer.Option("--into", metavar="DIR", help="New directory for the log.")],
+    into: Annotated[Path, typer.Option("--into", metavar="DIRECTORY", help="New directory for the log.")],
     snapshots: Annotated[
         bool,
         typer.Option(
