@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator, Sequence
 from types import FrameType, TracebackType
 from typing import Final, NoReturn, Self
 
-UPLOAD_THREAD: Final = "upload"
-"""Name of the threads that copy data to object stores, mostly in native code."""
+EXECUTOR_THREAD: Final = "executor of "
+"""Start of the names of the threads that run background tasks, such as uploads, mostly in native code."""
 PROBE_THREAD: Final = "probe"
 """Name of the threads of a diagnosis, which may still wait for a silent store when the command ends."""
 _STDIN_EVERY_S: Final = 0.01
@@ -132,11 +132,13 @@ def has_ended(descriptor: int) -> bool:
 
 
 def end_process(code: int) -> NoReturn:
-    """Exit, also while uploads or probes are running.
+    """Exit, also while background tasks are running.
 
     Before Python 3.14, a thread that returns from native code while the interpreter shuts down aborts the process.
     """
-    if any(thread.name in (UPLOAD_THREAD, PROBE_THREAD) for thread in threading.enumerate()):
+    if any(thread.name.startswith(EXECUTOR_THREAD) for thread in threading.enumerate()):
         logging.shutdown()
+        with contextlib.suppress(OSError, ValueError):
+            sys.stdout.flush()
         os._exit(code)
     sys.exit(code)

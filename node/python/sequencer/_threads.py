@@ -11,6 +11,8 @@ from concurrent.futures import Executor, Future
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
+from sequencer._stop_requests import EXECUTOR_THREAD
+
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -19,7 +21,7 @@ class DaemonThreads(Executor):
     """Starts tasks in the order of their submission. A thread exists only while there is a task for it.
 
     Args:
-        name: Name of the threads.
+        name: Purpose of the tasks, for the names of the threads.
         count: Most tasks that run at once.
     """
 
@@ -42,7 +44,7 @@ class DaemonThreads(Executor):
             if self._is_shut_down:
                 raise RuntimeError(f"the executor {self._name!r} was shut down")
             if self._threads < self._count:
-                threading.Thread(target=self._work, name=self._name, daemon=True).start()
+                threading.Thread(target=self._work, name=EXECUTOR_THREAD + self._name, daemon=True).start()
                 self._threads += 1
             self._queue.append((future, partial(fn, *args, **kwargs)))
         return future

@@ -55,3 +55,18 @@ def test_recurring_work_pauses_from_its_end_on_unless_it_is_woken():
     task.wake()
     task.turn()
     assert began == [0, 5, 8]
+
+
+def test_a_command_ends_without_the_shutdown_of_the_interpreter_while_a_task_runs():
+    program = """
+import atexit, threading
+from sequencer._stop_requests import end_process
+from sequencer.environment import SYSTEM
+
+atexit.register(print, "shutdown")
+SYSTEM.executor("store", 1).submit(threading.Event().wait)
+print("result")
+end_process(3)
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False, timeout=WAIT_S)
+    assert (done.returncode, done.stdout) == (3, b"result\n")

@@ -17,7 +17,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from sequencer._stop_requests import UPLOAD_THREAD
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import RetryableError, SequencerError
@@ -88,7 +87,7 @@ class Uploads:
         self._spacing_bytes = spacing_bytes
         self._clock = environment.clock
         # The end of the process does not wait for an attempt: another one follows after the restart.
-        self._executor = environment.executor(UPLOAD_THREAD, len(stores))
+        self._executor = environment.executor("uploads", len(stores))
         self._current: _Upload | None = None
         self._next: _Upload | None = None
         self.positions = {_url(store): Position(0) for store in stores}
