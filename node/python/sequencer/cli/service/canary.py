@@ -38,12 +38,16 @@ class CanaryOptions(ReplicaOptions):
     """Options that select the replicas of one version."""
 
     version: Annotated[
-        int | None, typer.Option("--version", help="New version; default: the newest one that runs.", min=1)
+        int | None,
+        typer.Option(
+            "--version", metavar="VERSION", help="New version; default: the newest one that runs.", min=1
+        ),
     ] = None
     state: Annotated[
         list[Path] | None,
         typer.Option(
             "--state",
+            metavar="DIRECTORY",
             help="State directory of a replica of the new version on this host; may be repeated.",
             show_default="all below --dir",
         ),
@@ -63,29 +67,39 @@ class GateOptions:
     """The fields of `Gates` as options, with the same defaults."""
 
     min_messages: Annotated[
-        int, _condition("--min-messages", "Messages that each replica must have compared.")
+        int, _condition("--min-messages", "Messages that each replica must have compared.", metavar="COUNT")
     ] = 1
     min_per_type: Annotated[
-        int, _condition("--min-per-type", "Messages to compare of each type that has occurred.")
+        int,
+        _condition("--min-per-type", "Messages to compare of each type that has occurred.", metavar="COUNT"),
     ] = 0
     min_seconds: Annotated[
         float,
         _condition("--min-seconds", "Time for which each replica must have compared.", metavar="SECONDS"),
     ] = 0.0
     max_differences: Annotated[
-        int, _condition("--max-differences", "Messages that may get other answers than in the log.")
+        int,
+        _condition(
+            "--max-differences", "Messages that may get other answers than in the log.", metavar="COUNT"
+        ),
     ] = 0
     max_p99_ratio: Annotated[
         float,
         _condition(
-            "--max-p99-ratio", "Largest ratio of the processing times, new to active; 0 for no limit."
+            "--max-p99-ratio",
+            "Largest ratio of the processing times, new to active; 0 for no limit.",
+            metavar="RATIO",
         ),
     ] = 0.0
     max_lag_bytes: Annotated[
-        int, _condition("--max-lag-bytes", "Committed log that a replica may not have read yet.")
+        int,
+        _condition("--max-lag-bytes", "Committed log that a replica may not have read yet.", metavar="BYTES"),
     ] = 1 << 20
     max_starts: Annotated[
-        int, _condition("--max-starts", "Largest number of starts of one replica; 0 for no limit.")
+        int,
+        _condition(
+            "--max-starts", "Largest number of starts of one replica; 0 for no limit.", metavar="COUNT"
+        ),
     ] = 0
     needs_way_back: Annotated[
         bool, _condition("--way-back/--no-way-back", "Require that a rollback would lose nothing.")
@@ -142,7 +156,10 @@ def diff(
     *,
     name: NameArgument,
     count: Annotated[
-        int, typer.Option("--count", help="Number of differences to show for each replica.", min=1)
+        int,
+        typer.Option(
+            "--count", metavar="COUNT", help="Number of differences to show for each replica.", min=1
+        ),
     ] = 3,
     options: CanaryOptions,
     output: OutputOption = Output.TEXT,

@@ -25,7 +25,7 @@ DiscardOption = Annotated[
 def force_promote(
     *,
     name: NameArgument,
-    version: Annotated[int, typer.Option("--version", help="Version to promote.", min=1)],
+    version: Annotated[int, typer.Option("--version", metavar="VERSION", help="Version to promote.", min=1)],
     run_by: Annotated[
         int | None,
         typer.Option(
@@ -80,7 +80,13 @@ def cancel(
     name: NameArgument,
     epoch: Annotated[
         int,
-        typer.Option("--epoch", help="Planned epoch, as the switch has printed it.", min=1, max=2**32 - 1),
+        typer.Option(
+            "--epoch",
+            metavar="NUMBER",
+            help="Planned epoch, as the switch has printed it.",
+            min=1,
+            max=2**32 - 1,
+        ),
     ],
     options: ServiceOptions,
     output: OutputOption = Output.TEXT,

@@ -26,7 +26,14 @@ def _option(panel: str, flag: str, text: str, **settings: Any) -> Any:  # noqa: 
 @dataclass(frozen=True)
 class _Replica:
     replica: Annotated[
-        int, _option("Replica", "--replica", "Number of this replica, unique across all versions.", min=0)
+        int,
+        _option(
+            "Replica",
+            "--replica",
+            "Number of this replica, unique across all versions.",
+            metavar="NUMBER",
+            min=0,
+        ),
     ] = 0
     replicas: Annotated[
         int,
@@ -35,6 +42,7 @@ class _Replica:
             "--replicas",
             "Number of replicas of this version; 0 if unknown. It determines which ones halt after a divergence, and "
             "how many reports a canary needs.",
+            metavar="COUNT",
             min=0,
         ),
     ] = 0
@@ -62,14 +70,19 @@ class _Replica:
     role: Annotated[
         str,
         _option(
-            "Connection", "--role", "Role of the credentials; `client` cannot register services and schemas."
+            "Connection",
+            "--role",
+            "Role of the credentials; `client` cannot register services and schemas.",
+            metavar="ROLE",
         ),
     ] = "operator"
 
 
 @dataclass(frozen=True)
 class _Versions:
-    version: Annotated[int, _option("Versions", "--version", "Version of the code.", min=1)] = 1
+    version: Annotated[
+        int, _option("Versions", "--version", "Version of the code.", metavar="VERSION", min=1)
+    ] = 1
     previous: PreviousOption = None
     recompute: Annotated[
         bool,
@@ -123,10 +136,23 @@ class _Messages:
     ] = False
     client_schemas: Annotated[
         list[int] | None,
-        _option("Messages", "--client-schema", "Schema id of a client message to register; may be repeated."),
+        _option(
+            "Messages",
+            "--client-schema",
+            "Schema id of a client message to register; may be repeated.",
+            metavar="SCHEMA",
+        ),
     ] = None
     client_class: Annotated[
-        int, _option("Messages", "--client-class", "Session class that owns these schemas.", min=0, max=65535)
+        int,
+        _option(
+            "Messages",
+            "--client-class",
+            "Session class that owns these schemas.",
+            metavar="NUMBER",
+            min=0,
+            max=65535,
+        ),
     ] = 0
     bad_input: Annotated[
         str,
@@ -144,6 +170,7 @@ class _Messages:
             "--agree",
             "Number of equal outputs from different replicas before one enters the log. Takes effect at the "
             "registration.",
+            metavar="COUNT",
             min=1,
             max=9,
         ),
@@ -168,11 +195,13 @@ class _Snapshots:
             "Snapshots",
             "--state",
             "Directory for snapshots of this replica.",
+            metavar="DIRECTORY",
             show_default="below --dir or .sequencer",
         ),
     ] = None
     snapshot_mib: Annotated[
-        float, _option("Snapshots", "--snapshot-mib", "MiB of log between snapshots.", min=0.01)
+        float,
+        _option("Snapshots", "--snapshot-mib", "MiB of log between snapshots.", metavar="MIB", min=0.01),
     ] = 64.0
     store_mib: Annotated[
         float,
@@ -180,12 +209,16 @@ class _Snapshots:
             "Snapshots",
             "--store-mib",
             "MiB of log between two snapshots in the object stores; 0 stores them only on request.",
+            metavar="MIB",
             envvar="SEQUENCER_STORE_MIB",
             min=0,
         ),
     ] = 1024.0
     progress_mib: Annotated[
-        float, _option("Snapshots", "--progress-mib", "MiB of log between progress reports.", min=0.01)
+        float,
+        _option(
+            "Snapshots", "--progress-mib", "MiB of log between progress reports.", metavar="MIB", min=0.01
+        ),
     ] = 16.0
     hold_mib: Annotated[
         float,
@@ -194,6 +227,7 @@ class _Snapshots:
             "--hold-mib",
             "Above 0, the cluster keeps the log from the registration on, until `sequencer service delete`; with "
             "--store, only until it is stored. 0 allows trims of log that this service may need.",
+            metavar="MIB",
             min=0,
         ),
     ] = 1024.0
@@ -212,6 +246,7 @@ def run(
         str | None,
         typer.Option(
             "--name",
+            metavar="NAME",
             help="Service name, which determines its id. Default: name of the first class in lower case.",
         ),
     ] = None,
