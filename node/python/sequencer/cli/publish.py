@@ -76,7 +76,7 @@ def publish(
         batches = lines if schema else report.watch_encoding(lines)
     try:
         with (
-            options.client() as client,
+            options.client(changes=True) as client,
             client.open_session(
                 session or unique_session_name("publish", options.connection().tls)
             ) as opened,
