@@ -148,7 +148,7 @@ def status(
     for reason in found.unmet:
         print_text(f"Not ready: {reason}.")
     if not found.unmet:
-        print_text(f"Ready: promote it with `sequencer service canary promote {name}`.")
+        print_text(f"Ready: promote it with `sequencer service canary promote {name}{options.flags()}`.")
 
 
 @app.command(epilog=EPILOG)
