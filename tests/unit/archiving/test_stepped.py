@@ -3,7 +3,7 @@
 import dataclasses
 import threading
 
-from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
+from sequencer.archiving import ArchiverProcess, ArchiverSettings
 from support.environment import outage
 from support.stepped.cluster import SteppedCluster
 

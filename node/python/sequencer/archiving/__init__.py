@@ -7,13 +7,14 @@ stored, and under which names.
 from sequencer._bodies import activating_bodies, archived_body
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import CommitWatch
-from sequencer.archiving._process import ArchiverSettings, run_archiver
+from sequencer.archiving._process import ArchiverProcess, ArchiverSettings, run_archiver
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
 
 __all__ = [
     "REPORT_BYTES",
     "ArchiveReports",
     "Archiver",
+    "ArchiverProcess",
     "ArchiverSettings",
     "CommitWatch",
     "activating_bodies",
