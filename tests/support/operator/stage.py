@@ -1,7 +1,7 @@
 """Test environment for the operator process: an in-memory API server, fake nodes, and any number of operators.
 
-The operator process, kopf's watches, the Lease and all HTTP requests are real. The API server (see `support.fakes.kubernetes_api`)
-and the nodes are fakes.
+The operator process, kopf's watches, the Lease and all HTTP requests are real. The API server
+(see `support.fakes.kubernetes_api`) and the nodes are fakes.
 """
 
 import asyncio

@@ -1,6 +1,7 @@
 """Subtracting the pauses of a host from a wait."""
 
 import pytest
+
 from bench.host_profile import Span, without
 
 
