@@ -20,20 +20,26 @@ def gateway(
         str, typer.Argument(metavar="MODULE:CLASS", help="Gateway class, derived from Gateway.")
     ],
     group: Annotated[
-        str, typer.Option("--group", help="Name of the group. One gateway of each group is active.")
+        str,
+        typer.Option(
+            "--group", metavar="NAME", help="Name of the group. One gateway of each group is active."
+        ),
     ],
-    name: Annotated[str, typer.Option("--name", help="Name of this gateway in the group.")],
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Name of this gateway in the group.")],
     options: ConnectionOptions,
     public: Annotated[
         str,
         typer.Option(
-            "--public", help="Address for clients; warm gateways redirect clients to the active one."
+            "--public",
+            metavar="HOST:PORT",
+            help="Address for clients; warm gateways redirect clients to the active one.",
         ),
     ] = "",
     relay_host: Annotated[
         str,
         typer.Option(
             "--relay-host",
+            metavar="HOST",
             help="Address of this host for the other gateways. Clients may then connect to any gateway of the group.",
             envvar="SEQUENCER_POD",
         ),
@@ -59,7 +65,8 @@ def gateway(
         ),
     ] = "",
     config: Annotated[
-        Path | None, typer.Option("--config", help="TOML configuration file for the gateway class.")
+        Path | None,
+        typer.Option("--config", metavar="PATH", help="TOML configuration file for the gateway class."),
     ] = None,
     takeover_after: Annotated[
         float,
@@ -73,15 +80,21 @@ def gateway(
     ] = 1.2,
     state: Annotated[
         Path | None,
-        typer.Option("--state", help="Directory for snapshots.", show_default="below --dir or .sequencer"),
+        typer.Option(
+            "--state",
+            metavar="DIRECTORY",
+            help="Directory for snapshots.",
+            show_default="below --dir or .sequencer",
+        ),
     ] = None,
     snapshot_mib: Annotated[
-        float, typer.Option("--snapshot-mib", help="MiB of log between snapshots.", min=0.01)
+        float, typer.Option("--snapshot-mib", metavar="MIB", help="MiB of log between snapshots.", min=0.01)
     ] = 64.0,
     store_mib: Annotated[
         float,
         typer.Option(
             "--store-mib",
+            metavar="MIB",
             help="MiB of log between two snapshots of the group in the object stores.",
             envvar="SEQUENCER_STORE_MIB",
             min=0,

@@ -49,7 +49,9 @@ def tail(
     old_log: _OldDirectory = None,
     log: LogOption = None,
     from_position: FromOption = None,
-    count: Annotated[int, typer.Option("--count", "-n", help="Number of frames.", min=1)] = 10,
+    count: Annotated[
+        int, typer.Option("--count", "-n", metavar="COUNT", help="Number of frames.", min=1)
+    ] = 10,
     types: TypesOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -57,7 +59,7 @@ def tail(
 
     A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
 
-    Example: sequencer log tail --node 10.0.0.1:7401 -n 20
+    Example: sequencer log tail --node 10.0.0.1:7401 --count 20
     """
     disk = _disk(old_log, log, options)
     source, known = open_frames(disk, options), load_types(types)
@@ -89,7 +91,7 @@ def dump(
     The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
     A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
 
-    Example: sequencer log dump --log /var/lib/sequencer --from 81504 --to 90000
+    Example: sequencer log dump --from 81504 --to 90000
     """
     check_range(from_position, to_position)
     disk = _disk(old_log, log, options)

@@ -31,7 +31,9 @@ ToOption = Annotated[
     int | None,
     typer.Option("--to", metavar="POSITION", help="Position to stop at; default: end of the log.", min=0),
 ]
-CountOption = Annotated[int | None, typer.Option("--count", "-n", help="Stop after this many frames.", min=1)]
+CountOption = Annotated[
+    int | None, typer.Option("--count", "-n", metavar="COUNT", help="Stop after this many frames.", min=1)
+]
 
 
 @dataclass(frozen=True)

@@ -38,10 +38,13 @@ def publish(
         ),
     ] = None,
     schema: Annotated[
-        int, typer.Option("--schema", help="Schema id of the messages; 0 for none.", min=0, max=65535)
+        int,
+        typer.Option(
+            "--schema", metavar="SCHEMA", help="Schema id of the messages; 0 for none.", min=0, max=65535
+        ),
     ] = 0,
     schema_version: Annotated[
-        int, typer.Option("--schema-version", help="Schema version.", min=0, max=65535)
+        int, typer.Option("--schema-version", metavar="VERSION", help="Schema version.", min=0, max=65535)
     ] = 1,
     message_type: Annotated[
         str | None,
@@ -57,7 +60,7 @@ def publish(
 
     Everything else goes to standard error.
 
-    Example: sequencer publish --type ledger:Deposit '{"account": "ann", "cents": 100}'
+    Example: sequencer publish --type accounts:Deposit '{"account": "ann", "cents": 100}'
     """
     if message_type is not None and schema:
         raise typer.BadParameter("--type and --schema cannot be combined: the class declares its schema.")

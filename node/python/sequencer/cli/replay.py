@@ -52,6 +52,7 @@ def replay(
         int | None,
         typer.Option(
             "--version",
+            metavar="VERSION",
             help="Service version whose outputs are compared. Default: that of the snapshot, or 1; for a cluster of "
             "`sequencer dev`, the one that it runs.",
             min=1,
@@ -73,6 +74,7 @@ def replay(
         Path | None,
         typer.Option(
             "--state",
+            metavar="DIRECTORY",
             help="State directory of a replica with snapshots; opened read-only.",
             exists=True,
             file_okay=False,

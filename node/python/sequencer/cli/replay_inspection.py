@@ -50,6 +50,7 @@ class Inspection:
         Path | None,
         typer.Option(
             "--diverged",
+            metavar="PATH",
             help="File diverged-state-* of a halted replica: name the attributes that differ from the replay.",
         ),
     ] = None

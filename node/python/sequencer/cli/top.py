@@ -39,7 +39,8 @@ def top(
         OldFlag("--window"),
     ] = 10.0,
     count: Annotated[
-        int | None, typer.Option("--count", "-n", help="Stop after this many updates.", min=1)
+        int | None,
+        typer.Option("--count", "-n", metavar="COUNT", help="Stop after this many updates.", min=1),
     ] = None,
     once: Annotated[
         bool, typer.Option("--once", help="Print one update and stop; the same as --count 1.")

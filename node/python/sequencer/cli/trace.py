@@ -49,7 +49,9 @@ def trace(
             show_default="10s",
         ),
     ] = 10.0,
-    effects: Annotated[int, typer.Option("--effects", help="Limit for the number of effects.", min=1)] = 1000,
+    effects: Annotated[
+        int, typer.Option("--effects", metavar="COUNT", help="Limit for the number of effects.", min=1)
+    ] = 1000,
     types: TypesOption = None,
     name: Annotated[
         list[str] | None,
