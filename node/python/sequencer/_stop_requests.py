@@ -17,8 +17,6 @@ from typing import Final, NoReturn, Self
 
 EXECUTOR_THREAD: Final = "executor of "
 """Start of the names of the threads that run background tasks, such as uploads, mostly in native code."""
-PROBE_THREAD: Final = "probe"
-"""Name of the threads of a diagnosis, which may still wait for a silent store when the command ends."""
 _STDIN_EVERY_S: Final = 0.01
 """A replica asks after each turn, and a system call each time would add to its latency."""
 

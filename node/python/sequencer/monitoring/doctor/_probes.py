@@ -21,7 +21,6 @@ import msgspec
 
 from sequencer import _native
 from sequencer._certificate_dates import read_validities
-from sequencer._stop_requests import PROBE_THREAD
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError
 from sequencer.environment import Environment
@@ -120,7 +119,7 @@ class _Round(Generic[T]):
     ) -> None:
         self._late, self._timeout_s = late, timeout_s
         self._deadline_s = time.monotonic() + timeout_s + _GRACE_S
-        executor = environment.executor(PROBE_THREAD, max(1, len(places)))
+        executor = environment.executor("probes", max(1, len(places)))
         self._futures = {place: executor.submit(probe, place) for place in dict.fromkeys(places)}
         executor.shutdown(wait=False)
 
