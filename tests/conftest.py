@@ -15,8 +15,8 @@ settings.load_profile("sequencer")
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # No test may reach a cluster that the user has selected in this shell, or read the user's profiles. Nothing can be
-# created below the null device, so a test that saves profiles must choose a directory.
-os.environ["XDG_CONFIG_HOME"] = f"{os.devnull}/config"
+# created in /proc, so a test that saves profiles must choose a directory.
+os.environ["XDG_CONFIG_HOME"] = "/proc/no-configuration"
 for name in ("PROFILE", "ADMIN", "ADDRESSES", "CLUSTER", "DIR", "REPLICA_ADDRESSES", "STORE", "TUNNEL"):
     os.environ.pop(f"SEQUENCER_{name}", None)
 for name in ("TLS_DIR", "ADMIN_TOKEN_FILE", "IDENTITY", "SECRET_FILE"):

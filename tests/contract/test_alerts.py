@@ -31,7 +31,7 @@ def test_each_alert_names_its_severity_and_links_to_its_section(name: str) -> No
 
 def test_conditions_and_reasons_in_the_alerts_exist_in_the_operator() -> None:
     plan = ROOT / "operator" / "sequencer_operator" / "plan"
-    code = "\n".join(path.read_text(encoding="utf-8") for path in sorted(plan.glob("*.py")))
+    code = "\n".join(path.read_text(encoding="utf-8") for path in sorted(plan.rglob("*.py")))
     named = re.findall(r'\b(?:type|reason)!?=~?"([^"]+)"', ALERTS.read_text(encoding="utf-8"))
     words = {word for one in named for word in one.split("|")}
     assert len(words) > 10
