@@ -1,4 +1,4 @@
-"""Follows "Give up a claim" in docs/guides/operate.md. Nodes, their files and the admin endpoint are real."""
+"""Follows docs/guides/give-up-claim.md. Nodes, their files and the admin endpoint are real."""
 
 import re
 
