@@ -49,6 +49,7 @@ def test_a_cluster_is_operated_with_the_plugin(
     assert pods >= {cluster.pod(member) for member in cluster.addresses}
     commands = run_guide(namespace, REPOSITORY / "docs" / "guides" / "upgrades.md", tmp_path)
     assert any("upgrade main --image" in command for command in commands)
+    run_guide(namespace, REPOSITORY / "docs" / "guides" / "kubernetes-members.md", tmp_path)
     status = cluster.resource.status()
     # A second change of the number of members may continue the first one.
     types = [past["type"] for past in status["history"]]

@@ -44,7 +44,7 @@ def judge_certificates(seen: Observations) -> Iterator[Finding]:
             Verdict.WARNING if secured else Verdict.NOTE,
             "no_tls",
             f"There are no certificates on {nodes_text(plain)}, so the traffic is not encrypted.",
-            "Set `tls_directory` in the configuration; see docs/guides/certificates.md.",
+            "Set `tls_directory` in the configuration; see docs/guides/certificates-by-hand.md.",
         )
     by_chain: dict[tuple[Validity, ...], list[int]] = {}
     by_error: dict[str, list[int]] = {}

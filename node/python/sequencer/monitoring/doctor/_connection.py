@@ -8,7 +8,7 @@ from sequencer.monitoring.doctor._findings import Finding, Verdict, listed, node
 from sequencer.monitoring.doctor._observations import AdminProbe, Observations, PortProbe, Problem
 from sequencer.node.status import MemberRole, Role
 
-_REPLACE = "If its disk is lost, replace the member; see docs/guides/operate.md."
+_REPLACE = "If its disk is lost, replace the member; see docs/guides/replace-member.md."
 
 
 def judge_connection(seen: Observations) -> Iterator[Finding]:
@@ -144,8 +144,7 @@ def _membership(seen: Observations, down: list[int], silent: Sequence[PortProbe]
             "claim",
             f"Node {one.node} may have lost acknowledged bytes, and cannot lead until it has checked this with "
             "its peers.",
-            "Start all members; the claim then ends by itself. Otherwise see 'Give up a claim' in "
-            "docs/guides/operate.md.",
+            "Start all members; the claim then ends by itself. Otherwise see docs/guides/give-up-claim.md.",
         )
     if newest.retention.is_replaced:
         yield Finding(
