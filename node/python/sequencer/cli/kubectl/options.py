@@ -8,18 +8,25 @@ import typer
 from sequencer.kubernetes import Kubectl
 
 NamespaceOption = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace; default: that of the current context.")
+    str | None,
+    typer.Option(
+        "--namespace", "-n", metavar="NAME", help="Namespace; default: that of the current context."
+    ),
 ]
 ContextOption = Annotated[
-    str | None, typer.Option("--context", help="Context of the kubeconfig; default: the current one.")
+    str | None,
+    typer.Option("--context", metavar="NAME", help="Context of the kubeconfig; default: the current one."),
 ]
 WaitOption = Annotated[
-    float, typer.Option("--wait", help="Seconds to wait for the operator; 0 only makes the request.", min=0)
+    float,
+    typer.Option(
+        "--wait", metavar="SECONDS", help="Seconds to wait for the operator; 0 only makes the request.", min=0
+    ),
 ]
 ClusterOption = Annotated[
     str | None,
     typer.Option(
-        "--cluster", metavar="NAME", help="Name or UUID of the cluster.", show_default="the only one"
+        "--cluster", metavar="NAME|UUID", help="Name or UUID of the cluster.", show_default="the only one"
     ),
 ]
 StoreOption = Annotated[

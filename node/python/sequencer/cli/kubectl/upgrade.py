@@ -6,6 +6,7 @@ import typer
 
 from sequencer import kubernetes
 from sequencer.cli.kubectl.options import ClusterArgument, KubectlOptions
+from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import print_text
 
 INTERRUPTED = 130
@@ -19,14 +20,21 @@ def upgrade(
     image: Annotated[
         str | None,
         typer.Option(
-            "--image", help="New image of the members.", show_default="follow the operation in progress"
+            "--image",
+            metavar="IMAGE",
+            help="New image of the members.",
+            show_default="follow the operation in progress",
         ),
     ] = None,
     wait: Annotated[
-        bool, typer.Option("--wait/--no-wait", help="Follow the operation until it ends.")
+        bool,
+        typer.Option("--follow/--no-follow", help="Follow the operation until it ends."),
+        OldFlag("--wait/--no-wait"),
     ] = True,
 ) -> None:
-    """Upgrade the members of a cluster to another image, one by one. Exit code 1: the cluster went back.
+    """Upgrade the members of a cluster to another image, one by one.
+
+    The exit code is 1 if the upgrade has failed, and the members have returned to the previous image.
 
     Example: kubectl sequencer upgrade main --image registry.example.com/sequencer-node:0.3.0
     """
