@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 from msgspec import inspect as shape
+from reference import commands, metrics, python_api, variables
 from sequencer.node.admin_openapi import describe_admin
 from sequencer.node.config import CredentialRole, Durability, Idle, NodeConfig
 
@@ -192,6 +193,22 @@ FILES = {
     REFERENCE / "wire.md": wire_page,
     TYPES: frame_constants,
 }
+PAGE_SETS = (commands, metrics, python_api, variables)
+"""Generators that decide by themselves which pages there are."""
+FOLDERS = (REFERENCE / "commands", REFERENCE / "python")
+"""Folders that contain only generated pages."""
+
+
+def outdated() -> dict[Path, str | None]:
+    """Return the files that differ from the code, each with its new text; None for a page that has to be deleted."""
+    wanted: dict[Path, str | None] = {path: None for folder in FOLDERS for path in folder.glob("*.md")}
+    wanted |= {path: render() for path, render in FILES.items()}
+    wanted |= {REFERENCE / name: text for one in PAGE_SETS for name, text in one.pages().items()}
+    return {
+        path: text
+        for path, text in wanted.items()
+        if not path.exists() or path.read_text(encoding="utf-8") != text
+    }
 
 
 def _fields(struct: type[msgspec.Struct]) -> tuple[shape.Field, ...]:
@@ -298,12 +315,14 @@ def main() -> int:
     )
     is_check = parser.parse_args().check
     stale = []
-    for path, render in FILES.items():
-        text = render()
-        if path.exists() and path.read_text(encoding="utf-8") == text:
-            continue
+    for path, text in outdated().items():
         stale.append(path.name)
-        if not is_check:
+        if is_check:
+            continue
+        if text is None:
+            path.unlink()
+        else:
+            path.parent.mkdir(exist_ok=True)
             path.write_text(text, encoding="utf-8")
     verb = "outdated; run `make gen`" if is_check else "written"
     print(f"{', '.join(stale)}: {verb}" if stale else "all files are up to date")

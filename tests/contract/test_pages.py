@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from generate_reference import FILES
+from generate_reference import outdated
 
 ROOT = Path(__file__).parents[2]
 TRACKED = subprocess.run(
@@ -44,6 +44,5 @@ def test_the_architecture_names_files_that_exist() -> None:
     assert not missing
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_generated_files_are_current(path: Path) -> None:
-    assert path.read_text(encoding="utf-8") == FILES[path](), "run `make gen`"
+def test_generated_files_are_current() -> None:
+    assert not [path.name for path in outdated()], "run `make gen`"
