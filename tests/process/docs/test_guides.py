@@ -1,55 +1,197 @@
-"""The Python code in the guides and in the README runs as printed.
+"""The programs and commands of the guides and of the README run as printed, and print what the pages show.
 
-Input: the fenced blocks of docs/guides/*.md and README.md. Each one runs as its own program, in a directory with a
-cluster of real nodes in `.sequencer`. Blocks with a file name in the first line belong together; test_tutorial.py runs
-them.
+Input: the fenced blocks of the pages. They share a directory with the example `accounts`, a cluster of real nodes in
+`.sequencer`, and two replicas. test_tutorial.py follows the guides that start clusters of their own.
 """
 
+import os
 import re
+import shutil
+import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from pathlib import Path
+import threading
+from contextlib import ExitStack, contextmanager
+from urllib.request import ProxyHandler, build_opener
 
+import msgspec
 import pytest
-from support.processes.dev_cluster import WAIT_S, DevCluster, running
+from prometheus_client.parser import text_string_to_metric_families
+from reference.metrics import exporters
+from sequencer.admin import Admin, Connection
+from sequencer.client.blocking import Client
+from sequencer.local.setup import free_ports
+from support.processes.dev_cluster import WAIT_S, running, wait_for
+from support.shown_output import PAGES, ROOT, Guide, blocks, compare
 
-ROOT = Path(__file__).parents[3]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs" / "guides").glob("*.md"))]
-BLOCK = re.compile(r"^```python\n(?!# \w+\.py\n)(.*?)^```$", re.MULTILINE | re.DOTALL)
-
-
-def blocks() -> Iterator[tuple[str, str]]:
-    """Yield each block with its page and line."""
-    for page in PAGES:
-        text = page.read_text(encoding="utf-8")
-        for found in BLOCK.finditer(text):
-            line = text.count("\n", 0, found.start()) + 2
-            yield f"{page.relative_to(ROOT)}:{line}", found[1]
+PROGRAMS = [block for page in PAGES for block in blocks(page) if block.is_program]
+DEPOSIT = {"schema_id": 101, "schema_version": 1}
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
-    """Run a cluster in the directory that the guides use."""
-    with running(tmp_path_factory.mktemp("guides") / ".sequencer", "--durability", "memory") as found:
+def directory(tmp_path_factory):
+    return shutil.copytree(
+        ROOT / "examples" / "accounts", tmp_path_factory.mktemp("guides"), dirs_exist_ok=True
+    )
+
+
+@pytest.fixture(scope="module")
+def cluster(directory):
+    with running(directory / ".sequencer", "--durability", "memory", "--no-restart") as found:
         found.event("leader")
         yield found
 
 
-@pytest.mark.parametrize(("place", "program"), [pytest.param(*block, id=block[0]) for block in blocks()])
-def test_it_runs_and_prints_something(cluster: DevCluster, place: str, program: str) -> None:
+@pytest.fixture(scope="module")
+def admin(cluster):
+    return Admin(Connection.from_directory(cluster.directory))
+
+
+@contextmanager
+def replica(cluster, code, number, *options):
+    """Run a replica of the class in `code`/accounts.py."""
+    command = [
+        sys.executable,
+        "-m",
+        "sequencer.cli",
+        "service",
+        "accounts:Accounts",
+        "--client-schema",
+        "101",
+    ]
+    command += ["--dir", cluster.directory, "--replica", str(number), "--stop-with-stdin", *options]
+    with (
+        (code / f"replica-{number}.log").open("wb") as log,
+        subprocess.Popen(command, cwd=code, stdin=subprocess.PIPE, stderr=log) as process,
+    ):
+        yield process
+
+
+@pytest.fixture(scope="module")
+def replicas(cluster, directory, admin):
+    """Run two replicas that have booked some deposits; yield their metrics addresses."""
+    addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
+    with ExitStack() as stack:
+        for number, address in enumerate(addresses, 1):
+            stack.enter_context(replica(cluster, directory, number, "--metrics", address))
+        for log in ("replica-1.log", "replica-2.log"):
+            wait_for(lambda log=log: "ready:" in (directory / log).read_text() or None, "a ready replica")
+        deposit(cluster, [("ann", 500), *((f"a{number % 50}", number % 100) for number in range(1999))])
+        admin.service("accounts").snapshot()
+        yield addresses
+
+
+def deposit(cluster, deposits):
+    """Publish deposits, and return their positions."""
+    payloads = [msgspec.msgpack.encode({"account": name, "cents": cents}) for name, cents in deposits]
+    with Client.from_directory(cluster.directory) as client, client.open_session("deposits") as session:
+        return session.publish_many(payloads, **DEPOSIT)
+
+
+def changed_code(directory, target, old, new):
+    """Write the example with one change to another directory, which uses the same cluster."""
+    code = (directory / "accounts.py").read_text()
+    assert old in code
+    (target / "accounts.py").write_text(code.replace(old, new))
+    (target / ".sequencer").symlink_to(directory / ".sequencer")
+    return target
+
+
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda block: block.place)
+def test_a_program_runs_and_prints_what_its_page_shows(cluster, directory, program):
     result = subprocess.run(
-        [sys.executable, "-W", "error", "-c", program],
-        cwd=cluster.directory.parent,
+        [sys.executable, "-W", "error", "-c", program.text],
+        cwd=directory,
         capture_output=True,
         text=True,
         check=False,
         timeout=WAIT_S,
     )
-    assert (result.returncode, result.stderr) == (0, ""), f"{place}: {result.stderr}"
-    assert result.stdout, place
+    assert (result.returncode, result.stderr) == (0, ""), f"{program.place}: {result.stderr}"
+    assert result.stdout, program.place
+    if program.output:
+        compare(program, result.stdout)
 
 
-def test_the_guides_have_programs() -> None:
-    pages = {place.rpartition(":")[0] for place, _ in blocks()}
-    assert "docs/guides/use-the-client.md" in pages
+def test_the_guides_have_programs():
+    assert "docs/guides/use-the-client.md" in {program.page for program in PROGRAMS if program.output}
+
+
+def test_replay(directory, admin, replicas, tmp_path):
+    node = {"10.0.0.1:7401": admin.connection.admin_endpoints[0]}
+    with Guide("docs/guides/replay.md") as guide:
+        guide.run("", directory, values=node)
+        changed = changed_code(
+            directory, tmp_path, "+ deposit.cents", "+ deposit.cents + (deposit.cents == 77)"
+        )
+        guide.run("Differences", changed, values=node, exit_code=6)
+
+
+def test_top_and_trace(cluster, directory, replicas):
+    (position,) = deposit(cluster, [("bob", 250)])
+    with Client.from_directory(cluster.directory) as client:
+        next(frame for frame in client.subscribe(position) if frame.cause == position)
+    done = threading.Event()
+
+    def load():
+        with Client.from_directory(cluster.directory) as client, client.open_session("load") as session:
+            while not done.wait(0.01):
+                session.publish(msgspec.msgpack.encode({"account": "cy", "cents": 1}), **DEPOSIT)
+
+    with Guide("docs/guides/watch-a-service.md") as guide:
+        guide.run("`sequencer trace`", directory, values={"271072": position})
+        (thread := threading.Thread(target=load)).start()
+        try:
+            values = dict(zip(("127.0.0.1:19101", "127.0.0.1:19102"), replicas, strict=True))
+            guide.run("`sequencer top`", directory, values=values)
+        finally:
+            done.set()
+            thread.join()
+
+
+def test_the_state_of_a_replica_that_has_diverged(cluster, directory, replicas, tmp_path):
+    # This test follows that of `top`, which would report the divergence.
+    line = "self.balances[deposit.account] = cents"
+    faulty = changed_code(directory, tmp_path, line, f"{line} - (deposit.account == 'ann')")
+    # With a store of its own, it cannot start from the snapshot of the others.
+    (faulty / "store").mkdir()
+    with replica(cluster, faulty, 3, "--state", "state", "--store", "store") as process:
+        assert process.wait(WAIT_S) == 1
+    with Guide("docs/guides/debugging.md") as guide:
+        guide.run(
+            "Replicas differ",
+            directory,
+            values={"diverged-state-1": faulty / "state/diverged-state-1"},
+            exit_code=6,
+        )
+
+
+def test_real_processes_export_only_metrics_of_the_reference(admin, replicas):
+    for process, address in (("Node", admin.connection.admin_endpoints[0]), ("Replica", replicas[0])):
+        url = f"http://{address.removeprefix('http://')}/metrics"
+        with build_opener(ProxyHandler({})).open(url, timeout=WAIT_S) as answer:
+            families = list(text_string_to_metric_families(answer.read().decode()))
+        real = {
+            (re.sub("_total$", "", one.name), one.type, frozenset(sample.labels) - {"le"}, one.documentation)
+            for one in families
+            for sample in one.samples
+            if one.name.startswith("sequencer_")
+        }
+        listed = exporters()[process][1]
+        assert len(real) > 20
+        assert real <= {
+            (row.name.removesuffix("_total"), row.type, frozenset(row.labels), row.meaning) for row in listed
+        }
+
+
+def test_doctor_with_a_node_that_is_down(cluster, directory, admin):
+    # This test is the last one, because the node stays down.
+    if admin.leader().node != 1:
+        admin.transfer_leadership(to=1)
+    os.kill(cluster.pids[3], signal.SIGKILL)
+    cluster.event("ended")
+    wait_for(
+        lambda: any(not one.is_connected for one in admin.leader().members if one.id == 3) or None, "the loss"
+    )
+    with Guide("docs/guides/doctor.md") as guide:
+        guide.run("", directory, exit_code=1)

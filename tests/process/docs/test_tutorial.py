@@ -4,63 +4,25 @@ Input: the shell commands of each section, executed in order in one shell. The c
 pytest are real. Checked: the printed output.
 """
 
-import contextlib
-import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.processes.dev_cluster import WAIT_S, DevCluster, running, wait_for
+from support.processes.dev_cluster import DevCluster, running, wait_for
+from support.shown_output import ROOT, Guide, blocks, logs_in, run_shell
 
-GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "state-machines.md"
-BACKUPS = GUIDE.with_name("backup-and-restore.md")
-CANARIES = GUIDE.with_name("canary.md")
-SHELL = re.compile(r"^```sh\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+GUIDE = "docs/guides/state-machines.md"
 
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
     """Copy the example that the guides to canaries and backups use."""
-    shutil.copytree(GUIDE.parents[2] / "examples" / "accounts", tmp_path, dirs_exist_ok=True)
+    shutil.copytree(ROOT / "examples" / "accounts", tmp_path, dirs_exist_ok=True)
     return tmp_path
-
-
-def run_section(title: str, directory: Path, guide: Path = GUIDE, typed: bytes = b"") -> str:
-    """Run the shell commands of a section, which must succeed, and return their output."""
-    section = guide.read_text(encoding="utf-8").partition(f"\n## {title}\n")[2].partition("\n## ")[0]
-    script = "\n".join(SHELL.findall(section))
-    assert script
-    paths = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
-    # The output goes to a file: background processes of the commands would keep a pipe open.
-    output = directory / "printed"
-    with output.open("wb") as file:
-        shell = subprocess.Popen(
-            ["bash", "-euc", script],
-            cwd=directory,
-            stdin=subprocess.PIPE,
-            stdout=file,
-            stderr=subprocess.STDOUT,
-            env={**os.environ, "PATH": paths, "COLUMNS": "200"},
-            start_new_session=True,
-        )
-    try:
-        shell.communicate(typed, 2 * WAIT_S)
-    finally:
-        # The nodes exit together with `sequencer dev`.
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(shell.pid, signal.SIGKILL)
-    printed = output.read_text(encoding="utf-8")
-    assert shell.returncode == 0, (printed, logs_in(directory))
-    return printed
-
-
-def logs_in(directory: Path) -> str:
-    """Return the log output of all processes."""
-    return "\n".join(path.read_text(encoding="utf-8") for path in directory.glob("*.log"))
 
 
 def wait_for_progress(cluster: DevCluster) -> None:
@@ -73,21 +35,27 @@ def wait_for_progress(cluster: DevCluster) -> None:
     wait_for(look, "progress of the service")
 
 
+@pytest.fixture
+def guide() -> Iterator[Guide]:
+    with Guide("docs/guides/state-machines.md") as found:
+        yield found
+
+
 def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    guide: Guide, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert "2 passed" in run_section("Create and test a project", tmp_path)
+    assert "2 passed" in guide.run("Create and test a project", tmp_path)
     monkeypatch.chdir(project := tmp_path / "ledger")
-    (words,) = re.findall(r"^sequencer dev (.*)$", GUIDE.read_text(encoding="utf-8"), re.MULTILINE)
+    (words,) = re.findall(r"^sequencer dev (.*)$", (ROOT / GUIDE).read_text(encoding="utf-8"), re.MULTILINE)
     with running(Path(".sequencer"), *words.split()) as cluster:
         assert cluster.event("serving")["version"] == 1
-        printed = run_section("Run it", project)
+        printed = guide.run("Run it", project)
         assert "account='ann', balance=9750)\nBalance(cents=250)" in printed
         assert '"cents": 950' in printed
         assert re.search(r"output +ledger .* Booked\(key=", printed)
         assert re.search(r"ledger +1 +up +1, 2", printed)
         wait_for_progress(cluster)
-        run_section("Change the rules", project)
+        guide.run("Change the rules", project)
         report = cluster.event("replayed")["text"]
         assert "1 of 2 answers would differ" in report and "'daily limit'" in report
         assert cluster.event("serving")["version"] == 2
@@ -101,9 +69,9 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
             assert why in cluster.event("rejected")["text"]
         Path("edited").write_text(code, encoding="utf-8")
         Path("edited").replace("ledger.py")
-        run_section("Break it", project)
+        guide.run("Break it", project)
         assert cluster.event("serving")["version"] == 3
-        printed = run_section("Debug it", project, typed=b"p transfer\nc\np target\nq\n")
+        printed = guide.run("Debug it", project, typed=b"p transfer\nc\np target\nq\n")
         assert "Balance(cents=9750)" in printed
         assert "(Pdb) Transfer(key='gift'" in printed and "(Pdb) 'cy'" in printed
         assert re.search(
@@ -112,7 +80,7 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
         )
         failed = subprocess.run([sys.executable, "-m", "pytest"], capture_output=True, text=True, check=False)
         assert "1 failed, 2 passed" in failed.stdout
-        assert "3 passed" in run_section("Repair it", project)
+        assert "3 passed" in guide.run("Repair it", project)
         assert cluster.event("serving")["version"] == 4
         assert cluster.ask("query", "ledger", "ledger:GetBalance", '{"account": "cy"}')["answer"] == {
             "cents": 5
@@ -124,7 +92,8 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
 
 
 def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) -> None:
-    printed = run_section("Try it", directory, BACKUPS)
+    with Guide("docs/guides/backup-and-restore.md") as guide:
+        printed = guide.run("Try it", directory)
     answers = [line for line in printed.splitlines() if line.startswith("Balance")]
     expected = [f"Balance(account='ann', cents={cents})" for cents in (500, 520, 521)]
     assert answers == expected, logs_in(directory)
@@ -134,10 +103,32 @@ def test_a_replica_and_a_cluster_are_restored_as_it_is_printed(directory: Path) 
 
 
 def test_a_new_version_proves_itself_as_it_is_printed(directory: Path) -> None:
-    printed = run_section("Try it", directory, CANARIES)
+    with Guide("docs/guides/canary.md") as guide:
+        printed = guide.run("Try it", directory)
     answers = [line for line in printed.splitlines() if line.startswith("Balance")]
     # Version 2 charges its fee for one deposit only, and the way back keeps the balance.
     expected = [f"Balance(account='ann', cents={cents})" for cents in (500, 600, 700, 799, 899)]
     assert answers == expected, (printed, logs_in(directory))
     assert "1 messages get other answers than in the log" in printed
-    assert "*  cents    599                             600" in printed
+
+
+def test_the_recording_in_the_readme(tmp_path: Path) -> None:
+    """Its commands run in one terminal, and those of the guide in a second one."""
+    (recording,) = (block for block in blocks("README.md") if block.language == "console")
+    rent = '{"key": "rent", "source": "ann", "target": "bob", "cents": 700}'
+    script = f"""
+        {recording.commands.strip()} > ../dev.log 2>&1 &
+        await() {{ until grep -qs "$1" ../dev.log; do sleep 0.1; done; }}
+        await "Version 1"
+        python pay.py 250
+        await balance=9750
+        sequencer publish --type ledger:Transfer '{rent}'
+        await balance=9050
+        # The replay compares only messages whose answers are complete, which the digest of a snapshot proves.
+        sequencer service snapshot ledger
+        sed -i 's/DAILY_LIMIT = 1_000/DAILY_LIMIT = 500/' ledger.py
+        await "Version 2 of"
+    """
+    run_shell(script, tmp_path)
+    with Guide("README.md") as guide:
+        guide.compare(recording.section, (tmp_path / "dev.log").read_text(encoding="utf-8"))
