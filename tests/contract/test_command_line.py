@@ -25,8 +25,8 @@ LOCAL = {
     *("profile list", "profile show", "profile use", "profile delete"),
 }
 """Commands that talk to no cluster. Every other one needs the connection options."""
-ABOUT_OLD_SPELLINGS = ("CHANGELOG.md", "docs/reference/commands.md", "docs/decisions/")
-"""Pages that name old spellings on purpose."""
+ABOUT_OLD_SPELLINGS = ("CHANGELOG.md", "docs/reference/commands", "docs/decisions/")
+"""Pages that name old spellings on purpose. The examples in the reference are those of the help."""
 
 
 def tracked(*patterns):
