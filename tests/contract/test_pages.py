@@ -1,10 +1,11 @@
-"""Links in the documentation are valid: the pages and source files that they name exist.
+"""The documentation agrees with the tree: its links, its index, and the files, crates and packages that it names.
 
 Input: all Markdown pages tracked by git; no process runs.
 """
 
 import re
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ TRACKED = subprocess.run(
     text=True,
 ).stdout.splitlines()
 PAGES = [name for name in TRACKED if name.endswith(".md")]
+ARCHITECTURE = (ROOT / "docs/architecture.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("page", PAGES)
@@ -36,12 +38,43 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def test_the_architecture_names_files_that_exist() -> None:
-    text = (ROOT / "docs/architecture.md").read_text(encoding="utf-8")
-    named = set(re.findall(r"`([\w/.-]+\.(?:rs|py|toml))`", text))
-    assert len(named) > 25
-    missing = [name for name in named if not any(("/" + one).endswith("/" + name) for one in TRACKED)]
-    assert not missing
+def linked_from(page):
+    targets = re.findall(r"\]\(([^)#\s]+)", page.read_text(encoding="utf-8"))
+    return {(page.parent / target).resolve() for target in targets}
+
+
+def test_the_index_lists_every_page():
+    docs = (ROOT / "docs").resolve()
+    listed = linked_from(docs / "README.md") | {docs / "README.md"}
+    # The decisions are listed as a folder, and a reference of several pages has an index of its own.
+    parts = {one for page in listed if page.match("reference/*.md") for one in linked_from(page)}
+    listed |= {one for one in parts if one.match("reference/*/*.md")}
+    assert docs / "decisions" in listed
+    assert not set(docs.rglob("*.md")) - listed - set(docs.glob("decisions/*.md"))
+
+
+@pytest.mark.parametrize("page", [page for page in PAGES if page != "CHANGELOG.md"])
+def test_named_source_files_exist(page):
+    named = re.findall(r"`([\w/.-]+\.(?:rs|py))`", (ROOT / page).read_text(encoding="utf-8"))
+    assert not [name for name in named if not any(f"/{one}".endswith(f"/{name}") for one in TRACKED)]
+
+
+def test_the_architecture_has_each_crate_with_its_dependencies():
+    rows = re.findall(r"^\| `(sequencer-\w+)` \|.*\|(.*)\|$", ARCHITECTURE, re.MULTILINE)
+    described = {crate: {f"sequencer-{one}" for one in re.findall(r"`(\w+)`", cell)} for crate, cell in rows}
+    manifests = {
+        path.parent.name: tomllib.loads(path.read_text(encoding="utf-8"))
+        for path in ROOT.glob("node/crates/*/Cargo.toml")
+    }
+    assert described == {
+        crate: manifests.keys() & manifest.get("dependencies", {}) for crate, manifest in manifests.items()
+    }
+
+
+def test_the_architecture_has_each_package():
+    source = ROOT / "node/python/sequencer"
+    public = [*(path.parent for path in source.glob("*/__init__.py")), *source.glob("[a-z]*.py")]
+    assert set(re.findall(r"`sequencer\.([a-z]\w+)`", ARCHITECTURE)) == {path.stem for path in public}
 
 
 def test_generated_files_are_current() -> None:
