@@ -97,6 +97,10 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
             )
             assert "127.0.0.21:9464" in dialed(stage)
 
+            # Advice names commands that work on this host.
+            done = stage.run("service", "skip", "till", "7", "--cluster", "main", "-n", "trading")
+            assert "`kubectl sequencer service status --cluster main --namespace trading`" in done.stderr
+
     assert "PRIVATE KEY" not in json.dumps(stage.calls())
 
 

@@ -153,7 +153,7 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         suffix = (f" --cluster {owner.cluster.name}" if selected else "") + kubectl.suffix
         if path not in {"subscribe", "query", "trace"} and not path.startswith("log "):
             # Those commands print the content of messages, which must stay as it is.
-            rewrite_advice(lambda text: _ADVICE.sub(lambda found: _advice(found[1], suffix), text))
+            rewrite_advice(lambda text: _ADVICE.sub(lambda found: _advice(found[1], suffix, owner), text))
         if "replica_address" in values:
             # The command needs an answer from each replica that it is given.
             owner = replace(owner, services=[found] if (found := _service(owner, values)) else [])
@@ -178,8 +178,10 @@ def _adjust(path: str, values: Values, *, stored: str | None) -> None:
         values["once"] |= values["output"] is Output.JSON or not sys.stdout.isatty()
 
 
-def _advice(command: str, suffix: str) -> str:
+def _advice(command: str, suffix: str, owner: Ownership) -> str:
     """Return a recommended `sequencer` command as it works on this host."""
+    if command.startswith("sequencer backup archiver --store"):
+        return f"`kubectl edit seq {owner.cluster.name}{owner.kubectl.suffix}` and set spec.backup"
     if command.split()[1] == "status":
         return f"`kubectl sequencer connect{suffix} -- {command}`"
     # The last --cluster counts, and that must be the stored cluster which the command names.
