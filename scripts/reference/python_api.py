@@ -160,7 +160,7 @@ def _docstring(text: str) -> str:
         title, body = found[1], textwrap.dedent(found[2]).strip()
         if title.startswith("Example"):
             return f"{title}:\n\n```python\n{body}\n```\n\n"
-        if title in {"Returns", "Yields"}:
+        if title in {"Returns", "Yields"} or not re.match(r"[\w*., ]+:", body):
             return f"**{title}:** {body}\n\n"
         entries = [entry.partition(":") for entry in re.split(r"\n+(?=\S)", body)]
         items = "\n".join(f"- `{name}`{_item(about)}" for name, _, about in entries)
