@@ -162,8 +162,8 @@ def _docstring(text: str) -> str:
             return f"{title}:\n\n```python\n{body}\n```\n\n"
         if title in {"Returns", "Yields"} or not re.match(r"[\w*., ]+:", body):
             return f"**{title}:** {body}\n\n"
-        entries = [entry.partition(":") for entry in re.split(r"\n+(?=\S)", body)]
-        items = "\n".join(f"- `{name}`{_item(about)}" for name, _, about in entries)
+        entries = [" ".join(entry.split()) for entry in re.split(r"\n+(?=\S)", body)]
+        items = "\n".join("- " + re.sub(r"^([\w*., ]+):", r"`\1`:", entry) for entry in entries)
         return f"**{'Arguments' if title == 'Args' else title}:**\n\n{items}\n\n"
 
     text = re.sub(r"\bdocs/([\w/-]+\.md)", r"[docs/\1](../../\1)", text)
