@@ -31,6 +31,11 @@ def test_version_is_that_of_the_package(capsys):
         (["service", "run", "m:S", "--client-schema", "-1"], ExitCode.USAGE, "'--client-schema'"),
         (
             ["publish", "x", "--connect", "127.0.0.1:1", "--cluster", "a\udcff"],
+            ExitCode.CONFIGURATION,
+            "is not a UUID",
+        ),
+        (
+            ["publish", "x", "--connect", "a\udcff:1", "--cluster", 32 * "1"],
             ExitCode.USAGE,
             "Byte 0xff behind 'a' is not UTF-8",
         ),
