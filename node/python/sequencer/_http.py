@@ -14,6 +14,7 @@ from functools import lru_cache, partial
 from urllib.parse import urlsplit
 
 from sequencer._tls import VARIABLE, RenewedTls, Tls, certificate_problem
+from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.environment import Response
 from sequencer.errors import CertificateRefusedError, UnavailableError
 
@@ -57,7 +58,9 @@ def request(
         if problem := certificate_problem(cause):
             where = f"the files in {tls}" if tls else f"--tls-dir or {VARIABLE}"
             raise CertificateRefusedError(f"{origin} cannot be used: {problem}. Check {where}.") from cause
-        raise UnavailableError(f"{origin} does not respond ({cause}).", retry_after_s=1.0) from cause
+        protocol = "HTTP" if speaks_no_http(cause) else "TLS" if speaks_no_tls(cause) else None
+        why = cause if protocol is None else f"it does not speak {protocol}"
+        raise UnavailableError(f"{origin} does not respond ({why}).", retry_after_s=1.0) from cause
 
 
 def open_socket(host: str, port: int, timeout_s: float | None) -> socket.socket:

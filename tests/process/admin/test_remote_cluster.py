@@ -14,8 +14,11 @@ import pytest
 import sequencer
 from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
+from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import RefusedError
+from sequencer.errors import NotAuthorizedError, RefusedError
+from sequencer.local.setup import free_ports
+from sequencer.monitoring import Monitor
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.secure_cluster import SecureCluster
 
@@ -101,6 +104,28 @@ def test_missing_credentials_and_permissions_are_refused(cluster, ask):
     assert ask("profile", "list")[0] == []
 
 
+def test_a_refusal_says_why_credentials_are_missing(cluster, ask, monkeypatch):
+    node = ("--node", follower(cluster).admin)
+    refusal = NotAuthorizedError("Every node refuses the connection.", kind="not_authorized")
+    assert "Pass --identity" in ConnectionOptions(node=[node[1]]).with_advice(refusal)
+    monkeypatch.setenv("SEQUENCER_ADMIN_TOKEN_FILE", str(token(cluster)[1]))
+    monkeypatch.setenv("SEQUENCER_ADMIN", "elsewhere:7401")
+    assert "SEQUENCER_ADMIN_TOKEN_FILE did not apply" in ask("status", *node, code=ExitCode.REFUSED)[1]
+
+
+def test_the_port_of_the_log_is_recognized_as_the_wrong_one(cluster, ask):
+    words = ("status", "--node", follower(cluster).listen, *certificate(cluster))
+    assert "Is this the port of the log?" in ask(*words, code=ExitCode.UNAVAILABLE)[1]
+
+
+def test_the_warm_up_of_a_benchmark_keeps_the_rate(cluster, ask):
+    cluster.wait_until_all_agree()
+    load = ("--rate", 50, "--warmup", 0.2, "--seconds", 0.2, "--size", 1000, "--idle", "wait")
+    before = cluster.status(cluster.leader()).positions.commit
+    ask("bench", *load, "--node", follower(cluster).admin, *certificate(cluster))
+    assert cluster.status(cluster.leader()).positions.commit - before < 100_000
+
+
 def test_a_taken_lease_stops_its_previous_holder(cluster):
     admin = Admin(Connection(admin_endpoints=[follower(cluster).admin], tls=certificate(cluster)[1]))
     first = admin.take_lease()
@@ -126,10 +151,13 @@ def test_a_profile_serves_commands_programs_and_the_script_of_the_guide(cluster,
     monkeypatch.setenv("SEQUENCER_PROFILE", "prod")
     monkeypatch.setenv("PYTHONPATH", str(TEMPLATE))
     command = [sys.executable, "-m", "sequencer.cli", "service", "run", "ledger:Ledger", "--stop-with-stdin"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE):
+    metrics = f"127.0.0.1:{free_ports(1)[0]}"
+    with subprocess.Popen([*command, "--metrics", metrics], stdin=subprocess.PIPE):
         wait_for(
             lambda: any(one.state == "up" for one in Admin(connection).services()) or None, "the service"
         )
+        with Monitor(connection, replicas=[metrics]) as monitor:
+            assert monitor.report().errors == ()
         before = cluster.leader()
         result = subprocess.run(
             [sys.executable, "-c", script], capture_output=True, text=True, timeout=WAIT_S, check=False

@@ -15,7 +15,7 @@ from sequencer.canary import Gates
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError, RefusedError
 from sequencer.local.setup import free_ports
-from support.processes.dev_cluster import running, wait_for
+from support.processes.dev_cluster import running, sequencer, wait_for
 
 
 @pytest.fixture(scope="module")
@@ -57,8 +57,12 @@ def until_unmet(books, canary, is_expected):
     wait_for(look, "the expected status of the canary")
 
 
-def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_rolled_back(books, admin):
-    books.write(1)
+def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_rolled_back(
+    books, admin, monkeypatch
+):
+    books.write(
+        1, methods="@answers(Deposit)\n    def look(self, m, moment) -> Balance: return Balance(self.cents)"
+    )
     books.write(2, deposit="self.cents -= m.cents == 100")
     first, second, unused = free_addresses(3)
     start_elsewhere(books, 1, 1)
@@ -99,6 +103,11 @@ def test_a_canary_on_other_hosts_is_judged_by_all_its_replicas_promoted_and_roll
     switch = canary.rollback()
     assert (switch.version, switch.epoch, switch.is_answering) == (1, 3, True)
     assert books.deposit(100) == 199
+    monkeypatch.chdir(books.directory / "1")
+    asked = sequencer("query", books.name, "books:Deposit", '{"cents": 0}', f"--dir={books.dev.directory}")
+    assert "version 1 (run by replicas of version 2)" in asked.stderr
+    advised = f"`sequencer service force-promote {books.name} --version 2 --dir {books.dev.directory}`"
+    assert advised in books.refusal("rewind")
 
 
 def test_a_rewind_asks_the_replicas_on_other_hosts_whether_they_have_continued_the_state(

@@ -9,10 +9,12 @@ from contextlib import ExitStack, suppress
 from uuid import uuid4
 
 from sequencer import _native
+from sequencer.admin import Admin, Connection
 from sequencer.archiving import Archiver, CommitWatch
 from sequencer.archiving.monitoring import BackupMonitor
 from sequencer.backup import LogArchive, restore_cluster
 from sequencer.cli.exits import ExitCode
+from sequencer.cli.status import headlines
 from sequencer.client.blocking import Client
 from sequencer.local.setup import free_ports
 from sequencer.object_store import ObjectStore
@@ -69,6 +71,8 @@ def test_a_cluster_is_closed_while_a_store_is_down_and_opened_only_with_its_stor
 
         restore_cluster([ObjectStore(str(second))], cluster=str(uuid4()), is_replacement=True)
         wait_for(lambda: is_closed() or None, "a closed cluster")
+        status = Admin(Connection(admin_endpoints=[cluster.admin(cluster.leader()).url])).status()
+        assert any("has replaced this one" in line for line in headlines(status))
         link("data")
         for options in ((), ("--store", str(tmp_path / "typo"))):
             done = run_backup(cluster, "activate", *options)

@@ -70,6 +70,8 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys):
         assert "this host is 10 min ahead" in clock.text
         expect(replace(connection, cluster=str(uuid4())), "other_cluster", "no_status")
         expect(Connection(admin_endpoints=[cluster.addresses[1]]), "wrong_address", "no_status")
+        with_tls = replace(connection, tls=str(Certificates(tmp_path / "certificates").write("desk")))
+        expect(with_tls, "tls_fails", "no_status")
         log_only = Connection(addresses=list(cluster.addresses.values()), cluster=cluster.name)
         expect(log_only, "no_admin_endpoint", "no_status")
 

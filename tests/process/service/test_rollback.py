@@ -219,7 +219,8 @@ def test_a_promotion_that_fails_prints_no_success_and_its_advice_works(service):
     service.until_ready(2)
     said = fail_at_13(service, "promote")
     assert (
-        f"`sequencer service rewind {service.name} --wait 0`, and then `sequencer service take-over" in said
+        f"`sequencer service rewind {service.name} --wait 0 --dir {service.dev.directory}`, and then `"
+        in said
     )
     assert service.command("rewind", "--wait=0")[0] == service.command("take-over")[0] == ExitCode.OK
     assert service.deposit(1) == 14
@@ -270,7 +271,7 @@ def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a
     plan_and_cancel("rollback", 4)
     service.rollback(1)
     assert service.deposit(100) == 199
-    assert f"`sequencer service force-promote {service.name} --version 2`" in service.refusal("rewind")
+    assert f"`sequencer service force-promote {service.name} --version 2 --dir " in service.refusal("rewind")
     assert service.deposit(100) == 299
     assert service.command("force-promote", "--version=2")[0] == ExitCode.OK
     assert service.deposit(100) == 398

@@ -1,12 +1,15 @@
 """When the reports of a canary count as complete. Input: reports, and the evidence on other replicas."""
 
 import dataclasses
+import shlex
+from pathlib import Path
 
 import msgspec
 import pytest
+import typer
 from sequencer.admin._canary_reports import Found, Reports, Unread
 from sequencer.canary import CanaryReport, CanaryState, Gates
-from sequencer.cli.service.canary import GateOptions
+from sequencer.cli.service.canary import CanaryOptions, GateOptions, app
 from sequencer.errors import FailedError, UnavailableError
 from sequencer.node.status import ConnectedReplica
 from sequencer.state_machine.versions import LogVersion
@@ -78,3 +81,19 @@ def test_the_default_version_is_the_newest_one_that_still_reports():
 
 def test_the_command_line_has_every_condition_with_its_default():
     assert dataclasses.asdict(GateOptions()) == msgspec.structs.asdict(Gates())
+
+
+def test_a_connected_replica_without_a_report_is_named():
+    with pytest.raises(FailedError, match=r"connected and not active: 2\. .* --replica-address"):
+        Reports("till", [], connected=connected(None, None)).of(None)
+
+
+def test_the_advised_promotion_has_the_same_conditions_and_replicas():
+    conditions = GateOptions(2, 3, 4.5, 5, 6.5, 7, 8, needs_way_back=False, readers_know=True)
+    options = CanaryOptions(service_id=9, replica_address=["a:1", "b:2"], version=3, state=[Path("my state")])
+    promote = typer.main.get_command(app).commands["promote"]
+    words = shlex.split(f"till{options.replica_flags()}{conditions.flags()}")
+    parsed = promote.make_context("promote", words).params
+    assert parsed.items() >= (dataclasses.asdict(conditions) | {"service_id": 9, "version": 3}).items()
+    assert (list(parsed["replica_address"]), list(map(str, parsed["state"]))) == (["a:1,b:2"], ["my state"])
+    assert GateOptions().flags() == CanaryOptions().replica_flags() == ""

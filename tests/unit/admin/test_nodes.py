@@ -7,6 +7,7 @@ import pytest
 from sequencer.admin import Admin, Connection
 from sequencer.environment import Clock, Environment, Response, Transport
 from sequencer.errors import FailedError, UnavailableError
+from sequencer.monitoring import diagnose
 from sequencer.node.config import NodeConfig, PeerAddress
 from sequencer.node.peer_endpoints import admin_endpoint_of, cluster_digest
 
@@ -49,6 +50,9 @@ class Network(Transport, Clock):
         return Response(
             200, json.dumps(status | {"durability": "fsync", "idle": "wait", "members": members}).encode()
         )
+
+    def connect(self, *_, **__):
+        raise FailedError("These nodes serve no log.")
 
     def admin(self, *endpoints, cluster=""):
         connection = Connection(admin_endpoints=endpoints, cluster=cluster, token=TOKEN)
@@ -93,6 +97,20 @@ def test_a_listed_node_of_another_cluster_ends_the_command():
     assert network.got_token == set()
     with pytest.raises(FailedError, match=f"is a node of cluster {THEIRS}, not of {OURS}"):
         Network(foreign=[2], released=[2]).admin("n1:7401", "n2:7401").trim(64)
+
+
+def test_the_log_is_not_used_if_the_listed_nodes_belong_to_two_clusters():
+    with pytest.raises(FailedError, match="n2:7401 is not a node of cluster"):
+        Network(foreign=[2]).admin("n1:7401", "n2:7401").resolved()
+    assert Network(silent=[2]).admin("n1:7401", "n2:7401").resolved().cluster == str(OURS)
+
+
+def test_doctor_asks_to_list_a_node_of_an_older_release():
+    network = Network(released=[3])
+    admin = network.admin("n1:7401")
+    findings = diagnose(admin.connection, environment=admin.environment).findings
+    (found,) = [one for one in findings if "n3:7401" in one.text]
+    assert (found.verdict, found.code) == ("unknown", "not_listed")
 
 
 def test_a_silent_member_is_reported_once():

@@ -9,6 +9,7 @@ import shutil
 from uuid import uuid4
 
 import pytest
+from sequencer.admin import Profile, Profiles
 from sequencer.cli.app import run
 from sequencer.cli.backup import restore as backup_restore
 from sequencer.cli.exits import ExitCode
@@ -258,3 +259,31 @@ def test_a_founder_without_a_usable_directory_closes_nothing(stored, tmp_path):
     done = found(tmp_path, "file/data", "--restore", "latest", "--replace", "--store", stored.url)
     assert done.returncode != ExitCode.OK
     assert stored.files() == before
+
+
+def test_a_profile_selects_its_own_cluster_in_a_store(backup, stored, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    for name, cluster in (("own", OLD), ("other", NEW)):
+        Profiles().save(name, Profile(admin_endpoints=("127.0.0.1:1",), cluster=cluster))
+    stored.save_snapshot(4)
+    before = sorted(stored.directory.rglob("*"))
+    for words in (
+        ["status"],
+        ["status", "-o", "json"],
+        ["verify"],
+        ["verify", "bank"],
+        ["drill", "sequencer.service.echo:Echo", "--service", "bank"],
+        ["fetch", "--into", "x"],
+        ["restore", "--into", "x", "--replace"],
+        ["delete", "bank", stored.at[4]],
+    ):
+        code, said = backup(*words, "--profile", "other")
+        assert code != ExitCode.OK, words
+        assert NEW in said
+    assert "No snapshots of cluster" in backup("list", "--profile", "other")[1]
+    code, said = backup("delete", "bank", stored.at[4], "--node", f"127.0.0.1:{free_ports(1)[0]}")
+    assert (code, "--cluster" in said) == (ExitCode.UNAVAILABLE, True)
+    assert sorted(stored.directory.rglob("*")) == before
+    for words in (["--profile", "own"], ["--profile", "other", "--cluster", OLD]):
+        assert backup("verify", *words)[0] == backup("status", *words)[0] == ExitCode.OK
+    assert f"It replaces {OLD}" in restore(backup, "new", "--profile", "own", "--replace")[1]

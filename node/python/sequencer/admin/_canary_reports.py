@@ -102,6 +102,13 @@ class Reports:
             return found
         what = "a new version" if version is None else f"version {version}"
         causes = "".join(f"{why} " for why in self.errors(version))
+        if unseen := [one for one in self.connected or () if not one.is_active]:
+            raise FailedError(
+                f"No replica of {what} of {self.name} was found. {causes}These replicas are connected and not active: "
+                f"{', '.join(str(one.replica) for one in unseen)}. If one is the canary, pass the address of its "
+                "--metrics with --replica-address, or its directory with --state. Otherwise start one with "
+                "`sequencer service canary start`."
+            )
         raise FailedError(
             f"No replica of {what} of {self.name} was found. {causes}Start one with "
             "`sequencer service canary start`, on another host with --metrics. Or name it with --replica-address or "

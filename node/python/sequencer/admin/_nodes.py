@@ -25,6 +25,10 @@ class OtherClusterError(FailedError):
     """An admin endpoint belongs to another cluster than the one that was selected."""
 
 
+class UnidentifiedNodeError(FailedError):
+    """An admin endpoint that the user has not listed got no token, because it does not name its cluster."""
+
+
 class Nodes:
     """The admin endpoints of one cluster; `Admin` documents the methods."""
 
@@ -38,8 +42,11 @@ class Nodes:
 
     def resolved(self) -> Connection:
         """Return the connection with `cluster` and `addresses`."""
-        reports = []
-        for url in self._connection.admin_endpoints:
+        # Without a given UUID, the order of the endpoints must not decide between two clusters.
+        urls = self._connection.admin_endpoints
+        is_given = bool(self._connection.cluster)
+        reports = [] if is_given else self._ask_all(self._ask_listed, urls)
+        for url in urls if is_given else ():
             if not self._is_resolved():
                 reports.append(self._ask_listed(url))
         if self._is_resolved():
@@ -133,7 +140,7 @@ class Nodes:
         if known is not None and self._connection.token is not None:
             digest = endpoint.cluster_digest(timeout_s=timeout_s)
             if digest is None and not is_listed:
-                raise FailedError(
+                raise UnidentifiedNodeError(
                     f"{endpoint.url} got no token, because it does not say which cluster it belongs to; releases "
                     "before 0.3.0 do not."
                 )

@@ -27,10 +27,12 @@ class Selection:
 
     Attributes:
         profile: Name of the profile that they come from; empty for none.
+        ignored: Variables with a token or secret that do not apply, because they may be meant for another cluster.
     """
 
     settings: Profile
     profile: str = ""
+    ignored: tuple[str, ...] = ()
 
 
 def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> Selection:
@@ -46,11 +48,14 @@ def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> 
     variables, named = _read_variables(), os.environ.get("SEQUENCER_PROFILE", "")
     if profile and (_has_address(flags) or flags.directory):
         raise contradiction(
-            "--profile selects a cluster, so it cannot be used with --node, --connect or --dir."
+            "--profile selects a cluster, so it cannot be used with --node, --connect or --dir. To add "
+            f"addresses to the profile, edit its file; `sequencer profile show {profile}` prints the path."
         )
+    ignored: tuple[str, ...] = ()
     if _has_address(flags) or flags.directory:
         place = flags
         if named or (_has_address(variables) and not _is_same_cluster(flags, variables)):
+            ignored = tuple(filter(os.environ.get, ("SEQUENCER_ADMIN_TOKEN_FILE", "SEQUENCER_SECRET_FILE")))
             variables = replace(variables, identity="", secret_file="", token_file="", replica_addresses=())
     elif profile:
         return _from_profile(profile, flags)
@@ -74,7 +79,7 @@ def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> 
         cluster=place.cluster,
         directory="" if _has_address(place) else directory,
     )
-    return Selection(_with_flags(found, flags))
+    return Selection(_with_flags(found, flags), ignored=ignored)
 
 
 def split_addresses(texts: list[str]) -> list[str]:
@@ -133,9 +138,19 @@ def _has_address(settings: Profile) -> bool:
 
 
 def _is_same_cluster(flags: Profile, variables: Profile) -> bool:
-    """Return whether the flags only repeat addresses of the variables."""
-    given = {*flags.admin_endpoints, *flags.addresses}
-    return bool(given) and given <= {*variables.admin_endpoints, *variables.addresses}
+    """Return whether the flags only repeat addresses of the variables, or name another port of the same hosts.
+
+    The latter counts only if the variables have no address of that kind, such as --node beside SEQUENCER_ADDRESSES.
+    """
+    hosts = set(map(_host, (*variables.admin_endpoints, *variables.addresses)))
+    kinds = (flags.admin_endpoints, variables.admin_endpoints), (flags.addresses, variables.addresses)
+    return _has_address(flags) and all(
+        address in known if known else _host(address) in hosts for given, known in kinds for address in given
+    )
+
+
+def _host(address: str) -> str:
+    return address.rpartition("://")[2].rsplit(":", 1)[0]
 
 
 def _endpoints_in(directory: str, place: Profile) -> tuple[str, ...]:

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from sequencer._tls import MEMBERS, own_directory
+from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.environment import SYSTEM, Response, Transport
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.config_file import read_token_file
@@ -129,7 +130,16 @@ class AdminClient:
                 timeout_s=timeout_s or self._timeout_s,
             )
         except UnavailableError as error:
-            raise UnavailableError(f"{error} Is the node running?", retry_after_s=1.0) from error
+            raise UnavailableError(f"{error} {_question(error.__cause__)}", retry_after_s=1.0) from error
+
+
+def _question(cause: BaseException | None) -> str:
+    """Return what to check after a request has failed."""
+    if speaks_no_tls(cause):
+        return "If the cluster uses no TLS, leave out --tls-dir and SEQUENCER_TLS_DIR."
+    if speaks_no_http(cause):
+        return "Is this the port of the log? --node takes the address `admin` of a node's configuration."
+    return "Is the node running?"
 
 
 def _origin(url: str, *, given: str) -> str:

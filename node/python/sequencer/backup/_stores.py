@@ -154,8 +154,9 @@ class BackupStores:
         doomed = [one for one in copies if len(copies) > 1 and one.is_damaged_at(at)] or copies
         deleted = tuple(str(one.store.location) for one in doomed if one.delete_at(at))
         if not deleted:
+            where = "" if cluster is None else f" in cluster {cluster}; --cluster selects another stored one"
             raise FailedError(
-                f"No store has a snapshot of {service} at {position}. See `sequencer backup list {service}`."
+                f"No store has a snapshot of {service} at {position}{where}. See `sequencer backup list {service}`."
             )
         kept = tuple(str(one.store.location) for one in copies if one not in doomed)
         return DeletedSnapshot(name=service, position=position, stores=deleted, kept=kept)

@@ -17,7 +17,7 @@ from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import CONTRADICTION, Selection, check_stores, select_cluster, split_addresses
 from sequencer.cli.old_spellings import without_variable
 from sequencer.cli.output import print_note
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, NotAuthorizedError, RejectedError, SequencerError
 
 if TYPE_CHECKING:
     from sequencer.client.blocking import Client
@@ -185,6 +185,22 @@ class ConnectionOptions:
         }
         pairs = [*given.items(), *(("--store", url) for url in self.store or ())]
         return "".join(f" {flag} {shlex.quote(str(value))}" for flag, value in pairs if value)
+
+    def with_advice(self, error: SequencerError) -> str:
+        """Return the message of an error, with a sentence on credentials that are missing."""
+        text = str(error)
+        # Stores refuse credentials too, but their errors have no kind.
+        if not isinstance(error, RejectedError) or error.kind != "not_authorized":
+            return text
+        settings = self.selection.settings
+        if ignored := self.selection.ignored:
+            return (
+                f"{text} {' and '.join(ignored)} did not apply, because other variables select another cluster than "
+                "the flags. Pass the files with flags."
+            )
+        if isinstance(error, NotAuthorizedError) and not (settings.identity or settings.tls):
+            return f"{text} Pass --identity and --secret-file, or --tls-dir if the cluster uses TLS."
+        return text
 
     def given(self) -> Profile:
         """Return the settings that flags have given."""

@@ -11,12 +11,13 @@ import os
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from functools import wraps
-from typing import Annotated, Any, get_args, get_type_hints
+from typing import Annotated, Any, Protocol, get_args, get_type_hints, runtime_checkable
 
 import typer
 
 from sequencer._printable import printable
 from sequencer.cli.old_spellings import OldFlag, old_help, spelling
+from sequencer.errors import SequencerError
 
 _INT_MAX = 2**63 - 1
 _FLOAT_MAX = 1e9
@@ -43,6 +44,14 @@ def program_options(
     ] = False,
 ) -> None:
     """Take the options that stand before the command; the callback of a whole program."""
+
+
+@runtime_checkable
+class AdvisingGroup(Protocol):
+    """A group of options that completes the errors of its command, which libraries write without knowing flags."""
+
+    def with_advice(self, error: SequencerError) -> str:
+        """Return the message to print for an error."""
 
 
 class Commands(typer.Typer):
@@ -100,6 +109,11 @@ def with_separate_options(command: Callable[..., None]) -> Callable[..., None]:
             command(**own, **made)
         except typer.BadParameter as error:
             error.message = printable(error.message)
+            raise
+        except SequencerError as error:
+            for group in made.values():
+                if isinstance(group, AdvisingGroup):
+                    error.args = (group.with_advice(error),)
             raise
 
     separate.__signature__ = signature.replace(parameters=list(parameters.values()))  # type: ignore[attr-defined]

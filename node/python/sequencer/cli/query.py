@@ -50,6 +50,7 @@ def query(
     request = parse_message(load_message_class(message), fields)
     from sequencer.client.messages import encode_message
     from sequencer.state_machine.json_values import json_fields, json_value
+    from sequencer.state_machine.versions import LogVersion
 
     encoded = encode_message(request)
     with options.client() as client:
@@ -69,6 +70,5 @@ def query(
         print_json({"answer": value, **found})
         return
     print_text(*msgspec.json.format(msgspec.json.encode(value), indent=2).decode().split("\n"))
-    print_note(
-        f"Answer of replica {answer.replica}, version {answer.version}, at position {answer.position}."
-    )
+    version = LogVersion.read(answer.version)
+    print_note(f"Answer of replica {answer.replica}, {version}, at position {answer.position}.")

@@ -69,6 +69,8 @@ def headlines(cluster: ClusterStatus) -> list[str]:
         lines.append(str(cluster.why_no_leader()))
     elif statuses:
         lines.append(f"Cluster {statuses[0].cluster} has no leader.")
+    if any(found.retention.is_replaced for found in statuses):
+        lines.append("A restored cluster has replaced this one, so this one refuses all messages.")
     if any(found.insecure for found in statuses):
         lines.append("The cluster is insecure: clients need no credentials.")
     lines += [

@@ -104,7 +104,12 @@ def benchmark_cluster(admin: Admin, load: Load) -> BenchmarkResult:
         UnavailableError, RejectedError: No leader admits the messages.
     """
     leader = admin.leader(wait_s=20.0)
-    report = _send(admin, leader, load, {})
+    measured = replace(load, warmup_seconds=0)
+    if load.warmup_seconds:
+        # The cluster may serve others, so the warm-up must not load it more than the caller has asked for.
+        rate = min(load.rate or _WARMUP_RATE, _WARMUP_RATE)
+        _send(admin, leader, replace(measured, rate=rate, seconds=load.warmup_seconds), {})
+    report = _send(admin, leader, measured, {})
     return _result(leader, load, report | {"service": "none", "replicas": 0, "keep_mib": None})
 
 

@@ -43,7 +43,9 @@ class Monitor:
     ) -> None:
         self._admin = Admin(connection)
         self._window_s, self._metrics = window_s, metrics
-        self._urls = [metrics_url(one) for one in replicas or connection.replica_addresses]
+        self._urls = [
+            metrics_url(one, is_tls=bool(connection.tls)) for one in replicas or connection.replica_addresses
+        ]
         self._reporter = Reporter(window_s=window_s, command_options=command_options)
         self._collector = ReportCollector()
 

@@ -47,13 +47,13 @@ class HostLook(msgspec.Struct, frozen=True, kw_only=True):
     processing: tuple[Processing, ...]
 
 
-def metrics_url(place: str) -> str:
-    """Return the URL of a metrics address, which is host:port or a URL.
+def metrics_url(place: str, *, is_tls: bool = False) -> str:
+    """Return the URL of a metrics address, which is host:port or a URL. `is_tls` selects the scheme of the former.
 
     Raises:
         FailedError: The address is invalid.
     """
-    url = place if "://" in place else f"http://{place}"
+    url = place if "://" in place else f"{'https' if is_tls else 'http'}://{place}"
     if "/" not in url.partition("://")[2]:
         url += "/metrics"
     if not url.startswith(("http://", "https://")):

@@ -82,6 +82,10 @@ def restore(
         f"The new cluster {made.cluster} continues at position {made.start}. Start it with `sequencer dev --dir "
         f"{into}`.",
     )
+    if replace:
+        print_text(
+            f"It replaces {made.ancestor}, which refuses all messages as soon as its archiver notices that."
+        )
 
 
 def fetch(

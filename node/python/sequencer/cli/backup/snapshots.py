@@ -32,8 +32,8 @@ def list_snapshots(
 
     Example: sequencer backup list ledger --store s3://backups/main
     """
-    stores = open_stores(options)
-    copies = stores.snapshots(name, cluster=stored_cluster(options))
+    cluster, stores = stored_cluster(options), open_stores(options)
+    copies = stores.snapshots(name, cluster=cluster)
     if output is Output.JSON:
         print_json([snapshot_record(copy) for copy in copies])
     elif copies:
@@ -41,7 +41,7 @@ def list_snapshots(
         rows = [(*_cells(copy), copy.store) for copy in copies]
         print_table(make_table(columns, rows, right=("version", "position", "size", "age")))
     else:
-        print_text(f"No snapshots in {stores}.")
+        print_text(f"No snapshots{'' if cluster is None else f' of cluster {cluster}'} in {stores}.")
 
 
 def _cells(copy: "SnapshotCopy") -> tuple[object, ...]:

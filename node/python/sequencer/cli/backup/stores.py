@@ -1,5 +1,7 @@
 """What the commands that read a backup share: their stores, the stored cluster, and the key."""
 
+import os
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 from uuid import UUID
@@ -9,6 +11,7 @@ import typer
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import print_note, print_text
+from sequencer.errors import FailedError, UnavailableError
 
 if TYPE_CHECKING:
     from sequencer.backup import BackupStores
@@ -45,18 +48,57 @@ def cluster_uuid(text: str) -> str:
         ) from None
 
 
-def stored_cluster(
-    options: ConnectionOptions, old: str | None = None, *, default: str | None = None
-) -> str | None:
-    """Return the stored cluster that --cluster or its old spelling selects.
-
-    The cluster of a profile or of variables does not count: its stores also contain the clusters that it was restored
-    from, and a check must not leave those out.
-    """
+def given_cluster(options: ConnectionOptions, old: str | None = None) -> str | None:
+    """Return the stored cluster that --cluster or its old spelling selects."""
     given = {cluster_uuid(text) for text in (options.cluster, old) if text is not None}
     if len(given) > 1:
         raise typer.BadParameter("two clusters are selected. Use only --cluster.")
-    return given.pop() if given else default and cluster_uuid(default)
+    return given.pop() if given else None
+
+
+def stored_cluster(
+    options: ConnectionOptions, old: str | None = None, *, default: str | None = None
+) -> str | None:
+    """Return the stored cluster that the command is for: that of --cluster, of the profile, of --node, or `default`.
+
+    Addresses in variables do not count, because the pods of a backup have them, and must work without a node.
+
+    Raises:
+        UnavailableError: Only a node can name the cluster, and none responds.
+    """
+    if given := given_cluster(options, old):
+        return given
+    if (
+        options.node
+        or options.profile is not None
+        or os.environ.get("SEQUENCER_PROFILE")
+        or not options.store
+    ):
+        settings = options.selection.settings
+        if options.selection.profile and settings.cluster:
+            return cluster_uuid(settings.cluster)
+        if (options.selection.profile or options.node) and settings.admin_endpoints:
+            try:
+                return cluster_uuid(options.admin().resolved().cluster)
+            except UnavailableError as error:
+                text = f"{error} To work without a node, select the stored cluster with --cluster."
+                raise UnavailableError(text, retry_after_s=error.retry_after_s) from error
+    return default and cluster_uuid(default)
+
+
+def require_log(stores: "BackupStores", cluster: str | None, found: Iterable[tuple[str, str]]) -> None:
+    """Refuse to pass a check of all stored clusters if a store lacks the one that the command is for.
+
+    Args:
+        found: Store and cluster of each log that was checked.
+    """
+    having = {store for store, one in found if one == cluster}
+    lacking = [url for store in stores.stores if (url := str(store.location)) not in having]
+    if cluster is not None and lacking:
+        raise FailedError(
+            f"There is no log of the selected cluster {cluster} in {', '.join(lacking)}. Check the URL, and that its "
+            "archiver runs. To check another stored cluster, name it with --cluster."
+        )
 
 
 def open_stores(options: ConnectionOptions, *, changes: bool = False) -> "BackupStores":

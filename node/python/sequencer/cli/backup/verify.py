@@ -8,7 +8,14 @@ import msgspec
 import typer
 
 from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record
-from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_stores, stored_cluster
+from sequencer.cli.backup.stores import (
+    IgnoreOption,
+    OldClusterOption,
+    given_cluster,
+    open_stores,
+    require_log,
+    stored_cluster,
+)
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import (
     Output,
@@ -23,7 +30,7 @@ from sequencer.cli.progress import byte_progress
 from sequencer.errors import FailedError
 
 if TYPE_CHECKING:
-    from sequencer.backup import Verification
+    from sequencer.backup import Summary, Verification
 
 
 def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
@@ -34,13 +41,19 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
 
     Example: sequencer backup status --store s3://backups/main
     """
-    cluster, stores = stored_cluster(options), open_stores(options)
+    cluster, stores = given_cluster(options), open_stores(options)
+    expected = None if cluster else stored_cluster(options)
     found = stores.status(cluster)
     if output is Output.JSON:
         print_json(found)
-        return
-    if not found:
+    elif found:
+        _print_summaries(found)
+    else:
         raise FailedError(f"No log{'' if cluster is None else ' of this cluster'} in {stores}.")
+    require_log(stores, expected, ((one.store, one.cluster) for one in found))
+
+
+def _print_summaries(found: "list[Summary]") -> None:
     for one in found:
         print_text(f"Cluster {one.cluster} in {one.store}:")
         if one.restored_from is not None:
@@ -70,7 +83,9 @@ def verify(
 
     Example: sequencer backup verify --store s3://backups/main
     """
-    cluster, stores = stored_cluster(options, old_cluster), open_stores(options)
+    selected, stores = stored_cluster(options, old_cluster), open_stores(options)
+    # The stores of a profile also contain the clusters that its own was restored from, and a restore needs those.
+    cluster = selected if name else given_cluster(options, old_cluster)
     with byte_progress(snapshots="verifying snapshots", log="verifying the log") as show:
         found = stores.verify(
             name,
@@ -88,6 +103,8 @@ def verify(
         _print_checks(found)
     if not found.is_intact:
         raise FailedError(_failures(found, name, cluster))
+    if name is None:
+        require_log(stores, selected, ((one.store, one.cluster) for one in found.logs))
     if output is Output.TEXT:
         rest = f"Restorable logs: {len(found.logs)}." if name is None else "The log was not checked."
         print_text(f"Intact snapshots: {len(found.snapshots)}. {rest}")
@@ -127,7 +144,7 @@ def show(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """The predecessor of `status`, which took the cluster as an argument."""
-    status(replace(options, cluster=stored_cluster(options, cluster_id)), output)
+    status(replace(options, cluster=given_cluster(options, cluster_id)), output)
 
 
 def ranges(

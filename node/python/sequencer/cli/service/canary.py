@@ -1,5 +1,6 @@
 """`sequencer service canary status|diff|promote|rollback`: a new version that runs beside the active one."""
 
+import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -56,6 +57,16 @@ class CanaryOptions(ReplicaOptions):
     def canary(self, name: str, *, changes: bool) -> "Canary":
         """Return the selected replicas; `changes` is as for `admin`."""
         return self.service(name, changes=changes).canary(self.version, states=self.state or ())
+
+    def replica_flags(self) -> str:
+        """Return the given flags that `flags` lacks, so that a recommended command judges the same replicas."""
+        pairs = [
+            ("--service-id", self.service_id),
+            ("--version", self.version),
+            ("--replica-address", ",".join(self.replica_address or ())),
+            *(("--state", path) for path in self.state or ()),
+        ]
+        return "".join(f" {flag} {shlex.quote(str(value))}" for flag, value in pairs if value)
 
 
 def _condition(flag: str, text: str, **settings: Any) -> Any:  # noqa: ANN401  # as `typer.Option`
@@ -119,6 +130,15 @@ class GateOptions:
 
         return Gates(**asdict(self))
 
+    def flags(self) -> str:
+        """Return the conditions that differ from the defaults as flags, each behind a space."""
+        switches = {"needs_way_back": " --no-way-back", "readers_know": " --readers-know"}
+        return "".join(
+            switches.get(name, f" --{name.replace('_', '-')} {value}")
+            for name, value in asdict(self).items()
+            if value != getattr(GateOptions, name)
+        )
+
 
 @app.command(epilog=EPILOG)
 def status(
@@ -148,7 +168,8 @@ def status(
     for reason in found.unmet:
         print_text(f"Not ready: {reason}.")
     if not found.unmet:
-        print_text(f"Ready: promote it with `sequencer service canary promote {name}{options.flags()}`.")
+        flags = options.flags() + options.replica_flags() + conditions.flags()
+        print_text(f"Ready: promote it with `sequencer service canary promote {name}{flags}`.")
 
 
 @app.command(epilog=EPILOG)

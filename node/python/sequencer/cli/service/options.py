@@ -1,5 +1,6 @@
 """Options and arguments that several commands for services share."""
 
+import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated
 
@@ -9,10 +10,14 @@ from sequencer.admin import Admin
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import OldFlag, without_variable
+from sequencer.errors import SequencerError
 
 if TYPE_CHECKING:
     from sequencer.admin import Service
     from sequencer.state_machine import BadInputPolicy
+
+_ADVISED_COMMAND = re.compile(r"`(sequencer service (?:canary )?(?!canary)[a-z-]+ [^`]+)`")
+"""A command for a service in an error. With its arguments, it is meant to be run as it stands."""
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Service name.")]
 ServiceIdOption = Annotated[
@@ -67,6 +72,10 @@ class ServiceOptions(ConnectionOptions):
         """Return the selected service; `changes` is as for `admin`."""
         name = name_of(name, self.service_id)
         return self.admin(changes=changes).service(name, service_id=self.service_id)
+
+    def with_advice(self, error: SequencerError) -> str:
+        """Also add the flags to each advised command, which would otherwise reach another cluster."""
+        return _ADVISED_COMMAND.sub(lambda found: f"`{found[1]}{self.flags()}`", super().with_advice(error))
 
 
 @dataclass(frozen=True)

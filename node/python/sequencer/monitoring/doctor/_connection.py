@@ -74,6 +74,13 @@ def _refusals(seen: Observations) -> Iterator[Finding]:
                 f"The log ports at {_addresses(refusing)} answer, but this program has no credentials to try.",
                 "Pass --identity and --secret-file, or --tls-dir if the cluster uses TLS.",
             )
+    if older := _with(seen.admins, Problem.UNIDENTIFIED):
+        yield Finding(
+            Verdict.UNKNOWN,
+            "not_listed",
+            f"The admin endpoint at {_addresses(older)} was not checked. {_reason(older[0])}",
+            "List the admin endpoints of all members, with --node or in the profile.",
+        )
     probes = [*seen.admins, *seen.logs]
     if foreign := _with(probes, Problem.OTHER_CLUSTER):
         yield Finding(

@@ -43,6 +43,8 @@ class Problem(Enum):
     """TLS has failed."""
     OTHER_CLUSTER = auto()
     """The node belongs to another cluster."""
+    UNIDENTIFIED = auto()
+    """The node got no token, because it was not listed, and its release cannot name its cluster."""
     INVALID = auto()
     """The address is invalid, or the answer is not that of a node."""
 

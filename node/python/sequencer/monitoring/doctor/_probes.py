@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from http.client import BadStatusLine
 from importlib.metadata import version
 from pathlib import Path
 from typing import Generic, TypeVar
@@ -21,8 +20,9 @@ import msgspec
 
 from sequencer import _native
 from sequencer._certificate_dates import read_validities
+from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
-from sequencer.admin._nodes import OtherClusterError
+from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
 from sequencer.environment import Environment
 from sequencer.errors import (
     CertificateRefusedError,
@@ -52,6 +52,7 @@ _ADMIN_PROBLEMS: Mapping[type[SequencerError], Problem] = {
     RefusedError: Problem.CREDENTIALS,
     CertificateRefusedError: Problem.CERTIFICATE,
     OtherClusterError: Problem.OTHER_CLUSTER,
+    UnidentifiedNodeError: Problem.UNIDENTIFIED,
 }
 _LOG_PROBLEMS = {
     "not_authorized": Problem.CREDENTIALS,
@@ -184,8 +185,10 @@ def _failed_admin(url: str, error: SequencerError) -> AdminProbe:
     cause: BaseException = error
     while cause.__cause__ is not None:
         cause = cause.__cause__
-    if isinstance(cause, BadStatusLine) and not isinstance(cause, ConnectionError):
+    if speaks_no_http(cause):
         return AdminProbe(address=url, problem=Problem.INVALID, error=f"{url} does not speak HTTP.")
+    if speaks_no_tls(cause):
+        return AdminProbe(address=url, problem=Problem.CERTIFICATE, error=f"{url} does not speak TLS.")
     problem = next((one for kind, one in _ADMIN_PROBLEMS.items() if isinstance(error, kind)), Problem.INVALID)
     return AdminProbe(address=url, problem=problem, error=str(error))
 
