@@ -18,7 +18,7 @@ from sequencer.admin import Admin
 from sequencer.admin.endpoint import AdminClient
 from sequencer.errors import FailedError
 from sequencer.local.setup import free_ports
-from sequencer.node.config import Credential, CredentialRole
+from sequencer.node.config import Credential, CredentialRole, Timing
 from support.operator.plugin_stage import WAIT_S, member, plugin_stage
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
@@ -101,6 +101,15 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
             done = stage.run("service", "skip", "till", "7", "--cluster", "main", "-n", "trading")
             assert "`kubectl sequencer service status --cluster main --namespace trading`" in done.stderr
 
+        def remedy():
+            return re.search("Start one: (.*)", stage.run("service", "status", "-n", "trading").stdout)
+
+        command = wait_for(remedy, "the loss of the replica")[1]
+        assert re.fullmatch("kubectl sequencer service run .* --namespace trading", command)
+        report = stage.run("doctor", "--check", "services", "--check", "disks", "-n", "trading").stdout
+        assert command in report
+        assert "Set `spec.log.retainBytes`" in report
+
     assert "PRIVATE KEY" not in json.dumps(stage.calls())
 
 
@@ -160,6 +169,29 @@ def test_a_command_outlives_the_leader_and_the_pod_of_its_tunnel(stage, tmp_path
     assert not any(secret in json.dumps(stage.calls()) for secret in SECRETS.values())
 
 
+def test_two_names_of_clusters_are_refused(stage):
+    stage.add_cluster()
+    done = stage.run("top", "main", "--cluster", "copy")
+    assert (done.returncode, "two clusters" in done.stderr) == (2, True)
+
+
+def test_a_gateway_gets_a_timeout_that_the_cluster_admits(stage, tmp_path):
+    def slow(config):
+        return msgspec.structs.replace(
+            needs_secrets(tmp_path)(config), timing=Timing(election_timeout_ms=400)
+        )
+
+    with ClusterWithToken(tmp_path / "nodes", change=slow) as cluster:
+        cluster.wait_until_all_agree()
+        stage.add_nodes(cluster)
+        stage.add_secret("main-credentials", SECRETS)
+        stage.set("sequencerclusters", "main", spec={"consensus": {"electionTimeoutMs": 400}})
+        (config := tmp_path / "gateway.toml").write_text(f'said = "{tmp_path}/said"', encoding="utf-8")
+        options = ("--group", "desk", "--name", "a", "--config", str(config), "--state", str(tmp_path / "a"))
+        with stage.started("gateway", "support.machines.gateways:Talker", *options) as gateway:
+            assert any("message=active" in line for line in gateway.stderr)
+
+
 def test_a_store_that_only_pods_reach_is_used_with_the_credentials_of_the_cluster(stage, tmp_path):
     server = S3Server(build(), tmp_path / "s3")
     server.start()
@@ -180,5 +212,7 @@ def test_a_store_that_only_pods_reach_is_used_with_the_credentials_of_the_cluste
         done = stage.run("backup", "list", "--output", "json")
         assert done.returncode == 0, done.stderr
         assert set(dialed(stage)) == {"127.0.0.31:9000"}
+        # The new cluster would remember a port of the tunnel as its store.
+        assert "spec.bootstrap.restore" in stage.refusal("backup", "restore", "--into", str(tmp_path / "new"))
     finally:
         server.stop()

@@ -127,6 +127,12 @@ class Network(Part, frozen=True):
     ports: Ports = Ports()
 
 
+class Consensus(Part, frozen=True):
+    """Timeouts of the members."""
+
+    election_timeout_ms: int = 1000
+
+
 class ClusterSpec(Part, frozen=True):
     """Desired state of a cluster."""
 
@@ -134,6 +140,7 @@ class ClusterSpec(Part, frozen=True):
     replicas: int = 3
     paused: bool = False
     network: Network = Network()
+    consensus: Consensus = Consensus()
     backup: BackupSpec | None = None
 
 

@@ -36,6 +36,10 @@ Values = dict[str, Any]
 _CONNECTION = {field.name for field in fields(ConnectionOptions)}
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _ADVICE = re.compile(r"`(sequencer (?!dev|node|new|lint|profile|stat\b|log verify|backup new-key)[^`]+)`")
+_REMEDY = re.compile(r"(?<=: )sequencer service [^`\n]+$", re.MULTILINE)
+"""A command that repairs a service. It ends its line, and has no quotes."""
+_ELECTIONS_PER_TAKEOVER = 4
+"""Shortest timeout of a gateway that a cluster admits, in election timeouts."""
 
 LOCAL = ("profile",)
 """Commands that take the options of a connection only to save them."""
@@ -142,6 +146,8 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
     def run(**given: Any) -> None:  # noqa: ANN401  # the values of any options
         kubectl = Kubectl(given["kube_namespace"], given["kube_context"])
         selected = given.get("kube_name") or given["kube_cluster"]
+        if given["kube_cluster"] not in (None, selected):
+            raise typer.BadParameter("two clusters are selected. Use only NAME or --cluster.")
         values = {name: given.get(name, parameter.default) for name, parameter in own.items()}
         is_stored = path in STORES_ONLY and _UUID.fullmatch(selected or "") is not None
         owner = Ownership(kubectl, *read_cluster(kubectl, selected, or_only=is_stored))
@@ -150,14 +156,23 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         if path in CHECKS:
             CHECKS[path](owner, values)
         _adjust(path, values, stored=selected if is_stored else owner.cluster.status.cluster_id or None)
+        if path == "gateway" and values["takeover_after"] == own["takeover_after"].default:
+            least_s = _ELECTIONS_PER_TAKEOVER * owner.cluster.spec.consensus.election_timeout_ms / 1000
+            values["takeover_after"] = max(values["takeover_after"], least_s)
         suffix = (f" --cluster {owner.cluster.name}" if selected else "") + kubectl.suffix
         if path not in {"subscribe", "query", "trace"} and not path.startswith("log "):
             # Those commands print the content of messages, which must stay as it is.
-            rewrite_advice(lambda text: _ADVICE.sub(lambda found: _advice(found[1], suffix, owner), text))
+            rewrite_advice(lambda text: _with_advice_for_kubernetes(text, suffix, owner))
         if "replica_address" in values:
             # The command needs an answer from each replica that it is given.
             owner = replace(owner, services=[found] if (found := _service(owner, values)) else [])
-        with reach(owner, with_members=path not in STORES_ONLY, with_stores=not values["store"]):
+        with reach(owner, with_members=path not in STORES_ONLY, with_stores=not values["store"]) as access:
+            if path == "backup restore" and access.stores.forwards():
+                raise FailedError(
+                    f"The store of cluster {owner.cluster.name} is reached through a tunnel that ends with this "
+                    "command, so the services of a cluster on this host could not read their state. Restore on "
+                    "Kubernetes with spec.bootstrap.restore, or give --store a URL that this host reaches."
+                )
             command(**values)
 
     run.__signature__ = inspect.Signature(list(offered.values()))  # type: ignore[attr-defined]
@@ -176,6 +191,13 @@ def _adjust(path: str, values: Values, *, stored: str | None) -> None:
         values["existing"] = True
     elif path == "top" and values["count"] is None:
         values["once"] |= values["output"] is Output.JSON or not sys.stdout.isatty()
+
+
+def _with_advice_for_kubernetes(text: str, suffix: str, owner: Ownership) -> str:
+    """Return a text whose recommended commands and settings refer to the cluster on Kubernetes."""
+    text = _ADVICE.sub(lambda found: _advice(found[1], suffix, owner), text)
+    text = _REMEDY.sub(lambda found: f"kubectl {found[0]}{suffix}", text)
+    return text.replace("`limits.retain_bytes`", "`spec.log.retainBytes`")
 
 
 def _advice(command: str, suffix: str, owner: Ownership) -> str:
