@@ -1,5 +1,6 @@
 """One process beside a stepped node: its environment, its turn, and its end."""
 
+import gc
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
@@ -12,6 +13,8 @@ from support.stepped.scheduler import FOREVER_S, Runner, Scheduler, SteppedExecu
 
 Server = Callable[[str, str, bytes, Mapping[str, str]], Response | None]
 """Answers a request, given its method, path with query, body and headers; None if the server does not respond."""
+_SWEEP_EVERY = 32
+"""Number of new clients after which a program closes those that it has dropped."""
 
 
 class Program(Runner):
@@ -21,12 +24,15 @@ class Program(Runner):
         environment: For the code that this program runs.
         frames_per_event: Number of frames in each event of its subscriptions, as far as they have arrived. By default,
             the events are those of the node.
+        clients: Its open clients. Invariant: only `kill` and `add_client` close them. If the last reference closed a
+            client, the garbage collector would decide when, and the seed would not determine the run.
     """
 
     def __init__(self, scheduler: Scheduler, servers: dict[str, Server]) -> None:
         super().__init__(scheduler)
         self.servers = servers
-        self.clients: weakref.WeakSet[_Client] = weakref.WeakSet()
+        self.clients: dict[int, _native.Client] = {}
+        self._users: list[weakref.ref[_Client]] = []
         self.frames_per_event: int | None = None
         self._addresses: list[str] = []
         self.environment = Environment(_Clock(scheduler), _Transport(self), self._new_executor, forks=False)
@@ -47,10 +53,20 @@ class Program(Runner):
     def kill(self) -> None:
         """End the program at once: its connections close, and neither its turn nor its queued tasks run again."""
         super().kill()
-        for client in self.clients:
-            client.native = None
+        self.clients.clear()
         while self._addresses:
             del self.servers[self._addresses.pop()]
+
+    def add_client(self, native: _native.Client) -> "_Client":
+        """Return a client that runs the cluster while it waits."""
+        number = len(self._users)
+        if number and number % _SWEEP_EVERY == 0:
+            gc.collect()
+            for dropped in [one for one in self.clients if self._users[one]() is None]:
+                del self.clients[dropped]
+        self.clients[number], client = native, _Client(self, number)
+        self._users.append(weakref.ref(client))
+        return client
 
     def _new_executor(self, _name: str, _count: int) -> SteppedExecutor:
         self.executors.append(SteppedExecutor())
@@ -86,11 +102,8 @@ class _Transport(Transport):
         **_tls: Any,
     ) -> _native.Client:
         node = self._program.scheduler.node
-        client = _Client(
-            self._program, node.connect(cluster, addresses, identity=identity, secret=secret, role=role)
-        )
-        self._program.clients.add(client)
-        return cast(_native.Client, client)
+        native = node.connect(cluster, addresses, identity=identity, secret=secret, role=role)
+        return cast(_native.Client, self._program.add_client(native))
 
     def nearest(self, read_at: str, addresses: Sequence[str]) -> str:
         return "any" if read_at.startswith("near") else read_at
@@ -122,26 +135,27 @@ class _Transport(Transport):
 class _Client:
     """A native client whose `poll` runs the cluster instead of blocking the thread."""
 
-    def __init__(self, program: Program, native: _native.Client) -> None:
+    def __init__(self, program: Program, number: int) -> None:
         self._program = program
-        self.native: _native.Client | None = native
+        self._number = number
 
     def __getattr__(self, name: str) -> Any:
-        assert self.native is not None, "a killed program uses its client"
-        return getattr(self.native, name)
+        assert self._number in self._program.clients, "a killed program uses its client"
+        return getattr(self._program.clients[self._number], name)
 
     def poll(self, timeout_s: float | None, *, idle: str = "wait") -> list[Any]:
-        poll, scheduler = self.__getattr__("poll"), self._program.scheduler
+        # No variable refers to the native client: a traceback could keep it, and so its connection, beyond `kill`.
+        scheduler = self._program.scheduler
         limit_s = FOREVER_S if timeout_s is None else timeout_s
-        events: list[Any] = poll(0)
+        events: list[Any] = self.__getattr__("poll")(0)
 
         def has_events() -> bool:
-            events.extend(poll(0))
+            events.extend(self.__getattr__("poll")(0))
             return bool(events)
 
         due_s = 0 if events else self.due_s()
         if not scheduler.yield_turn(limit_s if due_s is None else min(limit_s, due_s)) and not events:
-            scheduler.wait(limit_s, has_events, self.due_s)
+            scheduler.wait(limit_s, has_events, lambda: self.due_s())
             assert events or timeout_s is not None, "a poll without a timeout would wait for ever"
         count = self._program.frames_per_event
         return events if count is None else _regroup(events, count)

@@ -3,6 +3,8 @@
 Input: real clients, and small functions as programs. Checked: each fault has the effect that it has on real processes.
 """
 
+import gc
+
 import pytest
 from sequencer.errors import LogFullError, UnavailableError
 from sequencer.types import FrameKind
@@ -120,6 +122,29 @@ def test_programs_run_while_others_wait_until_they_are_paused_or_killed(cluster)
     programs["a"].is_paused = False
     programs["b"].kill()
     assert (publishers(), cluster.status().connections) == ({b"a"}, 1)
+
+
+def test_the_garbage_collector_closes_no_connection(cluster):
+    program = cluster.program()
+    cycle = [Requester(program.environment.transport.connect(cluster.connection.cluster, [ADDRESS]), "a")]
+    cycle[0].publish(b"a")
+    cycle.append(cycle)
+    del cycle
+    gc.collect()
+    cluster.run(0.1)
+    assert cluster.status().connections == 1
+    program.kill()
+    cluster.run(0.1)
+    assert cluster.status().connections == 0
+
+
+def test_a_program_keeps_only_a_few_of_the_clients_that_it_has_dropped(cluster):
+    program = cluster.program()
+    kept = program.environment.transport.connect(cluster.connection.cluster, [ADDRESS])
+    for _ in range(40):
+        program.environment.transport.connect(cluster.connection.cluster, [ADDRESS])
+    assert len(program.clients) == 10
+    Requester(kept, "kept").publish(b"still open")
 
 
 def test_tasks_run_only_in_rounds_or_when_their_result_is_needed(cluster):
