@@ -106,3 +106,19 @@ def test_the_same_seed_gives_the_same_log(tmp_path, monkeypatch):
     assert first == again != other
     # An object store reads the parts of one object in threads, while its caller waits.
     assert threads <= {"download_0"}
+
+
+def test_the_age_of_a_report_file_follows_the_clock_of_the_cluster(tmp_path):
+    bank = Bank(tmp_path)
+    service = Admin(bank.cluster.connection, bank.cluster.environment).service("till", service_id=SERVICE)
+
+    def is_stale():
+        return "last report" in str(service.canary(states=[tmp_path / "2"]).status().unmet)
+
+    with bank.replica(Till, 1) as one, bank.replica(Till, 2, version=2, previous={1: [Till]}) as two:
+        for jump_s in (0, 50 * 365 * 86_400):
+            bank.cluster.jump(jump_s)
+            bank.run(one, two, seconds=2)
+            assert not is_stale()
+            bank.run(one, seconds=6)
+            assert is_stale()

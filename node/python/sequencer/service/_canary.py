@@ -8,7 +8,9 @@ Invariants:
    takes no snapshot before its promotion.
 """
 
+import contextlib
 import logging
+import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -167,6 +169,9 @@ class Canary:
         temporary = self._path.with_suffix(".new")
         try:
             temporary.write_bytes(msgspec.json.encode(self.report))
+            # Readers take the age of the report from the file. Some file systems keep their own time.
+            with contextlib.suppress(OSError):
+                os.utime(temporary, (self.reported_at, self.reported_at))
             temporary.replace(self._path)
             self._code.record()
         except OSError as error:

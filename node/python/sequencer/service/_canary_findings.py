@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import sys
 from collections.abc import Sequence
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -36,7 +37,8 @@ class CanaryCode:
             package, file = name.partition(".")[0], getattr(module, "__file__", None)
             if file and package not in sys.stdlib_module_names and package not in {"sequencer", "__main__"}:
                 with contextlib.suppress(OSError):
-                    self._digests[name] = hashlib.blake2b(Path(file).read_bytes(), digest_size=16).hexdigest()
+                    facts = Path(file).stat()
+                    self._digests[name] = _digest(file, (facts.st_ino, facts.st_size, facts.st_ctime_ns))
         try:
             known = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
         except (OSError, msgspec.DecodeError):
@@ -53,3 +55,9 @@ class CanaryCode:
         if not self._is_recorded:
             self._path.write_bytes(msgspec.json.encode(self._digests))
             self._is_recorded = True
+
+
+@cache
+def _digest(file: str, _revision: tuple[int, ...]) -> str:
+    """Return the digest of a file. A test that starts many canaries in one process reads each revision only once."""
+    return hashlib.blake2b(Path(file).read_bytes(), digest_size=16).hexdigest()
