@@ -12,6 +12,7 @@ from sequencer._native import (
     Frame,
     decode_body,
     decode_record,
+    decode_version,
     encode_body,
     encode_record,
     encode_request,
@@ -22,6 +23,8 @@ from sequencer.types import FrameKind, Position
 _DIFFERENCES = ("output", "digest")
 NO_SKIP = "a skip does not help"
 """First words of a halted replica's reason, if only other code lets it continue. `service status` looks for them."""
+NO_SERVICE = 2**32 - 1
+"""Argument `service` of `decode_inputs`, for a reader that is no replica. It filters all outputs by their schema."""
 
 
 class OwnerKind(IntEnum):
@@ -48,7 +51,16 @@ class Record(NamedTuple):
 def read_record(frame: Frame) -> Record | None:
     """Decode the record in a frame; None for an ordinary frame of its kind."""
     found = decode_record(frame.kind, frame.payload, epoch=frame.epoch, sequence=frame.source_sequence)
-    return None if found is None else Record(*found)
+    if found is None:
+        return None
+    name, fields = found
+    if frame.kind == FrameKind.SERVICE_REGISTRATION:
+        # The leader repeats the active version, which may be a return.
+        version, runner = decode_version(fields["version"])
+        if version != runner:
+            del fields["version"]
+            fields = {"version": version, "runner": runner, **fields}
+    return Record(name, fields)
 
 
 def _fields(kind: FrameKind, body: bytes) -> dict[str, Any]:

@@ -7,6 +7,7 @@ import json
 from pathlib import Path
 
 import pytest
+from sequencer._native import encode_record, encode_version
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.types import FrameKind
@@ -41,6 +42,16 @@ def test_the_text_of_a_dump_names_each_record(tmp_path, places, capsys) -> None:
     assert contents[places["take_over"]] == "take_over"
     assert contents[places["return"]] == "return version=1 runner=2 at=0 state=continued"
     assert contents[places["service_deleted"]].endswith("tick_ns=60000000000 agree=1 name=bank")
+
+
+def test_a_service_that_is_deleted_after_a_rollback_shows_both_versions(tmp_path, capsys) -> None:
+    settings = {"hold_bytes_max": 0, "tick_ns": 0, "agree": 1, "name": "bank"}
+    kind, _, body = encode_record("service_deleted", version=encode_version(1, 2), **settings)
+    log = LogWriter(tmp_path / "log")
+    log.new_term(1)
+    log.add(FrameKind(kind), body)
+    log.write()
+    assert "service_deleted version=1 runner=2 hold_bytes_max=0" in printed(capsys, "log", "dump", tmp_path)
 
 
 def test_json_keeps_the_kind_and_gains_the_record(tmp_path, places, capsys) -> None:

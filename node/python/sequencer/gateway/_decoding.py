@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from sequencer import _native
+from sequencer._bodies import NO_SERVICE
 from sequencer.client import Batch
 from sequencer.client.messages import decode_message
 from sequencer.errors import RejectedError
@@ -28,8 +29,6 @@ from sequencer.types import FrameKind, Position
 
 _KINDS: Final = 1 << FrameKind.MESSAGE | 1 << FrameKind.OUTPUT | RoleView.kinds
 _WANTED: Final = frozenset({int(FrameKind.MESSAGE), int(FrameKind.OUTPUT)})
-_NO_SERVICE: Final = 2**32 - 1
-"""Id that no service has. So the outputs of all services are filtered by schema, like messages."""
 
 
 class Decoder:
@@ -57,7 +56,7 @@ class Decoder:
             previous_term=batch.previous_term,
             kinds=_KINDS,
             schemas=self._schemas,
-            service=_NO_SERVICE,
+            service=NO_SERVICE,
         )
         return inputs
 

@@ -16,6 +16,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer._bodies import NO_SERVICE
 from sequencer._native import decode_inputs
 from sequencer.monitoring.frame_times import FRAMES_MAX, FrameTimes
 from sequencer.monitoring.service_metrics import ServiceFigures, ServiceLook
@@ -29,8 +30,6 @@ EVERY_MAX = 1 << 10
 _JUDGE_EVERY_S = 1.0
 _ALL_BUT_MESSAGES: Final = sum(1 << kind for kind in FrameKind) & ~(1 << FrameKind.MESSAGE)
 _NO_SCHEMA: Final[frozenset[int]] = frozenset()
-_NO_SERVICE: Final = 2**32 - 1
-"""Id that no service has. As the `service` argument it excludes the outputs of all services."""
 
 
 class LogLook(msgspec.Struct, frozen=True, kw_only=True):
@@ -155,7 +154,7 @@ class LogFigures:
                 previous_term=previous_term,
                 kinds=_ALL_BUT_MESSAGES,
                 schemas=_NO_SCHEMA,
-                service=0 if is_whole else _NO_SERVICE,
+                service=0 if is_whole else NO_SERVICE,
             )
             positions = self._times.add(times)
             self._bytes += len(data)

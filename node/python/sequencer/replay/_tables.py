@@ -10,6 +10,7 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sequencer._bodies import NO_SERVICE
 from sequencer._native import decode_inputs
 from sequencer.replay._columns import Columns
 from sequencer.state_machine import Input, schema_of
@@ -35,7 +36,6 @@ HEAD = {
     "source_id": (SOURCE_ID, pa.int64()),
 }
 _KINDS = frozenset({int(FrameKind.MESSAGE), int(FrameKind.OUTPUT)})
-_NO_SERVICE = 2**32 - 1
 _Undecoded = Counter[tuple[type[msgspec.Struct], int]]
 """Numbers of messages that could not be decoded, by class and version."""
 
@@ -76,7 +76,7 @@ def _rows(parts: Iterable[tuple[Position, Term, bytes]], schemas: frozenset[int]
             previous_term=term,
             kinds=1 << FrameKind.MESSAGE,
             schemas=schemas,
-            service=_NO_SERVICE,
+            service=NO_SERVICE,
         )
         if rows := [one for one in inputs if one[KIND] in _KINDS and one[SCHEMA_ID] in schemas]:
             yield rows
