@@ -44,6 +44,7 @@ NODE = {"admin_endpoints": ("flag:2",)}
     [
         ({}, {}, "local:2", LOCAL, None),
         ({"CLUSTER": OTHER}, {}, "local:2", LOCAL, None),
+        ({"ADDRESSES": "variable:1", "CLUSTER": LOCAL}, {}, "local:2", LOCAL, None),
         (TOKEN, {}, "local:2", LOCAL, "of-variable"),
         (TOKEN, NODE, "flag:2", "", "of-variable"),
         (TOKEN | {"DIR": "elsewhere"}, NODE, "flag:2", "", "of-variable"),
@@ -78,6 +79,7 @@ def test_one_source_names_the_cluster_and_gets_only_its_token(
         ({}, {"cluster": OTHER}, f"has cluster {LOCAL}"),
         ({"PROFILE": "prod", "DIR": "x"}, {}, "SEQUENCER_PROFILE and SEQUENCER_DIR"),
         ({"ADMIN": "variable:2", "DIR": "x"}, {}, "SEQUENCER_ADMIN and SEQUENCER_DIR"),
+        ({"ADDRESSES": "variable:1", "CLUSTER": OTHER}, {}, "another cluster than the one in .sequencer"),
         ({"CLUSTER": OTHER}, {"addresses": ("flag:1",)}, "--connect and --cluster"),
         ({"SECRET_FILE": "of-variable"}, {"identity": "desk"}, "--identity and --secret-file"),
         ({"PROFILE": "staging"}, {}, "no profile staging. Profiles: prod"),

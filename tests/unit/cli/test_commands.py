@@ -96,6 +96,12 @@ def test_status_shows_a_row_for_each_node(
     assert lines[4].split() == ["?", "no", "response", f"http://{nobody}"]
 
 
+def test_status_names_the_members_that_it_cannot_ask(admin, capsys):
+    assert run(["status", "--node", admin]) == ExitCode.OK
+    missing = [line.split()[1] for line in capsys.readouterr().out.splitlines() if "is not shown" in line]
+    assert missing == ["2", "3"]
+
+
 def test_status_names_who_holds_the_log(
     node: FakeNode, admin: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from sequencer import _tls
-from sequencer._cluster_file import DEFAULT_DIRECTORY, read_local_cluster
+from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, read_local_cluster
 from sequencer.admin._profiles import Profile, Profiles
 from sequencer.errors import ConfigError
 
@@ -66,6 +66,7 @@ def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> 
             "or select the cluster with a flag."
         )
     elif _has_address(variables):
+        _check_no_other_local_cluster(variables)
         place = variables
     elif named or (fallback and flags == variables == Profile()):
         return _from_profile(named or fallback, flags)
@@ -135,6 +136,17 @@ def _read_variables() -> Profile:
 
 def _has_address(settings: Profile) -> bool:
     return bool(settings.admin_endpoints or settings.addresses)
+
+
+def _check_no_other_local_cluster(variables: Profile) -> None:
+    """Refuse the addresses of an application beside another cluster in ./.sequencer, which earlier releases used."""
+    if variables.admin_endpoints or not (DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
+        return
+    if read_local_cluster(DEFAULT_DIRECTORY).cluster.lower() != variables.cluster.lower():
+        raise contradiction(
+            f"SEQUENCER_ADDRESSES selects another cluster than the one in {DEFAULT_DIRECTORY}. Select one with "
+            f"--dir {DEFAULT_DIRECTORY}, or with --connect and --cluster."
+        )
 
 
 def _is_same_cluster(flags: Profile, variables: Profile) -> bool:

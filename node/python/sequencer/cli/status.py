@@ -65,6 +65,11 @@ def headlines(cluster: ClusterStatus) -> list[str]:
             for member in leader.members
             if member.supported_version is not None and member.supported_version < leader.cluster_version
         ]
+        lines += [
+            f"Member {member.id} is not shown: add its admin endpoint with --node."
+            for member in leader.members
+            if len(statuses) == len(cluster.nodes) and cluster.endpoint_of(member.id) is None
+        ]
     elif cluster.unreached_leader is not None:
         lines.append(str(cluster.why_no_leader()))
     elif statuses:
