@@ -13,7 +13,7 @@ import msgspec
 import pytest
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.errors import ConfigError, CorruptionError, FailedError, StorageError
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_snapshot
 from sequencer.service import load_python_machines
@@ -207,6 +207,18 @@ def test_an_output_that_the_log_passes_over_is_a_difference(tmp_path: Path) -> N
     assert difference is not None
     assert difference.k == 52
     assert difference.detail == "In the log, output 52 follows output 50; this code emits output 51 there."
+
+
+def test_missing_code_of_the_previous_version_is_no_halt_of_the_service(tmp_path):
+    log = MemoryLog()
+    first = log.start(Shop)
+    fill(log, count=5)
+    log.upgrade(first, Shop)
+    directory = record(log.frames, tmp_path).directory
+    with pytest.raises(FailedError, match="--previous"):
+        replay(Shop, directory, version=2)
+    found = Replayer([Shop], service=SERVICE, version=2, previous={1: [Shop]}).run(RecordedLog(directory))
+    assert (found.is_equal, found.stopped_at, found.messages) == (True, None, 5)
 
 
 def test_code_that_fails_where_the_service_went_on_differs(recorded: LogWriter) -> None:

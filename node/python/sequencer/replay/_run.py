@@ -18,11 +18,12 @@ from sequencer._bodies import read_digest, read_epoch_start
 from sequencer._native import Frame, decode_inputs
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
+from sequencer.errors import FailedError
 from sequencer.replay._explanation import explain
 from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._report import EpochShare, ReplayReport
 from sequencer.replay._shadow import Shadow, ShadowKernel
-from sequencer.state_machine import Diverged, Divergence, Input, StoppedError
+from sequencer.state_machine import Diverged, Divergence, HandoverError, Input, StoppedError
 from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, SEQUENCE, SOURCE_ID
 from sequencer.state_machine.query_failures import skipped_positions
 from sequencer.types import FrameKind, Position
@@ -236,6 +237,11 @@ class Run:
         """Handle a stop of the code. It is a difference only if the log proves that the service continued."""
         self._note_epoch()
         went_on = self._find_later(error.position)
+        if went_on is None and isinstance(error, HandoverError) and not self._replayer._previous:
+            raise FailedError(
+                f"The replay cannot pass the switch of versions ({error}). Name the code of the earlier version "
+                "with --previous, or begin at a later snapshot with --state."
+            ) from error
         if went_on is None:
             self._stopped_at = error.position
             return
