@@ -30,7 +30,7 @@ CARGO := cd node && cargo
 RUST_PACKAGES := --workspace --exclude sequencer-python
 SIMULATOR := --locked --profile sim -p sequencer-sim --bin sequencer-sim
 # Crates that the Python module links: all except the simulator.
-NATIVE_CRATES := wire protocol names sockets core storage runtime client load service python
+NATIVE_CRATES := wire protocol names sockets core storage runtime client load service stepped python
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
 	Cargo.toml src/*.rs src/*/*.rs src/*/*/*.rs)))
 
@@ -119,7 +119,7 @@ test-python: setup  ## Run all Python tests except those of second-opinion, test
 	$(BIN)/pytest -n auto --dist worksteal tests --ignore=tests/simulation --ignore=tests/process --ignore=tests/released
 
 test-process: setup  ## Test real processes: nodes, services and gateways run under load, crash and restart; then audit the log.
-	$(BIN)/pytest -n 2 --dist loadfile $(PROCESS_TESTS)
+	$(BIN)/pytest -n 3 --dist loadfile $(PROCESS_TESTS)
 
 released-builds: setup  ## Build the releases from the history of the repository, ahead of `make test-released`.
 	@PYTHONPATH=.:tests $(BIN)/python -m released.build

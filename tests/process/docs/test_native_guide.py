@@ -29,6 +29,8 @@ def module(tmp_path: Path) -> Path:
     assert program is not None
     assert EXAMPLE.read_text(encoding="utf-8").endswith("\n\n" + program[1])
     command = ("cargo", "build", "--release", "--locked", "--package", "sequencer-service")
+    # Without optimisation, the build is faster.
+    command += ("--config", "profile.release.opt-level=0", "--config", "profile.release.debug=false")
     subprocess.run([*command, "--features", "python", "--example", "counter"], cwd=ROOT / "node", check=True)
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "node" / "target"))
     shutil.copy(target / "release" / "examples" / "libcounter.so", tmp_path / "counter.so")
