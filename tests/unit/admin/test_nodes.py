@@ -86,6 +86,18 @@ def test_an_unlisted_endpoint_gets_the_token_only_after_it_has_named_the_cluster
     assert network.got_token == {1}
 
 
+def test_a_transfer_does_not_say_that_a_lost_leader_continues():
+    class Dying(Network):
+        def request(self, method, url, **more):
+            if method != "POST":
+                return super().request(method, url, **more)
+            self.silent = (1, 2, 3)
+            return Response(200, b'{"outcome": "started"}')
+
+    with pytest.raises(UnavailableError, match="No node responds"):
+        Dying().admin("n1:7401").transfer_leadership()
+
+
 def test_listed_nodes_of_an_older_release_work():
     assert Network(released=[1, 2, 3]).admin("n1:7401", "n2:7401", cluster=str(OURS)).leader().node == 2
 

@@ -173,6 +173,40 @@ def test_a_refusal_has_its_own_exit_code(leader: str, capsys: pytest.CaptureFixt
     assert json.loads(capsys.readouterr().out)["facts"] == {"floor": 64, "limit": 0, "holder": "snapshot"}
 
 
+def test_a_repeated_change_says_what_the_cluster_has(
+    leader: str, cluster: SteppedCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    floor = cluster.end_segment()
+    assert run(["trim", str(floor), "--node", leader]) == ExitCode.OK
+    assert run(["member", "add", "4", "--data", DATA[0], "--node", leader]) == ExitCode.OK
+    capsys.readouterr()
+    assert run(["trim", "64", "--node", leader]) == ExitCode.OK
+    assert (
+        capsys.readouterr().out == f"The trim floor is at position {floor} already, so nothing has changed.\n"
+    )
+    assert run(["member", "add", "4", "--node", leader]) == ExitCode.REFUSED
+    assert f'is a learner already, with `data = "{DATA[0]}"`' in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("successor", "code"), [(None, ExitCode.UNAVAILABLE), (2, ExitCode.REFUSED)])
+def test_a_change_that_a_deposed_leader_may_have_appended_is_not_called_refused(
+    successor: int | None, code: ExitCode, admin: str, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reply = {"refusal": "not_leader", "message": "", "is_retryable": True, "facts": {"leader": successor}}
+    monkeypatch.setattr(node, "command", lambda *_: json.dumps(reply).encode())
+    assert run(["member", "add", "4", "--node", admin]) == code
+
+
+def test_no_transfer_goes_to_a_node_without_disk_space(
+    admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with served(other := FakeNode()) as second:
+        other.tree = status_tree(node=2, role="follower", leader=1, disk={"free_bytes": 9, "is_low": True})
+        assert run(["leader", "transfer", "2", "--node", admin, "--node", second]) == ExitCode.FAILED
+    assert "would refuse all messages" in capsys.readouterr().err
+    assert node.commands == []
+
+
 def test_a_follower_says_who_leads(admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
     node.tree = status_tree(role="follower", node=2, leader=1, admits=False)
     assert run(["trim", "64", "--node", admin]) == ExitCode.FAILED
@@ -203,6 +237,11 @@ def test_a_transfer_to_the_leader_is_a_failure(
     assert run(["leader", "transfer", "--to", "1", "--node", admin]) == ExitCode.FAILED
     assert capsys.readouterr().err == "Node 1 is already the leader.\n"
     assert node.commands == []
+
+
+def test_a_transfer_needs_another_voter(leader: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["leader", "transfer", "--node", leader]) == ExitCode.FAILED
+    assert "is the only voter" in capsys.readouterr().err
 
 
 def test_a_token_is_sent(node: FakeNode, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

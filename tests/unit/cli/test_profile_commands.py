@@ -32,6 +32,15 @@ def test_a_profile_is_saved_with_absolute_paths_and_without_secrets(tmp_path):
     assert "very secret" not in file.read_text()
 
 
+def test_a_profile_does_not_need_the_directory_in_which_it_was_saved(tmp_path, monkeypatch):
+    Path("token").write_text("very secret")
+    Path("work").mkdir()
+    monkeypatch.chdir("work")
+    assert run([*SAVE, "--token-file", "../token", "--store", "../backups"]) == ExitCode.OK
+    saved = Profiles().read("prod")
+    assert (saved.token_file, saved.stores) == (f"{tmp_path}/token", (f"{tmp_path}/backups",))
+
+
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

@@ -159,6 +159,13 @@ def test_each_cause_gives_one_finding_with_advice(seen, codes):
     assert found.is_healthy == (not codes)
 
 
+@pytest.mark.parametrize(("low", "helps"), [([1], True), ([2], False), ([1, 2], False)])
+def test_a_transfer_is_advised_if_only_the_leader_lacks_disk_space(low, helps):
+    found = judge(observed({"disk": {"is_low": True}}, on=low))
+    (advice,) = [one.advice for one in found.findings if one.code == "disk_low"]
+    assert ("`sequencer leader transfer " in advice) == helps
+
+
 def test_released_nodes_leave_checks_unknown():
     checks = judge(CASES["released nodes"][0]).checks
     assert [check for check, verdict in checks.items() if verdict is Verdict.UNKNOWN] == [

@@ -13,8 +13,8 @@ from sequencer.admin._service_health import ServiceHealth, judge_services
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
-from sequencer.errors import FailedError
-from sequencer.node.status import NodeStatus
+from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.node.status import MemberRole, NodeStatus
 
 if TYPE_CHECKING:
     from sequencer.admin._backup import BackupAdmin
@@ -85,8 +85,9 @@ class Admin:
     """Administers one cluster. It keeps no connection open, and finds the leader for each change.
 
     Each change raises `RefusedError` if the cluster refuses it; it has then changed nothing. It raises
-    `UnavailableError` if there is no leader, or if the leader did not answer in time; in the latter case the change may
-    still be made. With `take_lease=True`, a change is made under the `operator` lease; see `take_lease`.
+    `UnavailableError` if there is no leader, or if the leader did not answer in time or lost its role meanwhile; in the
+    last two cases the change may still be made. With `take_lease=True`, a change is made under the `operator` lease;
+    see `take_lease`.
 
     Args:
         connection: How to reach the cluster.
@@ -204,14 +205,24 @@ class Admin:
             wait_s: Longest wait for the new leader.
 
         Raises:
-            FailedError: `to` leads already, no new leader was elected in time, or another one than `to`.
+            FailedError: `to` leads already or lacks disk space, there is no other voter, the old leader continues,
+                or another node than `to` was elected.
         """
         before, endpoint = self._nodes.leader(LEADER_WAIT_S)
         if to == before.node:
             raise FailedError(f"Node {to} is already the leader.")
+        if [one.id for one in before.members if one.role is MemberRole.VOTER] == [before.node] and to is None:
+            raise FailedError(f"Node {before.node} is the only voter, so no other node can lead.")
+        found = ClusterStatus(()) if to is None or before.disk.is_low else self.status()
+        if any(one.node == to and one.disk.is_low for one in found.statuses):
+            raise FailedError(
+                f"The disk of node {to} has reached its reserve, so as the leader it would refuse all messages. Free "
+                "space there, or choose another node."
+            )
         _send(endpoint, "POST", "/v1/leader/transfer", {"to": to}, take_lease=take_lease)
 
         def successor() -> tuple[int, int] | None:
+            nonlocal found
             found = self._nodes.status(only_leader=True)
             if found.leader is not None and found.leader.term > before.term:
                 return found.leader.node, found.leader.term
@@ -224,8 +235,11 @@ class Admin:
 
         elected = wait_for(successor, clock=self.environment.clock, timeout_s=wait_s, every_s=0.02)
         if elected is None:
+            if found.leader is None:
+                raise found.why_no_leader()
             raise FailedError(
-                f"No new leader was elected within {wait_s:g} s, so the old one continues. Try again."
+                f"No new leader was elected within {wait_s:g} s, so the old one continues. Check with `sequencer "
+                "status` that the other node runs and has caught up, and try again."
             )
         leader, term = elected
         if leader == before.node or to not in (None, leader):
@@ -242,7 +256,20 @@ class Admin:
             data: UUID of its data, as in its configuration; None for a new one.
         """
         data = data or uuid4()
-        done = self.change("POST", "/v1/members", {"id": member, "data": str(data)}, take_lease=take_lease)
+        before, endpoint = self._nodes.leader(LEADER_WAIT_S)
+        try:
+            done = _send(
+                endpoint, "POST", "/v1/members", {"id": member, "data": str(data)}, take_lease=take_lease
+            )
+        except RefusedError as error:
+            known = next((one for one in before.members if one.id == member), None)
+            if error.kind != "id_used" or known is None or known.role is not MemberRole.LEARNER:
+                raise
+            # An earlier call may have added it without getting a reply, and so without returning the UUID.
+            raise RefusedError(
+                f'Node {member} is a learner already, with `data = "{known.data}"`. For another member: {error}',
+                body=error.body,
+            ) from error
         return AddedMember(outcome=done.outcome, facts=done.facts, id=member, data=data)
 
     def promote_member(self, member: int, *, take_lease: bool = False) -> Change:
@@ -329,13 +356,27 @@ class Admin:
 def _send(leader: AdminClient, method: str, path: str, body: dict[str, Any], *, take_lease: bool) -> Change:
     lease = asdict(_take_lease(leader)) if take_lease else None
     if method == "DELETE":
-        return _change(leader.send(method, path + ("" if lease is None else f"?{urlencode(lease)}"), None))
-    return _change(leader.send(method, path, {**body, "lease": lease}))
+        return _change(_ask(leader, method, path + ("" if lease is None else f"?{urlencode(lease)}"), None))
+    return _change(_ask(leader, method, path, {**body, "lease": lease}))
 
 
 def _take_lease(leader: AdminClient) -> Lease:
-    taken = leader.send("POST", "/v1/lease", {})
+    taken = _ask(leader, "POST", "/v1/lease", {})
     return Lease(session=taken["session"], epoch=taken["epoch"], operation=taken["next_operation"])
+
+
+def _ask(leader: AdminClient, method: str, path: str, body: dict[str, Any] | None) -> dict[str, Any]:
+    try:
+        return leader.send(method, path, body)
+    except RefusedError as error:
+        # A node also gives this answer if it has appended the change, and lost the leadership before the commit.
+        if error.kind == "not_leader" and error.facts.get("leader") is None:
+            raise UnavailableError(
+                f"{leader.url} has lost the leadership during the request, so the change may or may not be made. "
+                "Repeat the request once the cluster has a leader.",
+                retry_after_s=1.0,
+            ) from error
+        raise
 
 
 def _change(answer: dict[str, Any]) -> Change:

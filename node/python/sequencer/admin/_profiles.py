@@ -161,9 +161,16 @@ def _checked(profile: Profile, start: Path) -> Profile:
     if any("@" in one for one in profile.admin_endpoints):
         raise ValueError("an admin endpoint must not contain credentials")
     paths = {name: getattr(profile, name) for name in ("directory", "secret_file", "token_file", "tls")}
-    absolute = {name: str(start / os.path.expanduser(path)) for name, path in paths.items() if path}  # noqa: PTH111  # raises nothing without a home
-    stores = tuple(one if "://" in one else str(start / os.path.expanduser(one)) for one in profile.stores)  # noqa: PTH111  # as above
+    absolute = {name: _absolute(path, start) for name, path in paths.items() if path}
+    stores = tuple(one if "://" in one else _absolute(one, start) for one in profile.stores)
     return msgspec.structs.replace(profile, stores=stores, **absolute)
+
+
+def _absolute(path: str, start: Path) -> str:
+    """Return a path without `..`, which needs the directory before it. Links behind the last `..` stay links."""
+    parts = (start / os.path.expanduser(path)).parts  # noqa: PTH111  # raises nothing without a home
+    up = max((at + 1 for at, part in enumerate(parts) if part == ".."), default=0)
+    return str(Path(os.path.realpath(Path(*parts[:up])), *parts[up:]) if up else Path(*parts))
 
 
 def _replace(path: Path, text: str) -> None:

@@ -27,5 +27,7 @@ def trim(
         done = options.admin(changes=True).trim(floor, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done), "floor": floor})
+    elif done.outcome == "already_admitted":
+        print_text(f"The trim floor is at position {done.facts['last']} already, so nothing has changed.")
     else:
         print_text(f"The trim floor is position {floor}. Each node deletes whole segments before it.")

@@ -87,7 +87,8 @@ def _refusals(seen: Observations) -> Iterator[Finding]:
             Verdict.FAILED,
             "other_cluster",
             f"Another cluster answers at {_addresses(foreign)}. {_reason(foreign[0])}",
-            "Correct the addresses, or --cluster. A restored cluster has a new UUID.",
+            "Correct the addresses, or --cluster. A restored cluster has a new UUID, so save its profile again, with "
+            "--overwrite.",
         )
     if invalid := _with(probes, Problem.INVALID):
         yield Finding(

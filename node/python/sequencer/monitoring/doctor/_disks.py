@@ -7,7 +7,7 @@ from sequencer._units import size_text, span_text
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
 from sequencer.monitoring.doctor._observations import Observations
 from sequencer.node.config import Durability
-from sequencer.node.status import Holder, NodeStatus, Role
+from sequencer.node.status import Holder, MemberRole, NodeStatus, Role
 
 _SPACE = (
     (
@@ -53,6 +53,13 @@ def _least_free(nodes: list[NodeStatus]) -> str:
 
 def _space_advice(seen: Observations, newest: NodeStatus) -> str:
     lines = ["Free space on the disk, or enlarge it; the nodes notice that by themselves."]
+    with_space = [one.node for one in seen.nodes if one.is_voter and one.is_caught_up and not one.disk.is_low]
+    voters = sum(one.role is MemberRole.VOTER for one in seen.members)
+    if seen.leader is not None and seen.leader.disk.is_low and 2 * len(with_space) > voters:
+        lines.append(
+            f"Node {seen.leader.node} is the leader, so the cluster refuses messages now. It accepts them again "
+            f"after {seen.command(f'leader transfer {with_space[0]}')}."
+        )
     if (holder := newest.retention.holder) is not None:
         lines.append(f"{_holds(holder)} {_release_advice(seen, holder)}")
     if newest.process is None or newest.process.retain_bytes == 0:
