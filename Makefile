@@ -28,7 +28,9 @@ RUST_READY := .cache/rust-ready
 CARGO := cd node && cargo
 # Excludes the Python binding: maturin builds it into .venv, and tests in Python cover it.
 RUST_PACKAGES := --workspace --exclude sequencer-python
-SIMULATOR := --locked --profile sim -p sequencer-sim --bin sequencer-sim
+SIMULATOR_AS_SHIPPED := --locked --profile sim -p sequencer-sim --bin sequencer-sim
+# The known bugs are compiled in, but off unless a run activates one, so that all suites share one build.
+SIMULATOR := --features mutations $(SIMULATOR_AS_SHIPPED)
 # Crates that the Python module links: all except the simulator.
 NATIVE_CRATES := wire protocol names sockets core storage runtime client load service stepped python
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
@@ -83,8 +85,7 @@ check: setup  ## Check format, lint, types and import order of Python and Rust; 
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache --no-logo
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy -p sequencer-sim --features mutations --all-targets --locked -- -D warnings
+	$(CARGO) clippy --workspace --features sequencer-sim/mutations --all-targets --locked -- -D warnings
 
 fix: setup  ## Format the code, and fix what the linter can fix.
 	$(BIN)/ruff check --fix .
@@ -119,13 +120,13 @@ test-python: setup  ## Run all Python tests except those of second-opinion, test
 	$(BIN)/pytest -n auto --dist worksteal tests --ignore=tests/simulation --ignore=tests/process --ignore=tests/released
 
 test-process: setup  ## Test real processes: nodes, services and gateways run under load, crash and restart; then audit the log.
-	$(BIN)/pytest -n 3 --dist loadfile $(PROCESS_TESTS)
+	$(BIN)/pytest -n 4 --dist loadfile $(PROCESS_TESTS)
 
 released-builds: setup  ## Build the releases from the history of the repository, ahead of `make test-released`.
 	@PYTHONPATH=.:tests $(BIN)/python -m released.build
 
 test-released: released-builds  ## Run the releases together with this build: in one cluster, service and gateway group, and on each other's data.
-	$(BIN)/pytest -n 2 --dist loadfile tests/released
+	$(BIN)/pytest -n 3 --dist loadfile tests/released
 
 chaos: setup  ## Run an exchange while networks, processes and disks fail, and audit every message. The commit determines the faults.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --seconds 90 $(CHAOS)
@@ -142,7 +143,7 @@ second-opinion: setup  ## Check traces of the simulator with an independent chec
 	$(BIN)/pytest tests/simulation
 
 sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
-	$(CARGO) run --features mutations $(SIMULATOR) -- mutations
+	$(CARGO) run $(SIMULATOR) -- mutations
 
 sim-teeth: sim-mutations  ## Old name of sim-mutations.
 
@@ -154,10 +155,10 @@ bench: setup  ## Measure this project beside others, and write docs/reference/be
 	$(BIN)/python -m bench $(BENCH)
 
 soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes.
-	$(CARGO) run $(SIMULATOR) -- run --seeds $(SOAK_SEEDS)
-	$(CARGO) run $(SIMULATOR) -- run --world streams --seeds $(SOAK_SEEDS)
+	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --seeds $(SOAK_SEEDS)
+	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --world streams --seeds $(SOAK_SEEDS)
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
-		cargo run --features mutations $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
+		cargo run $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test suite fuzz_
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property

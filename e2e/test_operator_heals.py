@@ -71,6 +71,7 @@ def test_it_is_whole_again_after_pods_and_nodes_fail(cluster: OperatedCluster, p
         load.finish("pods and nodes fail, and the operator heals")
 
 
+@pytest.mark.soak
 def test_while_quorum_is_lost_nothing_is_touched_and_it_says_so(
     cluster: OperatedCluster, provider: Provider
 ) -> None:

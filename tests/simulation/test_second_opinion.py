@@ -67,6 +67,7 @@ def simulator() -> list[str]:
     if given:
         return [str(Path(given).resolve())]
     of_package = ["--quiet", "--profile", "sim", "-p", "sequencer-sim", "--bin", "sequencer-sim"]
+    of_package += ["--features", "mutations"]  # The build of `make sim`.
     _run(["cargo", "build", *of_package], BUILD_LIMIT_S)
     return ["cargo", "run", *of_package, "--"]
 
