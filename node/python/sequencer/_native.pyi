@@ -38,6 +38,7 @@ __all__ = [
     "encode_record",
     "encode_request",
     "encode_version",
+    "find_records",
     "read_log",
     "run_load",
     "scan_log",
@@ -233,6 +234,15 @@ def decode_record(kind: int, body: bytes, *, epoch: int, sequence: int) -> tuple
 
     Raises:
         RejectedError: No kind has that number.
+    """
+
+def find_records(
+    frames: bytes, *, at: int, service: int
+) -> list[tuple[Position, Position, str, dict[str, Any]]]:
+    """Return position, end, name and fields of each typed record of a service in frames that are already verified.
+
+    Raises:
+        CorruptionError: The bytes do not end at a frame boundary.
     """
 
 def encode_request(request: str, /, **values: int | str | bytes) -> tuple[int, int, bytes]:
@@ -811,6 +821,17 @@ class Client:
 
     def report_halt(self, position: int, reason: str) -> None:
         """Report to every leader that the replica of `open_queries` has halted at an input; 0 if it runs again."""
+
+    def report(self, data: bytes, *, is_standby: bool = False) -> None:
+        """Replace the report of the replica of `open_queries`. Every leader of release 0.3.0 or later gets it.
+
+        Args:
+            data: Opaque to the leader, which keeps it in memory as long as the replica is connected.
+            is_standby: The replica has no state of the current epoch, so the leader does not count it as working.
+
+        Raises:
+            TooLargeError: The report has more than 256 KiB.
+        """
 
     def open_queries(self, version: int, *, metrics_port: int = 0) -> None:
         """Register the replica of `open_outputs` with every leader, to answer queries. Events `query_wanted` follow.

@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from sequencer._certificate_dates import Validity
+from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.node.config import Durability, Idle
 
 
@@ -222,7 +223,7 @@ class ConnectedReplica(Struct, frozen=True, kw_only=True):
     """A replica that is connected to the leader."""
 
     replica: Annotated[int, Meta(description="Number of the replica.")]
-    is_active: Annotated[bool, Meta(description="Whether it runs the active version.")]
+    is_active: Annotated[bool, Meta(description="Whether it runs the active version, and is no standby.")]
     version: Annotated[
         int | None,
         Meta(
@@ -238,6 +239,33 @@ class ConnectedReplica(Struct, frozen=True, kw_only=True):
     ] = 0
     halted_at: Annotated[int | None, Meta(description="Position of an input that it cannot process.")] = None
     reason: Annotated[str, Meta(description="Error at that input.")] = ""
+
+
+class PendingSwitch(Struct, frozen=True, kw_only=True):
+    """A switch that waits for `converted` or `void`. Meanwhile the service answers no input from `at` on."""
+
+    at: Annotated[int, Meta(description="Position of the `switch` record.")]
+    epoch: Annotated[int, Meta(description="Epoch of the new version.")]
+    version: Annotated[int, Meta(description="Version of the code that becomes active.")]
+    run_by: Annotated[
+        int | None, Meta(description="Version whose replicas run that code; null if it has its own.")
+    ] = None
+    kind: SwitchKind
+    method: SwitchMethod
+    votes: Annotated[int, Meta(description="Number of replicas that must convert the state.")] = 1
+    deadline_ns: Annotated[int, Meta(description="Log time at which the leader makes it void.")] = 0
+    exported_at: Annotated[
+        int | None,
+        Meta(description="Position of the exported state; null until the old version has exported."),
+    ] = None
+
+
+class ServiceBase(Struct, frozen=True, kw_only=True):
+    """Position from which a replica without state reads the log."""
+
+    position: int
+    epoch: Annotated[int, Meta(description="Epoch of the state there.")]
+    version: Annotated[int, Meta(description="Version of that epoch, as the log encodes it.")]
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
@@ -303,6 +331,12 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
         Meta(description="Seconds for which this leader has had no working replica of the active version."),
     ] = None
     is_deleted: Annotated[bool, Meta(description="Whether an operator has deleted the service.")] = False
+    switch: Annotated[
+        PendingSwitch | None, Meta(description="Null if none is pending; a `promote` frame sets `until`.")
+    ] = None
+    base: Annotated[
+        ServiceBase | None, Meta(description="Null if the state is computed from the registration.")
+    ] = None
 
 
 class TlsStatus(Struct, frozen=True, kw_only=True):
