@@ -1,15 +1,16 @@
 """Trial of a new version on the live log, before it answers anything.
 
-A replica of the new version runs a copy of the active version's code, whose state it continues after its promotion.
-Beside it, a trial runs the new code from a copy of that state, and compares its outputs with those in the log. So each
-difference shows what the new version would have answered at that moment. `docs/guides/canary.md` tells the story.
+The trial runs in rounds. Each one converts the state that the active version has at a marker, runs the new code from
+there, and compares its outputs with those in the log. At the next marker, it compares the state and the answers to
+sampled queries. `docs/guides/canary-checks.md` describes what is compared.
 
-The trial is pure, except for the clock that its caller passes. `sequencer.service` feeds it, and the operator and
-`sequencer.admin` read its reports.
+The trial is pure, except for the clock that its caller passes. `sequencer.service` feeds it, and `sequencer.verdict`
+judges its reports.
 """
 
-from sequencer.canary._expectations import Expectation, read_expectation
-from sequencer.canary._recount import Recount
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from sequencer.canary._report import (
     CanaryReport,
     CanaryState,
@@ -17,12 +18,18 @@ from sequencer.canary._report import (
     MessageCount,
     NewerSchema,
     Rehearsal,
+    Round,
     WayBack,
     unmet,
     unmet_for_rollback,
 )
-from sequencer.canary._trial import Trial
-from sequencer.canary.outside import OutsideGate, ask_outside, read_outside_gate
+from sequencer.canary.differences import Mismatch
+
+if TYPE_CHECKING:
+    from sequencer.canary._expectations import Expectation, read_expectation
+    from sequencer.canary._recount import Recount
+    from sequencer.canary._trial import Trial
+    from sequencer.canary.outside import OutsideGate, ask_outside, read_outside_gate
 
 __all__ = [
     "CanaryReport",
@@ -30,10 +37,12 @@ __all__ = [
     "Expectation",
     "Gates",
     "MessageCount",
+    "Mismatch",
     "NewerSchema",
     "OutsideGate",
     "Recount",
     "Rehearsal",
+    "Round",
     "Trial",
     "WayBack",
     "ask_outside",
@@ -42,3 +51,14 @@ __all__ = [
     "unmet",
     "unmet_for_rollback",
 ]
+
+_LOADED_ON_USE = ("outside", "_expectations", "_recount", "_trial")
+"""Modules with the other public names. They load the SDK, which nodes do not need to judge reports."""
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        for module in _LOADED_ON_USE if name in __all__ else ():
+            if found := getattr(import_module(f"{__name__}.{module}"), name, None):
+                return found
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -6,9 +6,10 @@ from typing import Final
 
 import msgspec
 
-from sequencer.canary.differences import Difference
+from sequencer.canary.differences import Difference, Mismatch
 
 NOT_TRIED: Final = "the rollback was not tried on the current state yet"
+STATE_NOT_COMPARED: Final = "it has not compared the state yet"
 
 
 class CanaryState(StrEnum):
@@ -30,7 +31,7 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True):
     """Trial of the promotion on a copy of the state.
 
     Attributes:
-        seconds: Duration of the conversion of the state, during which nobody answers.
+        seconds: Duration of export, transfer and conversion of the state, during which nobody answers.
         problem: Why the new version cannot continue the state; empty if it can.
         lost: Attributes that a return to the previous version would not restore, as `Machine.attribute`.
         way_back: Why a return is impossible; empty if it is possible.
@@ -40,6 +41,43 @@ class Rehearsal(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
     lost: list[str] = []
     way_back: str = ""
+
+
+class Round(msgspec.Struct, frozen=True, kw_only=True):
+    """Start of one round of a trial: the rehearsal of the switch on the state at a marker.
+
+    A report lists a round only once the previous round was compared with that state.
+
+    Attributes:
+        request: Position of the marker, which all replicas share.
+        epoch: Epoch of the state.
+        position: Position of the state. It is below `request` if the active version has halted.
+        method: Method of the switch that was rehearsed: `transfer` or `in_process`.
+        digest: Digest of the converted state; 0 after a problem.
+        age_s: Time for which the state may have been changing since. It stays near 0 while the service has no input.
+        export_s: Duration of the export; 0 for `in_process`.
+        transfer_s: Time from the end of the export until the replica had all of it; 0 for `in_process`.
+        convert_s: Duration of the conversion.
+        problem: Why the version cannot continue from that state; empty if it can.
+        lost: What the switch would drop: attributes as `Machine.attribute`, and pending timers.
+    """
+
+    request: int
+    epoch: int
+    position: int
+    method: str = "transfer"
+    digest: int = 0
+    age_s: float = 0.0
+    export_s: float = 0.0
+    transfer_s: float = 0.0
+    convert_s: float = 0.0
+    problem: str = ""
+    lost: list[str] = []
+
+    @property
+    def pause_s(self) -> float:
+        """Time for which nobody would answer at a switch."""
+        return self.export_s + self.transfer_s + self.convert_s
 
 
 class WayBack(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,12 +110,14 @@ class MessageCount(msgspec.Struct, kw_only=True):
         compared: Number of messages whose outputs were compared.
         differing: Number of those with unexpected differences.
         expected: Number of those that differ only as declared.
+        unchecked: Number of those whose round has not ended, so that their effect on the state was not compared yet.
     """
 
     name: str
     compared: int = 0
     differing: int = 0
     expected: int = 0
+    unchecked: int = 0
 
 
 class NewerSchema(msgspec.Struct, frozen=True, kw_only=True):
@@ -125,6 +165,12 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         way_back: Newest trial of a rollback; None unless one was requested shortly before.
         replicas: Number of replicas of this version, according to its settings; 0 if it is not known.
         cluster: UUID of the cluster; empty in reports of releases before 0.3.0.
+        code: Digest of its code and environment. The findings of other code are dropped at a restart.
+        is_standby: Whether it has no state of the active version, and gets one by a transfer.
+        rounds: The last rounds, oldest first. A version that recomputes its state has none.
+        round_every_s: Time between two rounds under steady load; 0 without rounds.
+        mismatches: Attributes and queries with unexpected values: the first mismatch of each.
+        violations: Invariants that the state of this version has violated, as sentences without a full stop.
     """
 
     service: str
@@ -150,6 +196,12 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     way_back: WayBack | None = None
     replicas: int = 0
     cluster: str = ""
+    code: str = ""
+    is_standby: bool = False
+    rounds: list[Round] = []
+    round_every_s: float = 0.0
+    mismatches: list[Mismatch] = []
+    violations: list[str] = []
 
     @property
     def compared(self) -> int:
@@ -215,15 +267,13 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
         )
     if report.lag_bytes > gates.max_lag_bytes:
         yield f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}"
-    if report.compared < gates.min_messages:
-        yield f"it has compared {report.compared} of {gates.min_messages} messages"
-    for one in report.messages.values():
-        if one.compared < gates.min_per_type:
-            yield f"it has compared {one.compared} of {gates.min_per_type} messages of type {one.name}"
+    yield from _too_few(report, gates)
     if report.seconds < gates.min_seconds:
         yield f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s"
     if report.differing > gates.max_differences:
         yield f"{report.differing} messages get other answers than in the log, more than {gates.max_differences}"
+    yield from (str(one) for one in report.mismatches)
+    yield from report.violations
     if report.p99_us is not None and gates.max_p99_ratio:
         new, active = report.p99_us
         if new > gates.max_p99_ratio * active:
@@ -236,6 +286,27 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
     for name, why in report.outside.items():
         yield f"{name}: {why}"
     yield from _unready(report.rehearsal, gates)
+
+
+def _too_few(report: CanaryReport, gates: Gates) -> Iterator[str]:
+    """Return the numbers of messages that are too low.
+
+    Invariant: a message counts only once its round has ended, because only then the state after it was compared.
+    """
+    counts = report.messages.values()
+    few = [one for one in counts if one.compared < gates.min_per_type]
+    if report.compared < gates.min_messages:
+        yield f"it has compared {report.compared} of {gates.min_messages} messages"
+    for one in few:
+        yield f"it has compared {one.compared} of {gates.min_per_type} messages of type {one.name}"
+    if few or report.compared < gates.min_messages:
+        return
+    needed = max(1, gates.min_per_type)
+    waiting = [one.name for one in counts if one.unchecked and one.compared - one.unchecked < needed]
+    if not waiting and report.compared - sum(one.unchecked for one in counts) < gates.min_messages:
+        waiting = [one.name for one in counts if one.unchecked]
+    if waiting:
+        yield f"{STATE_NOT_COMPARED} after the last messages of type {', '.join(waiting)}; the next round does that"
 
 
 def unmet_for_rollback(report: CanaryReport, *, since: float) -> Iterator[str]:

@@ -1,6 +1,7 @@
-"""Differences between the outputs of code and those in the log, as plain values that can be written as JSON."""
+"""Differences between code and the log, or the active version, as plain values that can be written as JSON."""
 
 from enum import StrEnum
+from typing import Literal
 
 import msgspec
 
@@ -62,3 +63,36 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
     computed_digest: int | None = None
     logged_digest: int | None = None
     detail: str = ""
+
+
+class Mismatch(msgspec.Struct, frozen=True, kw_only=True):
+    """An attribute, or the answer to a query, in which a new version differs from the active one.
+
+    Attributes:
+        what: Kind of the value.
+        name: The attribute as `Machine.attribute`, or the class of the query. An expectation names it in this way.
+        position: Position of both states.
+        since: Position at which the new version's state was converted. It equals `position` if no input lies between.
+        query: The query.
+        computed: Answer of the new version; None if it has refused the query.
+        active: Answer of the active version; None if it has refused the query.
+    """
+
+    what: Literal["state", "query"]
+    name: str
+    position: int
+    since: int
+    query: Answer | None = None
+    computed: Answer | None = None
+    active: Answer | None = None
+
+    def __str__(self) -> str:
+        """Return a sentence without a full stop, which contains no data of users."""
+        subject = self.name if self.what == "state" else f"the answer to the query {self.name}"
+        when = f"after the inputs from {self.since} to {self.position}"
+        if self.since == self.position:
+            when = f"directly after the conversion at {self.position}"
+        return (
+            f"{subject} differs from that of the active version {when}; if this is intended, declare it with "
+            f"`--expect {self.name}=REASON`"
+        )
