@@ -104,7 +104,7 @@ class ExportStores:
                 if hash_of(store.download(name, exported.size)) != exported.hash:
                     raise StorageError(
                         f"{store.location} returned other data for {name} than it had received."
-                    )  # noqa: TRY301
+                    )
             except SequencerError as error:
                 facts = {"store": str(store.location), "why": str(error)}
                 _LOG.warning("an export could not be stored", extra={"facts": facts})
