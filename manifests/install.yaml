@@ -1660,12 +1660,22 @@ rules:
   - sequencer.dev
   resources:
   - sequencerclusters
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
+- apiGroups:
+  - sequencer.dev
+  resources:
   - statemachineservices
   verbs:
   - get
   - list
   - watch
   - patch
+  - create
+  - delete
 - apiGroups:
   - sequencer.dev
   resources:
@@ -1711,7 +1721,24 @@ rules:
   resources:
   - statefulsets
   verbs:
+  - get
   - list
+  - patch
+- apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - get
+  - list
+  - create
+  - delete
+- apiGroups:
+  - batch
+  resources:
+  - cronjobs
+  verbs:
+  - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

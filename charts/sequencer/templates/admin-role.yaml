@@ -6,8 +6,12 @@ metadata:
   labels: {{- include "sequencer.labels" . | nindent 4 }}
 rules:
   - apiGroups: [sequencer.dev]
-    resources: [sequencerclusters, statemachineservices]
+    resources: [sequencerclusters]
     verbs: [get, list, watch, patch]
+  # The runbook deletes a service, and applies it again. Its state stays in the log.
+  - apiGroups: [sequencer.dev]
+    resources: [statemachineservices]
+    verbs: [get, list, watch, patch, create, delete]
   - apiGroups: [sequencer.dev]
     resources: [sequencerclusters/scale, statemachineservices/scale]
     verbs: [get, patch]
@@ -29,7 +33,14 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
-  # `abort` reads the active code here if the operator is of release 0.2.0.
+  # `abort` reads the active code here if the operator is of release 0.2.0. The runbook names earlier images here.
   - apiGroups: [apps]
     resources: [statefulsets]
-    verbs: [list]
+    verbs: [get, list, patch]
+  # The runbook inspects, repeats and deletes drills.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, list, create, delete]
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    verbs: [get]

@@ -66,7 +66,7 @@ def test_a_missing_permission_is_named(stage: PluginStage) -> None:
     stage.add_secret("main-credentials", {"services": "s" * 32, "admin-token": "t" * 32})
     for verb, resource in (("get", "secrets"), ("create", "pods/exec")):
         (stage.folder / "forbidden").write_text(f"{verb} {resource}", encoding="ascii")
-        assert stage.refusal("trim", "0").startswith(
+        assert stage.refusal("trim", "0", code=5).startswith(
             f"User ada lacks the permission `{verb}` for `{resource}` in namespace trading. "
         )
 

@@ -87,10 +87,10 @@ class PluginStage:
         assert (done.returncode, done.stderr) == (0, ""), done
         return done.stdout.splitlines()
 
-    def refusal(self, *words: str, stdin: str = "") -> str:
+    def refusal(self, *words: str, stdin: str = "", code: int = 1) -> str:
         """Run the plugin, require that it fails, and return its only sentence."""
         done = self.run(*words, stdin=stdin)
-        assert done.returncode == 1, done
+        assert done.returncode == code, done
         assert "Traceback" not in done.stderr, done.stderr
         assert done.stderr.count("\n") == 1, done.stderr
         return done.stderr.strip()

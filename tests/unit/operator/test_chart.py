@@ -187,6 +187,20 @@ def test_the_operator_may_do_what_it_does_and_no_more() -> None:
     assert granted["pods"] >= {"list", "watch", "create", "delete"}
 
 
+@pytest.mark.parametrize(
+    ("resource", "verbs"),
+    [
+        ("statemachineservices", {"create", "delete"}),
+        ("statefulsets", {"get", "patch"}),
+        ("jobs", {"get", "list", "create", "delete"}),
+        ("cronjobs", {"get"}),
+    ],
+)
+def test_an_administrator_may_take_the_steps_of_the_runbook(resource, verbs):
+    role = next(one for one in installed() if one["metadata"]["name"] == "sequencer-admin")
+    assert verbs <= {verb for one in role["rules"] if resource in one["resources"] for verb in one["verbs"]}
+
+
 def test_the_operator_runs_without_rights_on_its_machine() -> None:
     pod = next(one for one in installed() if one["kind"] == "Deployment")["spec"]["template"]["spec"]
     assert pod["securityContext"]["runAsNonRoot"] is True

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from sequencer.errors import FailedError
+from sequencer.errors import FailedError, RefusedError
 
 _TIMEOUT_S = 30.0
 """Limit of one request. With its option `--request-timeout`, kubectl would ignore the service account of a pod."""
@@ -55,8 +55,15 @@ class NotFoundError(FailedError):
     """The resource does not exist."""
 
 
-class ForbiddenError(FailedError):
-    """The user lacks a permission in Kubernetes; the message names its verb and resource."""
+class ForbiddenError(FailedError, RefusedError):
+    """The user lacks a permission in Kubernetes; the message names its verb and resource.
+
+    A command reports it like a node's refusal `not_authorized`.
+    """
+
+    def __init__(self, message: str) -> None:
+        body = {"kind": "not_authorized", "message": message, "is_retryable": False, "facts": {}}
+        super().__init__(message, body=body)
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Self
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+from sequencer.errors import FailedError
 from sequencer.kubernetes._calls import ForbiddenError, Kubectl, NotFoundError
 from sequencer.kubernetes._resources import Cluster, read_secret
 
@@ -35,12 +36,12 @@ class Stores:
 
     Attributes:
         variables: Credentials and settings from `spec.backup.credentialsSecret`.
-        problem: Why that Secret cannot be read; empty if it can. Most commands work without it.
+        problem: Why that Secret cannot be read; None if it can. Most commands work without it.
     """
 
     urls: Sequence[str] = ()
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    problem: str = ""
+    problem: FailedError | None = None
 
     def replaced(self, names: Iterable[str]) -> list[str]:
         """Return the user's variables that must not be mixed with those of the Secret, such as a session token."""
@@ -77,7 +78,7 @@ def read_stores(kubectl: Kubectl, cluster: Cluster) -> Stores:
     try:
         found = read_secret(kubectl, backup.credentials_secret)
     except (ForbiddenError, NotFoundError) as error:
-        return Stores(backup.stores, problem=str(error))
+        return Stores(backup.stores, problem=error)
     taken = {key: value.decode(errors="replace") for key, value in found.items() if _TAKEN.fullmatch(key)}
     return Stores(backup.stores, taken)
 

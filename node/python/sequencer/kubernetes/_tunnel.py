@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from sequencer.errors import FailedError
-from sequencer.kubernetes._calls import Kubectl
+from sequencer.kubernetes._calls import ForbiddenError, Kubectl
 from sequencer.kubernetes._resources import Cluster, Pod
 
 SOCKET = "tunnel"
@@ -37,11 +37,13 @@ class Reply(msgspec.Struct, frozen=True):
         directory: Private directory in memory, which the process deletes at its end.
         ports: Port on loopback for each address in `Request.forwards`.
         error: Why there is no tunnel; empty if there is one.
+        is_forbidden: Whether that error is a missing permission.
     """
 
     directory: str = ""
     ports: dict[str, int] = {}
     error: str = ""
+    is_forbidden: bool = False
 
 
 class Tunnel:
@@ -67,7 +69,7 @@ class Tunnel:
             msgspec.json.decode(line, type=Reply) if line else Reply(error="The tunnel's process has failed.")
         )
         if reply.error:
-            raise FailedError(reply.error)
+            raise (ForbiddenError if reply.is_forbidden else FailedError)(reply.error)
         return reply
 
     def directory(self) -> Path:

@@ -175,7 +175,7 @@ def _serve(request: Request, cleanup: contextlib.ExitStack) -> None:
     try:
         pods.open(request.pods)
     except FailedError as error:
-        _reply(Reply(error=str(error)))
+        _reply(Reply(error=str(error), is_forbidden=isinstance(error, ForbiddenError)))
         return
     parent = _MEMORY if os.access(_MEMORY, os.W_OK) else None
     directory = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="sequencer-", dir=parent))

@@ -108,8 +108,8 @@ def reach(owner: Ownership, *, with_members: bool = True, with_stores: bool = Fa
     with open_access(
         kubectl, cluster, owner.services, with_members=with_members, with_stores=with_stores
     ) as access:
-        if access.stores.problem and not with_members:
-            raise FailedError(f"{access.stores.problem} Or use your own credentials, with --store.")
+        if (problem := access.stores.problem) and not with_members:
+            raise type(problem)(f"{problem} Or use your own credentials, with --store.")
         access.export()
         try:
             yield access
