@@ -167,6 +167,8 @@ class Exported(Struct, frozen=True, kw_only=True):
     """An export is complete, or has failed. The leader admits one for each request.
 
     For a switch, send it once the log contains output `k`. If it has a `problem`, the leader appends `Void` instead.
+    For a switch or a base, `agree` replicas must send records that differ only in `replica` and `seconds_ns`; until
+    then the answer is `voted`. With the place `log`, the parts of any replica with that hash must be complete.
 
     Attributes:
         position: The state includes all frames before this position.
@@ -243,8 +245,23 @@ class Withdrawal(Struct, frozen=True, kw_only=True):
     is_withdrawn: bool = True
 
 
+class ActiveImage(Struct, frozen=True, kw_only=True):
+    """Image in which the version of the current epoch runs. A switch replaces it with its own `image`."""
+
+    epoch: int
+    image: str
+
+
 Record: TypeAlias = (
-    SwitchRecord | ExportWanted | ExportPart | Exported | Converted | Void | Objection | Withdrawal
+    SwitchRecord
+    | ExportWanted
+    | ExportPart
+    | Exported
+    | Converted
+    | Void
+    | Objection
+    | Withdrawal
+    | ActiveImage
 )
 
 _TYPES: Final[dict[str, type[Record]]] = {
@@ -256,6 +273,7 @@ _TYPES: Final[dict[str, type[Record]]] = {
     "void": Void,
     "objection": Objection,
     "withdrawal": Withdrawal,
+    "image": ActiveImage,
 }
 _NAMES: Final = {type_: name for name, type_ in _TYPES.items()}
 
@@ -304,24 +322,70 @@ def read_frame(frame: _native.Frame) -> Record | None:
 
 
 class Base(NamedTuple):
-    """Position from which a replica without state reads the log, and the epoch and version of the state there."""
+    """Position from which a replica without state reads the log, and the epoch and version of the state there.
+
+    Attributes:
+        request: Position of the `switch` or `export_wanted` record that the export answers.
+    """
 
     position: Position
     epoch: int
     version: int
+    request: Position = Position(0)
+
+
+class OpenEpoch(NamedTuple):
+    """An epoch that has not ended.
+
+    Attributes:
+        is_continued: Whether it continues the state of the one before; None if it was announced before the cluster had
+            version 3.
+    """
+
+    number: int
+    version: int
+    start: Position
+    is_continued: bool | None
+
+
+class SchemaRow(NamedTuple):
+    """A registered schema; `owner_kind` is a number of `OwnerKind`."""
+
+    id: int
+    version: int
+    owner_kind: int
+    owner: int
+
+
+class Whereabouts(Struct, frozen=True, kw_only=True):
+    """What a replica must know to start without reading the whole log. All of it is committed.
+
+    Attributes:
+        end: End of the log that the other fields describe; a frame begins there.
+        registered_at: Position of the service's registration.
+        epochs: The epoch whose outputs are admitted, and those that `promote` and `rollback` frames have announced.
+        pending: Position of the `switch` record that waits for its decision; 0 for none.
+        schemas: All schemas of the cluster.
+    """
+
+    end: Position
+    registered_at: Position
+    cluster_version: int
+    base: Base | None
+    epochs: tuple[OpenEpoch, ...]
+    pending: Position
+    schemas: tuple[SchemaRow, ...]
 
 
 def find_base_request() -> bytes:
-    """Encode the `cluster_version` command that asks for the base of a service; see `read_base`."""
+    """Encode the `cluster_version` command that asks for the base of a service; see `read_whereabouts`."""
     return _native.encode_request("find_base")[2]
 
 
-def read_base(answer: Mapping[str, Any]) -> Base | None:
+def read_whereabouts(answer: Mapping[str, Any]) -> Whereabouts | None:
     """Decode the answer to `find_base_request`. Repeat the request instead if the refusal `is_retryable`.
 
     Returns:
-        None if the service has no base or is unknown, or if the leader is of an earlier release and refuses.
+        None if the service is not registered, or if the leader is of an earlier release and refuses.
     """
-    if answer.get("outcome") != "base":
-        return None
-    return Base(Position(answer["position"]), answer["epoch"], answer["version"])
+    return msgspec.convert(answer, Whereabouts) if answer.get("outcome") == "whereabouts" else None

@@ -67,6 +67,14 @@ class WithdrawnVersion(Struct, frozen=True, kw_only=True):
     image: str = ""
 
 
+class RegisteredSchema(Struct, frozen=True, kw_only=True):
+    """A schema of the cluster."""
+
+    id: int
+    version: Annotated[int, Meta(description="Highest version that the leader admits.")]
+    emitter: Annotated[int | None, Meta(description="Service that owns it; null if clients do.")] = None
+
+
 class OfferReport(Struct, frozen=True, kw_only=True):
     """A replica that is connected to the leader, with its newest report."""
 
@@ -99,6 +107,7 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     withdrawn: Annotated[
         tuple[WithdrawnVersion, ...], Meta(description="The last 32 withdrawn versions, oldest first.")
     ] = ()
+    schemas: Annotated[tuple[RegisteredSchema, ...], Meta(description="All schemas of the cluster.")] = ()
     reports: Annotated[
         tuple[OfferReport, ...] | None, Meta(description="Replicas of all versions; null except on a leader.")
     ] = None

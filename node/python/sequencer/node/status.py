@@ -266,6 +266,7 @@ class ServiceBase(Struct, frozen=True, kw_only=True):
     position: int
     epoch: Annotated[int, Meta(description="Epoch of the state there.")]
     version: Annotated[int, Meta(description="Version of that epoch, as the log encodes it.")]
+    request: Annotated[int, Meta(description="Position of the record that requested the export.")] = 0
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
@@ -337,6 +338,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     base: Annotated[
         ServiceBase | None, Meta(description="Null if the state is computed from the registration.")
     ] = None
+    image: Annotated[str, Meta(description="Image of the active version; empty if the log names none.")] = ""
 
 
 class TlsStatus(Struct, frozen=True, kw_only=True):
