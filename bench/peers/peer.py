@@ -27,7 +27,7 @@ class Load:
 
 @dataclass(frozen=True)
 class Setting:
-    """How the peer itself is set up."""
+    """Settings of the measured system: how its threads wait for work, and whether it syncs each commit to disk."""
 
     idle: str
     sync: bool = False
@@ -44,9 +44,9 @@ class Peer(ABC):
     swept: tuple[str, ...] = ("default",)
     #: Seconds of load before the measured ones; JVMs compile what they run for longer.
     warmup_s: float = 5.0
-    #: Folders of this one that the build needs.
+    #: Folders below `SOURCE` that the build needs.
     sources: tuple[str, ...]
-    #: The peer that builds for this one, if it is not itself.
+    #: Name of the system whose build this one shares; None if it has its own.
     builder: str | None = None
 
     @abstractmethod

@@ -20,6 +20,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.environment import Clock, Environment
 from sequencer.monitoring import Check, Thresholds, Verdict, diagnose
 from sequencer.node.config import Limits
+from sequencer.replay import ClusterLog
 from support.processes.archiver import CopyProcess
 from support.processes.cluster import Cluster, change_limits, frozen
 from support.processes.dev_cluster import wait_for
@@ -56,7 +57,7 @@ def expect(connection, *codes, **settings):
     return last
 
 
-def test_faults_of_members_clocks_and_disks(tmp_path, capsys):
+def test_faults_of_members_clocks_and_disks(tmp_path, capsys, monkeypatch):
     with Cluster(tmp_path) as cluster:
         connection = connection_to(cluster)
         nodes = ["--node", ",".join(connection.admin_endpoints)]
@@ -87,6 +88,11 @@ def test_faults_of_members_clocks_and_disks(tmp_path, capsys):
         assert run(["doctor", *nodes, "-o", "json"]) == ExitCode.FAILED
         printed = json.loads(capsys.readouterr().out)
         assert (printed["is_healthy"], printed["checks"]["connection"]) == (False, "failed")
+        # A command that reads up to the end of the log needs a leader, and leads to `doctor` without one.
+        monkeypatch.setitem(ClusterLog.__init__.__kwdefaults__, "timeout_s", 0.2)
+        assert run(["subscribe", "--no-follow", *nodes]) == ExitCode.UNAVAILABLE
+        assert "`sequencer doctor`" in capsys.readouterr().err
+        monkeypatch.undo()
 
         change_limits(cluster, first, reserve_bytes=1 << 60)
         cluster.start(first, second)

@@ -14,8 +14,10 @@ from pathlib import Path
 import pytest
 import uvicorn
 from sequencer._native import SteppedNode
+from sequencer.admin import Admin, Connection
 from sequencer.cli.app import run
-from sequencer.cli.exits import ExitCode
+from sequencer.cli.exits import ExitCode, exit_code
+from sequencer.errors import FailedError, NotAuthorizedError
 from sequencer.local import LocalCluster, LocalNode
 from sequencer.local.cluster import write_cluster
 from sequencer.node.admin import make_admin
@@ -153,7 +155,8 @@ def test_changes_take_effect_with_and_without_a_lease(
     assert capsys.readouterr().out.endswith(".\n")
     assert [(one.id, str(one.data)) for one in cluster.status().members[1:]] == [(4, DATA[0])]
     assert run(["member", "promote", "4", *options, "--node", leader]) == ExitCode.REFUSED
-    assert "(not_caught_up)" in capsys.readouterr().err
+    refusal = capsys.readouterr().err
+    assert refusal.startswith("Node 4 does not answer the leader") and "(not_caught_up)" in refusal
     floor = cluster.end_segment()
     fillers = len(cluster.log.frames(kind=FrameKind.MESSAGE))
     for arguments in (["member", "remove", "4"], ["trim", str(floor)]):
@@ -205,6 +208,24 @@ def test_no_transfer_goes_to_a_node_without_disk_space(
         assert run(["leader", "transfer", "2", "--node", admin, "--node", second]) == ExitCode.FAILED
     assert "would refuse all messages" in capsys.readouterr().err
     assert node.commands == []
+
+
+@pytest.mark.parametrize(("full", "chosen"), [({2}, 3), ({3}, 2), ({2, 3}, None)])
+def test_a_transfer_without_a_target_avoids_full_disks(admin, node, full, chosen):
+    others = {2: FakeNode(), 3: FakeNode()}
+    node.tree["members"][2]["is_alive"] = True
+    with served(others[2]) as second, served(others[3]) as third:
+        for number, other in others.items():
+            disk = {"free_bytes": 9, "is_low": number in full}
+            other.tree = status_tree(node=number, role="follower", leader=1, disk=disk)
+        # The scripted leader never hands over.
+        with pytest.raises(FailedError, match="No new leader" if chosen else "has reached its reserve"):
+            Admin(Connection(admin_endpoints=(admin, second, third))).transfer_leadership(wait_s=0)
+    assert [command["to"] for command in node.commands] == ([chosen] if chosen else [])
+
+
+def test_a_missing_permission_is_a_refusal_on_the_log_too():
+    assert exit_code(NotAuthorizedError("No.", kind="not_permitted")) == ExitCode.REFUSED
 
 
 def test_a_follower_says_who_leads(admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:

@@ -80,7 +80,9 @@ def test_the_default_applies_only_to_typed_commands_without_a_local_cluster():
     program = "from sequencer.cli.connection import ConnectionOptions as O; print(O().selection.profile)"
     command = shlex.join([sys.executable, "-c", program])
     Path("script").write_text(f"{command} > in-script\ntrue\n")
-    lines = [f"{command} > typed", "sh script", "mkdir .sequencer", f"{command} > beside-dev", "exit"]
+    lines = [f"{command} > typed", "sh script", "mkdir .sequencer", f"{command} > beside-dev"]
+    lines += ["mkdir .sequencer/services", f"{command} > beside-replica"]
+    lines += ["touch .sequencer/cluster.json", f"{command} > beside-both", "exit"]
     keyboard, terminal = os.openpty()
     shell = subprocess.Popen(
         [sys.executable, "-c", "import os; os.login_tty(0); os.execlp('sh', 'sh', '-i')"], stdin=terminal
@@ -94,3 +96,4 @@ def test_the_default_applies_only_to_typed_commands_without_a_local_cluster():
         os.close(keyboard)
         os.close(terminal)
     assert [Path(name).read_text() for name in ("typed", "in-script", "beside-dev")] == ["prod\n", "\n", "\n"]
+    assert [Path(name).read_text() for name in ("beside-replica", "beside-both")] == ["prod\n", "\n"]

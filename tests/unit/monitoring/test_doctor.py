@@ -146,6 +146,10 @@ CASES = {
         ["store_not_written"],
     ),
     "gap": (observed(store={"runs": ((0, 80), (160, COMMIT))}), ["store_gap"]),
+    "no snapshot behind the gap": (
+        observed(store={"runs": ((160, COMMIT),), "is_restorable": False}),
+        ["store_not_restorable"],
+    ),
     "archive elsewhere": (observed({"retention": {"archived": 9000}}, stores=()), ["no_store_named"]),
 }
 

@@ -201,7 +201,7 @@ class Admin:
         """Transfer the leadership, and wait until the new leader accepts messages.
 
         Args:
-            to: Id of the new leader; None for the voter with the longest log.
+            to: Id of the new leader; None for the voter with the longest log among those with disk space.
             wait_s: Longest wait for the new leader.
 
         Raises:
@@ -213,12 +213,8 @@ class Admin:
             raise FailedError(f"Node {to} is already the leader.")
         if [one.id for one in before.members if one.role is MemberRole.VOTER] == [before.node] and to is None:
             raise FailedError(f"Node {before.node} is the only voter, so no other node can lead.")
-        found = ClusterStatus(()) if to is None or before.disk.is_low else self.status()
-        if any(one.node == to and one.disk.is_low for one in found.statuses):
-            raise FailedError(
-                f"The disk of node {to} has reached its reserve, so as the leader it would refuse all messages. Free "
-                "space there, or choose another node."
-            )
+        found = ClusterStatus(()) if before.disk.is_low else self.status()
+        to = _successor_with_space(before, to, {one.node for one in found.statuses if one.disk.is_low})
         _send(endpoint, "POST", "/v1/leader/transfer", {"to": to}, take_lease=take_lease)
 
         def successor() -> tuple[int, int] | None:
@@ -274,7 +270,17 @@ class Admin:
 
     def promote_member(self, member: int, *, take_lease: bool = False) -> Change:
         """Make a learner a voter. Refused until it has caught up."""
-        return self.change("POST", f"/v1/members/{member}/promote", take_lease=take_lease)
+        before, endpoint = self._nodes.leader(LEADER_WAIT_S)
+        try:
+            return _send(endpoint, "POST", f"/v1/members/{member}/promote", {}, take_lease=take_lease)
+        except RefusedError as error:
+            if error.kind != "not_caught_up" or any(it.id == member and it.is_alive for it in before.members):
+                raise
+            raise RefusedError(
+                f"Node {member} does not answer the leader, so it cannot catch up. Start it, and check that `peers` "
+                f"in the configurations of the nodes has its address. ({error.kind})",
+                body=error.body,
+            ) from error
 
     def remove_member(self, member: int, *, take_lease: bool = False) -> Change:
         """Remove a member. Its id can never be used again. Refused for the leader."""
@@ -351,6 +357,20 @@ class Admin:
             role=role,
             tls=found.tls,
         )
+
+
+def _successor_with_space(leader: NodeStatus, wanted: int | None, full: set[int]) -> int | None:
+    """Return the node that may lead next; None lets the leader choose, which knows nothing of the others' disks."""
+    voters = [one for one in leader.members if one.role is MemberRole.VOTER and one.id != leader.node]
+    if wanted is None and any(one.id in full for one in voters):
+        running = [one for one in voters if one.is_alive or one.id in full]
+        wanted = max(running, key=lambda one: (one.id not in full, one.matched or 0)).id
+    if wanted in full:
+        raise FailedError(
+            f"The disk of node {wanted} has reached its reserve, so as the leader it would refuse all messages. Free "
+            "space there, or choose another node."
+        )
+    return wanted
 
 
 def _send(leader: AdminClient, method: str, path: str, body: dict[str, Any], *, take_lease: bool) -> Change:

@@ -228,7 +228,7 @@ class ConnectionOptions:
         ):
             if value is not None and not parsed:
                 raise typer.BadParameter("the value is empty.", param_hint=[flag])
-        default = None if os.path.lexists(DEFAULT_DIRECTORY) or not _is_typed() else Profiles().default()
+        default = None if _has_local_cluster() or not _is_typed() else Profiles().default()
         with _as_usage_error():
             return select_cluster(given, profile=self.profile or "", fallback=default or "")
 
@@ -250,6 +250,15 @@ def _as_usage_error() -> Iterator[None]:
         if error.path != CONTRADICTION:
             raise
         raise typer.BadParameter(str(error)) from error
+
+
+def _has_local_cluster() -> bool:
+    """Return whether ./.sequencer may belong to `sequencer dev`. Replicas and gateways of any cluster use it too."""
+    try:
+        names = {one.name for one in DEFAULT_DIRECTORY.iterdir()}
+    except OSError:
+        return os.path.lexists(DEFAULT_DIRECTORY)
+    return not names or not names <= {"services", "gateways"}
 
 
 def _is_typed() -> bool:

@@ -2,7 +2,7 @@
 
 from enum import IntEnum
 
-from sequencer.errors import ConfigError, RefusedError, RetryableError, SequencerError
+from sequencer.errors import ConfigError, RefusedError, RejectedError, RetryableError, SequencerError
 
 
 class ExitCode(IntEnum):
@@ -37,7 +37,7 @@ def exit_code(error: SequencerError) -> ExitCode:
             return ExitCode.CONFIGURATION
         case RetryableError():
             return ExitCode.UNAVAILABLE
-        case RefusedError():
+        case RefusedError() | RejectedError(kind="not_permitted"):
             return ExitCode.REFUSED
         case _:
             return ExitCode.FAILED

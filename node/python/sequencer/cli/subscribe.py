@@ -15,6 +15,7 @@ from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.errors import FailedError
 from sequencer.monitoring import service_names
 from sequencer.monitoring.frame_filter import FrameFilter
+from sequencer.types import Position
 
 
 def subscribe(
@@ -49,8 +50,16 @@ def subscribe(
     with contextlib.suppress(KeyboardInterrupt), options.client() as client:
         if filters.services:
             _check_services(wanted, options.connection(), follow=follow)
-        with client.subscribe_batches(None if from_end else from_position or 0, live=follow) as batches:
-            print_selected((batch.frames() for batch in batches), wanted, count, output, known)
+        if follow:
+            with client.subscribe_batches(None if from_end else from_position or 0) as batches:
+                print_selected((batch.frames() for batch in batches), wanted, count, output, known)
+            return
+        # This loads the SDK, which is slow. Unlike a subscription, it does not wait for a leader without a limit.
+        from sequencer.replay import ClusterLog
+
+        log = ClusterLog(options.connection())
+        frames = log.frames_from(log.committed if from_end else Position(from_position or 0))
+        print_selected(frames, wanted, count, output, known)
 
 
 def _check_services(wanted: FrameFilter, connection: Connection, *, follow: bool) -> None:

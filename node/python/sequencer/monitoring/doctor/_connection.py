@@ -41,7 +41,7 @@ def judge_connection(seen: Observations) -> Iterator[Finding]:
                 code,
                 f"This host gets no answer from the {what} at {_addresses(ports)}. {_reason(ports[0])}",
                 f"Compare the address with `{setting}` in the node's configuration, and check the firewalls on "
-                "the way.",
+                "the way. If the node has just stopped, the others have not noticed it yet: repeat this check.",
             )
     yield from _coverage(seen, down)
 

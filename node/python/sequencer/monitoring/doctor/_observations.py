@@ -95,6 +95,7 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
         is_silent: Whether the reason is only that it took too long.
         runs: First and end position of each range of this cluster's log without a gap, oldest first.
         other_clusters: Clusters whose log it has, if it has none of this one.
+        is_restorable: Whether it lists all that a restore to the end of its log needs.
         waiting_since_s: Log time of the first frame that it lacks, in seconds since 1970; None if that is unknown.
         waiting_error: Why that frame could not be read from the nodes.
     """
@@ -105,6 +106,7 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
     is_silent: bool = False
     runs: tuple[tuple[int, int], ...] = ()
     other_clusters: tuple[str, ...] = ()
+    is_restorable: bool = True
     waiting_since_s: float | None = None
     waiting_error: str = ""
 

@@ -262,7 +262,7 @@ def _probe_store(
     connection: Connection, environment: Environment, url: str, leader: NodeStatus | None, timeout_s: float
 ) -> StoreProbe:
     # The libraries for stores load slowly.
-    from sequencer.backup import LogArchive, log_archives, unbroken_runs
+    from sequencer.backup import LogArchive, StoredCluster, log_archives, unbroken_runs
     from sequencer.object_store import ObjectStore
 
     directory = connection.directory
@@ -278,6 +278,11 @@ def _probe_store(
             )
         # A listing needs neither the permission to read nor the key of an encrypted store.
         archive.fetch(next((part for part in reversed(runs[-1]) if part.hash), runs[-1][-1]))
+        # The whole log is enough for a restore. Otherwise it depends on the snapshots.
+        if runs[-1][0].first > 0:
+            ranges = StoredCluster([store], connection.cluster).ranges()
+            is_restorable = any(one.end >= runs[-1][-1].end for one in ranges)
+            found = msgspec.structs.replace(found, is_restorable=is_restorable)
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))
     found = msgspec.structs.replace(found, runs=tuple((run[0].first, run[-1].end) for run in runs))

@@ -48,7 +48,16 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                 f"Check the URL. If it is right: {start[0].lower()}{start[1:]}",
             )
     else:
-        if len(store.runs) > 1:
+        if not store.is_restorable:
+            yield Finding(
+                Verdict.FAILED,
+                "store_not_restorable",
+                f"{where} has the log without a gap only from {store.runs[-1][0]} on, and lacks a snapshot from "
+                "there on, so the present cluster cannot be restored from it.",
+                f"Run {seen.command('service snapshot NAME')} for each service, while its replicas use this store. "
+                f"{seen.command('backup verify')} names the missing snapshots.",
+            )
+        elif len(store.runs) > 1:
             yield Finding(
                 Verdict.WARNING,
                 "store_gap",
