@@ -136,7 +136,8 @@ def wire_page() -> str:
     text = (REFERENCE / "wire.md").read_text(encoding="utf-8")
     named = msgspec.json.decode(RECORDS.read_bytes())
     records, requests = _variants("record", named["records"]), _variants("request", named["requests"])
-    for mark, table in (("kinds", kinds), ("bodies", bodies), ("records", records), ("requests", requests)):
+    tables = {"kinds": kinds, "bodies": bodies, "records": records, "requests": requests}
+    for mark, table in (*tables.items(), ("typed", _typed_fields(named["records"]))):
         before, begin, rest = text.partition(f"<!-- generated: {mark} -->\n")
         text = before + begin + "\n".join(table) + "\n" + rest[rest.index("<!-- end -->") :]
     return text
@@ -145,11 +146,21 @@ def wire_page() -> str:
 def _variants(heading: str, cases: list[dict[str, Any]]) -> list[str]:
     rows = [f"| {heading} | since | kind | encoding | meaning |", "| --- | --- | --- | --- | --- |"]
     for case in cases:
-        fields = (f"{one['at']} `{one.get('name', '0')}` {_wire_type(one)}" for one in case.get("fields", ()))
-        encoding = case.get("reserved") or "; ".join((f"type {case['type']}", *fields))
+        encoding = case.get("reserved") or f"type {case['type']}"
         rows.append(
             f"| `{case['name']}` | {case['since']} | `{case['kind_name']}` | {encoding} | {case['about']} |"
         )
+    return rows
+
+
+def _typed_fields(cases: list[dict[str, Any]]) -> list[str]:
+    rows = ["| record | | field | type | meaning |", "| --- | --- | --- | --- | --- |"]
+    for case in cases:
+        name = f"`{case['name']}`"
+        for field in case.get("fields", ()):
+            shown = f"`{field['name']}`" if "name" in field else ""
+            rows.append(f"| {name} | {field['at']} | {shown} | {_wire_type(field)} | {_meaning(field)} |")
+            name = ""
     return rows
 
 
@@ -164,6 +175,8 @@ def _wire_type(field: dict[str, Any]) -> str:
             return f"{field['bytes']} bytes"
         case "name":
             return "UTF-8, to the end"
+        case "text_length":
+            return "text"
         case "rest":
             return "bytes, to the end"
         case "members":

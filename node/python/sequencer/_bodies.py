@@ -21,6 +21,7 @@ from sequencer.errors import FailedError
 from sequencer.types import FrameKind, Position
 
 _DIFFERENCES = ("output", "digest")
+_SHOWN_BYTES_MAX = 48
 NO_SKIP = "a skip does not help"
 """First words of a halted replica's reason, if only other code lets it continue. `service status` looks for them."""
 NO_SERVICE = 2**32 - 1
@@ -42,10 +43,15 @@ class Record(NamedTuple):
 
     def __str__(self) -> str:
         shown = (
-            f"{name}={f'0x{value.hex()}' if isinstance(value, bytes) else value}"
-            for name, value in self.fields.items()
+            f"{name}={_field_text(value)}" for name, value in self.fields.items() if value not in ("", b"")
         )
         return " ".join((self.name, *shown))
+
+
+def _field_text(value: object) -> str:
+    if isinstance(value, bytes):
+        return f"0x{value.hex()}" if len(value) <= _SHOWN_BYTES_MAX else f"({len(value)} bytes)"
+    return repr(value) if isinstance(value, str) and value.split() != [value] else str(value)
 
 
 def read_record(frame: Frame) -> Record | None:
@@ -54,8 +60,8 @@ def read_record(frame: Frame) -> Record | None:
     if found is None:
         return None
     name, fields = found
-    if frame.kind == FrameKind.SERVICE_REGISTRATION:
-        # The leader repeats the active version, which may be a return.
+    if frame.kind == FrameKind.SERVICE_REGISTRATION or name in ("switch", "converted"):
+        # The version may be a return.
         version, runner = decode_version(fields["version"])
         if version != runner:
             del fields["version"]

@@ -401,6 +401,8 @@ class CoreState:
         """Time of the newest frame, in ns since the Unix epoch."""
     def services(self) -> list[tuple[int, str, Position]]:
         """Return id, name and position of the registration of each service that is not deleted."""
+    def bases(self) -> dict[int, tuple[Position, int, int]]:
+        """Return position, epoch and version of the base of each service that has one, by the id of the service."""
     def follow(self, frames: bytes, until_ns: int | None = None) -> bool:
         """Apply whole frames that begin at `position`. Return False if a frame newer than `until_ns` ended this.
 

@@ -186,6 +186,12 @@ class Cluster:
         leader = self.leader()
         self.admin(leader).send("POST", "/v1/leader/transfer", {"to": to})
 
+    def finalize(self) -> None:
+        """Finalize the newest cluster version, which switches by typed records need."""
+        self.wait_until_all_agree()
+
+        self.admin(self.leader()).send("POST", "/v1/finalize", {})
+
     # State of the nodes.
 
     @property

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mio::Waker;
 use sequencer_names::{Found, Names};
-use sequencer_protocol::{Command, Hello, NONCE_BYTES, Query, QueryAnswer, Record};
+use sequencer_protocol::{Command, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT_BYTES_MAX, Record};
 use sequencer_sockets::{Certificates, Network, Ready};
 use sequencer_wire::{ClusterVersion, NodeId, Position};
 
@@ -164,6 +164,18 @@ impl<S: System> Client<S> {
     /// Reports to each leader that the replica of [`Client::open_queries`] has halted at an input; position 0 if it runs again.
     pub fn report_halt(&mut self, at: Position, reason: &str) {
         self.engine.serving.iter_mut().for_each(|serving| serving.report_halt(at, reason));
+    }
+
+    /// Replaces the report of the replica of [`Client::open_queries`]. Each leader that supports cluster version 3 gets it.
+    ///
+    /// # Errors
+    /// [`ClientError::TooLarge`].
+    pub fn report(&mut self, data: &[u8], is_standby: bool) -> Result<(), ClientError> {
+        if data.len() > REPORT_BYTES_MAX {
+            return Err(ClientError::TooLarge { bytes: data.len(), limit_bytes: REPORT_BYTES_MAX });
+        }
+        self.engine.serving.iter_mut().for_each(|serving| serving.report(data, is_standby));
+        Ok(())
     }
 
     /// Answers a query. The answer is dropped if the leader that asked is gone.

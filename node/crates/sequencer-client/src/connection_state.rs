@@ -78,8 +78,8 @@ pub(crate) struct ConnectionState {
     stage_ns: u64,
     pub(crate) address: String,
     pub(crate) node: NodeId,
-    /// The node understands the requests that cluster version 2 has added.
-    pub(crate) has_version_2: bool,
+    /// Newest cluster version whose requests the node understands.
+    pub(crate) supported: ClusterVersion,
     view: View,
     view_ns: u64,
     /// Newest term that any node has named.
@@ -107,7 +107,7 @@ impl ConnectionState {
             stage_ns: 0,
             address: String::new(),
             node: NodeId(0),
-            has_version_2: false,
+            supported: ClusterVersion::FIRST,
             view: View::None,
             view_ns: 0,
             term: Term::NONE,
@@ -212,7 +212,7 @@ impl ConnectionState {
     pub(crate) fn welcomed(&mut self, welcomed: &Welcomed, now_ns: u64) {
         self.enter(Stage::Up, now_ns);
         self.node = welcomed.node;
-        self.has_version_2 = welcomed.supported > ClusterVersion::FIRST;
+        self.supported = welcomed.supported;
         (self.view, self.view_ns, self.heard_ns) = (View::None, now_ns, now_ns);
         (self.works_ns, self.owes_ns, self.ping_tag) = (None, None, None);
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use sequencer_protocol::{Ask, Command, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer, Record, Serve};
-use sequencer_wire::{PAYLOAD_BYTES_MAX, Position};
+use sequencer_wire::{ClusterVersion, PAYLOAD_BYTES_MAX, Position};
 
 use crate::commands::Commands;
 use crate::connection_state::{ConnectionState, Plan};
@@ -150,7 +150,8 @@ impl Engine {
     pub(crate) fn open_queries(&mut self, version: u64, metrics_port: u16) -> Result<(), ClientError> {
         let Some(outputs) = &self.outputs else { return Err(ClientError::NoOutputs) };
         let (service, replica) = (outputs.settings.service, self.offering_replica);
-        self.serving = Some(Serving::new(Serve { service, replica, version, is_open: true, metrics_port }));
+        let serve = Serve { service, replica, version, is_open: true, metrics_port };
+        self.serving = Some(Serving::new(serve, self.serving.take()));
         Ok(())
     }
 
@@ -282,7 +283,7 @@ impl Engine {
                 outputs.begin(connection.term(), tags, on_event);
             }
             if let Some(serving) = serving {
-                serving.begin(into, tags, connection.has_version_2);
+                serving.begin(into, tags, connection.supported);
             }
             queries.ask(into, now_ns);
         }
@@ -292,7 +293,7 @@ impl Engine {
         if let Some(subscription) = subscription.as_mut().filter(|held| held.purpose() == purpose)
             && (purpose == Purpose::Reader || connection.is_leader_here())
         {
-            subscription.ask(into, tags, connection.has_version_2, now_ns);
+            subscription.ask(into, tags, connection.supported > ClusterVersion::FIRST, now_ns);
         }
         if is_pinged && now_ns >= connection.ping_due_ns() {
             // No session has this id. Every node replies that it does not lead, or that it knows no such session.

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use sequencer_protocol::{Ask, QueryAnswer, Serve, encode_ask};
-use sequencer_wire::Position;
+use sequencer_wire::{ClusterVersion, Position};
 
 use crate::session::next_tag;
 
@@ -20,32 +20,49 @@ pub(crate) struct Serving {
     /// Position and error of the input at which the replica has halted, and whether the leader has to be sent them.
     halt: (Position, String),
     is_halt_due: bool,
+    /// Newest report, with whether the replica is a standby; and whether the leader has to be sent it.
+    report: Option<(Vec<u8>, bool)>,
+    is_report_due: bool,
     answers: VecDeque<Vec<u8>>,
     /// The answer that was returned last.
     leaving: Vec<u8>,
 }
 
 impl Serving {
-    pub(crate) fn new(serve: Serve) -> Self {
+    /// Creates an offer that keeps the report of the one that it replaces.
+    pub(crate) fn new(serve: Serve, replaced: Option<Self>) -> Self {
         Self {
             serve,
             is_told: false,
             halt: (Position(0), String::new()),
             is_halt_due: false,
+            report: replaced.and_then(|replaced| replaced.report),
+            is_report_due: false,
             answers: VecDeque::new(),
             leaving: Vec::new(),
         }
     }
 
     /// Sends the offer to the leader, unless the leader has it.
-    pub(crate) fn begin(&mut self, into: &mut Vec<u8>, tags: &mut u32, knows_halts: bool) {
+    pub(crate) fn begin(&mut self, into: &mut Vec<u8>, tags: &mut u32, supported: ClusterVersion) {
         if !std::mem::replace(&mut self.is_told, true) {
             encode_ask(into, next_tag(tags), &Ask::Serve(self.serve));
             self.is_halt_due = self.halt.0 > Position(0);
+            self.is_report_due = true;
         }
-        if std::mem::take(&mut self.is_halt_due) && knows_halts {
+        if std::mem::take(&mut self.is_halt_due) && supported > ClusterVersion::FIRST {
             encode_ask(into, next_tag(tags), &Ask::Halted { at: self.halt.0, reason: &self.halt.1 });
         }
+        if std::mem::take(&mut self.is_report_due)
+            && supported >= ClusterVersion::SWITCHES
+            && let Some((data, is_standby)) = &self.report
+        {
+            encode_ask(into, next_tag(tags), &Ask::Report { is_standby: *is_standby, data });
+        }
+    }
+
+    pub(crate) fn report(&mut self, data: &[u8], is_standby: bool) {
+        (self.report, self.is_report_due) = (Some((data.to_vec(), is_standby)), true);
     }
 
     pub(crate) fn report_halt(&mut self, at: Position, reason: &str) {

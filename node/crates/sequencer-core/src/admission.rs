@@ -24,6 +24,8 @@ use crate::status::Role;
 
 mod abandonment;
 mod control;
+mod conversion;
+mod exports;
 mod members;
 mod outputs;
 mod records;
@@ -147,6 +149,12 @@ impl Core {
 
     /// Whether a frame of this size may be appended. Ingress frames are refused when the disks are full; the others are needed to free space.
     pub(crate) fn check_room(&self, payload_bytes: usize, is_ingress: bool) -> Result<(), Refusal> {
+        self.check_room_for(payload_bytes, 0, is_ingress)
+    }
+
+    /// As [`Self::check_room`], for a request that also appends `more` registrations of schemas or `promote` frames.
+    #[inline]
+    fn check_room_for(&self, payload_bytes: usize, more: usize, is_ingress: bool) -> Result<(), Refusal> {
         let limit_bytes = self.config.block_bytes - frame_bytes(0);
         if payload_bytes > limit_bytes {
             return Err(Refusal::TooLarge { bytes: payload_bytes, limit_bytes });
@@ -162,7 +170,7 @@ impl Core {
         // Committed bytes that were not yet handed to this node's storage still occupy the log buffer.
         let uncommitted_bytes = self.log.end().0 - self.commit.min(self.written).0;
         let limit_bytes = self.config.uncommitted_bytes_max;
-        if uncommitted_bytes + frame_bytes(payload_bytes) as u64 > limit_bytes {
+        if uncommitted_bytes + (frame_bytes(payload_bytes) + more * frame_bytes(16)) as u64 > limit_bytes {
             return Err(Refusal::Backpressure { uncommitted_bytes, limit_bytes });
         }
         Ok(())

@@ -43,7 +43,8 @@ pub(crate) struct Inquiry {
 /// The claim to give up is not the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "the request names a claim that ends at {asked:?}, but the current claim ends at {stands:?}; read the status again"
+    "the request names a claim that ends at {asked}, but the end of the current claim is: {}; read the status again",
+    crate::OrNone(*stands)
 )]
 pub struct ClaimMismatch {
     /// End of the claim in the request.

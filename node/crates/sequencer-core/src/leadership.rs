@@ -6,14 +6,18 @@
 //!    timeout, it is no longer active, and the role is granted at once. Otherwise the role is granted after that timeout, counted both from the vacancy and
 //!    from the start of this leader. A holder that reopens its session gets the role back at once (`admission::sessions`).
 //! 4. When a service requests ticks and the log has had no new frame for that interval, the leader appends a tick.
+//! 5. When a switch is not decided by its deadline, the leader makes it void (`admission::conversion`).
 //!
 //! This state is not in the log, so it must not affect the meaning of a frame. It only decides which frames a leader appends.
+
+mod switches;
 
 use std::collections::BTreeMap;
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, CloseReason, FrameKind, RoleGranted};
+use sequencer_wire::{Body, CloseReason, ClusterVersion, FrameKind, RoleGranted};
 
+pub(crate) use self::switches::{Answering, ExportSender};
 use crate::admission::Head;
 use crate::core::Core;
 use crate::event::Now;
@@ -42,6 +46,9 @@ pub(crate) struct Leadership {
     votes: BTreeMap<(u32, u32, u64), Tally>,
     /// Total size of the outputs that wait for earlier ones, in bytes.
     kept_bytes: usize,
+    pub(crate) switches: switches::Switches,
+    /// Newest cluster version that the archiver supports, according to its last report to this leader.
+    pub(crate) archiver: Option<ClusterVersion>,
 }
 
 /// Copies of one output from different replicas.
@@ -70,10 +77,7 @@ impl Tally {
 impl Leadership {
     /// Resets the state of an earlier leadership.
     fn start(&mut self, now_ns: u64) {
-        self.started_ns = now_ns;
-        self.votes.clear();
-        self.kept_bytes = 0;
-        self.cursor = 0;
+        *self = Self { started_ns: now_ns, ..Self::default() };
     }
 
     /// Records a replica's vote for output `k`. Returns how many replicas have sent an equal output. `next` is the first output that is not admitted.
@@ -153,6 +157,7 @@ impl Core {
         self.record_identities(now);
         self.close_silent_sessions(now);
         self.grant_roles(now);
+        self.void_late_switches(now);
         self.tick_log(now);
     }
 

@@ -8,20 +8,23 @@
 //! Invariant: the ledger equals the replay of the log up to its end.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use sequencer_wire::{
     Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
-    PinId, Position, Retention as Hold, SnapshotStep,
+    PinId, Position, Retention as Hold, SchemaOwner, SnapshotStep,
 };
 
 mod codec;
 mod groups;
 mod journal;
+mod records;
 mod retention;
 mod schemas;
 mod services;
 mod sessions;
 mod undo;
+mod versions;
 
 pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
@@ -35,6 +38,9 @@ use self::services::{REPORTS_MAX, SKIPS_MAX};
 pub use self::services::{SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
 pub use self::sessions::WINDOW;
 pub(crate) use self::sessions::{Hot, Sessions};
+pub use self::versions::{
+    Base, HISTORY_MAX, ObjectionEntry, PendingSwitch, SwitchEntry, SwitchOutcome, Versions, Withdrawn,
+};
 
 /// See the module's description.
 #[derive(Debug, Clone)]
@@ -215,6 +221,8 @@ impl Ledger {
                     reports: Vec::new(),
                     skips: Vec::new(),
                     verified: at,
+                    pending: None,
+                    versions: Arc::default(),
                 });
                 state.agree = service.agree;
                 state.hold_bytes_max = service.hold_bytes_max;
@@ -237,6 +245,7 @@ impl Ledger {
                 let version = ClusterVersion::supported(epoch).ok_or(unsupported)?;
                 self.journal.push(at, Before::Version(std::mem::replace(&mut self.version, version)));
             }
+            Body::ClusterVersion(_) if epoch == 0 => self.apply_record(at, end, fields, body),
             Body::NewTerm(_) | Body::Tick | Body::ClusterVersion(_) => {}
         }
         Ok(())
@@ -251,6 +260,9 @@ impl Ledger {
         }
         self.keep_service(at, id);
         let Some(state) = self.services.get_mut(&id) else { return self.note_oddity() };
+        if self.version >= ClusterVersion::SWITCHES {
+            state.note_frame(at, fields, body);
+        }
         match *body {
             Body::Promote(promote) => {
                 state.open(Switch { epoch, version: promote.version, at: promote.at.max(at) });
@@ -318,6 +330,9 @@ impl Ledger {
         let off = Pin { id: PinId::GatewaysOff.number(), position: Position::START, bytes_max: 0 };
         self.retention =
             Retention { floor: start, archived, pins: is_copy.then_some(off).into_iter().collect() };
+        if self.version >= ClusterVersion::SWITCHES {
+            self.services.values_mut().for_each(|service| service.restore(start));
+        }
         self.journal = Journal::default();
         self.commit(start);
     }
@@ -401,6 +416,11 @@ impl Ledger {
         self.services.iter().map(|(id, state)| (*id, state))
     }
 
+    /// Id, owner and newest version of each schema at the end of the log, ordered by id.
+    pub fn schemas(&self) -> impl Iterator<Item = (u16, SchemaOwner, u16)> {
+        self.schemas.iter()
+    }
+
     /// State of a role group at the end of the log, including uncommitted frames.
     pub fn group(&self, id: u32) -> Option<&Group> {
         self.groups.get(&id)
@@ -442,7 +462,7 @@ impl Ledger {
     }
 }
 
-fn push_bounded<T: PartialEq>(list: &mut Vec<T>, item: T, max: usize) {
+fn push_bounded<T>(list: &mut Vec<T>, item: T, max: usize) {
     if list.len() == max {
         list.remove(0);
     }

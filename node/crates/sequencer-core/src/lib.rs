@@ -44,13 +44,14 @@ pub use crate::core::Core;
 pub use crate::effect::{Effect, Effects, FrameSource, Outgoing};
 pub use crate::event::{Event, Now};
 pub use crate::ledger::{
-    GROUP_SESSIONS_MAX, Group, Holder, Ledger, PINS_MAX, Pin, Retention, SCHEMA_ID_MAX, SWITCHES_MAX,
-    ServiceProgress, ServiceState, SnapshotError, Switch, WINDOW,
+    Base, GROUP_SESSIONS_MAX, Group, HISTORY_MAX, Holder, Ledger, ObjectionEntry, PINS_MAX, PendingSwitch,
+    Pin, Retention, SCHEMA_ID_MAX, SWITCHES_MAX, ServiceProgress, ServiceState, SnapshotError, Switch,
+    SwitchEntry, SwitchOutcome, Versions, WINDOW, Withdrawn,
 };
 pub use crate::log_buffer::{LogBuffer, Slices};
 pub use crate::log_clock::{CLOCK_SKEW_NS_MAX, LogClock};
 pub use crate::membership::PeerRefusal;
-pub use crate::refusal::Refusal;
+pub use crate::refusal::{OrNone, Refusal};
 pub use crate::reply::{Answer, Outcome, Telling};
 pub use crate::request::{MemberChange, Message, Open, Output, OutputEnd, Progress, Request};
 pub use crate::state::{ReplayError, Restored, Snapshot};

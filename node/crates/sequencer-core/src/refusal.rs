@@ -1,5 +1,7 @@
 //! Reasons for refusing a request. A refusal changes nothing, and carries the values that the caller needs to continue.
 
+use std::fmt;
+
 use sequencer_wire::{BodyError, ClusterVersion, FrameKind, NodeId, Position, SchemaOwner, Term};
 use strum::IntoStaticStr;
 use thiserror::Error;
@@ -13,7 +15,7 @@ use crate::ledger::Holder;
 #[expect(missing_docs, reason = "the message of each variant explains its fields")]
 pub enum Refusal {
     // The caller may retry, on this node or another one.
-    #[error("this node is not the leader; known leader: {leader:?}")]
+    #[error("this node is not the leader; known leader: {}", OrNone(*leader))]
     NotLeader { leader: Option<NodeId> },
     #[error("the leader has not committed the first frame of its term {term} yet; try again shortly")]
     NotReady { term: Term },
@@ -58,7 +60,8 @@ pub enum Refusal {
     #[error("session {session} sent sequence {found}, but {expected} is next; send that one first")]
     SequenceGap { session: u32, found: u64, expected: u64 },
     #[error(
-        "session {found} no longer exists, and its name belongs to session {current:?}; read the log to see which of its messages arrived"
+        "session {found} no longer exists, and its name now belongs to session: {}; read the log to see which of its messages arrived",
+        OrNone(*current)
     )]
     SessionLost { found: u32, current: Option<u32> },
     #[error("the name belongs to session {session} of class {class} and group {group}; use another name")]
@@ -70,12 +73,13 @@ pub enum Refusal {
     #[error("group {group} has {limit} live sessions, which is the maximum")]
     GroupFull { group: u32, limit: usize },
     #[error(
-        "session {session} does not hold the role of group {group} in epoch {found}; current holder: {holder:?}, in epoch {current}"
+        "session {session} does not hold the role of group {group} in epoch {found}; current holder: {}, in epoch {current}",
+        OrNone(*holder)
     )]
     NotActive { session: u32, group: u32, found: u32, current: u32, holder: Option<u32> },
 
     // Schemas and services.
-    #[error("schema {schema} version {version} is not registered; newest registered version: {newest:?}")]
+    #[error("schema {schema} version {version} is not registered; newest registered version: {}", OrNone(*newest))]
     UnknownSchema { schema: u16, version: u16, newest: Option<u16> },
     #[error(
         "schema {schema} belongs to {}, and only its owner may send it; give this message a schema id of its own",
@@ -95,7 +99,8 @@ pub enum Refusal {
     #[error("service {service} sent output {found} of epoch {epoch}, but {expected} is next")]
     OutputGap { service: u32, epoch: u32, found: u64, expected: u64 },
     #[error(
-        "the cause {cause} is outside of epoch {epoch} of service {service}, which answers causes from {from} to {until:?}"
+        "the cause {cause} is outside of epoch {epoch} of service {service}, which answers causes from {from} {}",
+        until.map_or_else(|| "on".into(), |until| format!("to {until}"))
     )]
     CauseOutside { service: u32, epoch: u32, cause: Position, from: Position, until: Option<Position> },
     #[error("the cause {cause} is before {last}, the cause of the previous output")]
@@ -116,6 +121,31 @@ pub enum Refusal {
     PositionPassed { at: Position, end: Position },
     #[error("service {service} has no version before the current one")]
     NothingToRollBack { service: u32 },
+
+    #[error("version {version} of service {service} is the active one; name another version")]
+    VersionActive { service: u32, version: u64 },
+    #[error(
+        "the switch of service {service} at position {request} is already decided: it is {outcome}; `sequencer service history` shows it"
+    )]
+    SwitchDecided { service: u32, request: Position, outcome: &'static str },
+    #[error(
+        "service {service} has no open switch or request for an export at position {request}; read the log for a newer one"
+    )]
+    NoRequest { service: u32, request: Position },
+    #[error(
+        "replica {replica} of service {service} is sending the export for position {request}; try again only if it does not finish"
+    )]
+    ExportTaken { service: u32, request: Position, replica: u32 },
+    #[error(
+        "this leader has {expected} bytes of the export of service {service} for position {request}, not {found}; send the parts from there on"
+    )]
+    ExportGap { service: u32, request: Position, found: u64, expected: u64 },
+    #[error("the state of service {service} does not fit the request at position {request}: {problem}")]
+    WrongExport { service: u32, request: Position, problem: &'static str },
+    #[error(
+        "replica {replica} of service {service} runs a release before 0.3.0, which needs the whole log of its service; restart it with this release"
+    )]
+    ReplicaOutdated { service: u32, replica: u32 },
 
     // Retention and membership.
     #[error("{holder} needs the log from position {limit} on, so the log cannot be trimmed to {floor}")]
@@ -151,6 +181,10 @@ pub enum Refusal {
     #[error("node {id} supports cluster version {supported}, but not {version}; upgrade it first")]
     MemberOutdated { id: NodeId, supported: ClusterVersion, version: ClusterVersion },
     #[error(
+        "the log is archived, but no archiver that supports cluster version {version} has reported to this leader; start the archiver with the new release and try again, or run `sequencer backup release-hold` if the log is no longer archived"
+    )]
+    ArchiverOutdated { version: ClusterVersion },
+    #[error(
         "this request needs cluster version {needs}, but the cluster has version {current}; upgrade all members, and run `sequencer finalize`"
     )]
     NotFinalized { needs: u32, current: ClusterVersion },
@@ -160,6 +194,19 @@ pub enum Refusal {
         "this identity lacks the permission `{permission}` for {what} {id}; ask the administrator of the cluster"
     )]
     NotPermitted { permission: &'static str, what: &'static str, id: u32 },
+}
+
+/// Displays a value, or the word "none".
+#[derive(Debug, Clone, Copy)]
+pub struct OrNone<T>(pub Option<T>);
+
+impl<T: fmt::Display> fmt::Display for OrNone<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Some(value) => value.fmt(formatter),
+            None => formatter.write_str("none"),
+        }
+    }
 }
 
 fn describe_owner(owner: SchemaOwner) -> String {
@@ -194,6 +241,9 @@ impl Refusal {
                 | Self::NotCaughtUp { .. }
                 | Self::NoMajority { .. }
                 | Self::MemberSilent { .. }
+                | Self::ArchiverOutdated { .. }
+                | Self::ExportTaken { .. }
+                | Self::ReplicaOutdated { .. }
         )
     }
 }

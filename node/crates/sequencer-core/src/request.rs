@@ -133,8 +133,10 @@ pub enum Request<'a> {
     Checkpoint,
     /// Appends a typed record.
     Record {
-        /// The service that the record concerns; 0 for the cluster.
+        /// The service that the record concerns.
         service: u32,
+        /// Number of the sending replica. It distinguishes the votes for `converted`.
+        replica: u32,
         /// The record in its envelope.
         envelope: &'a [u8],
     },

@@ -27,7 +27,7 @@ pub(crate) struct Transfer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TransferError {
     /// Only the leader can transfer leadership.
-    #[error("this node is not the leader; known leader: {leader:?}")]
+    #[error("this node is not the leader; known leader: {}", crate::OrNone(*leader))]
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,

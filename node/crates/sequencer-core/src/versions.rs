@@ -1,7 +1,8 @@
 //! Two releases in one cluster: the finalization that ends an upgrade, and the checkpoints at which members compare their ledgers.
 //!
 //! 1. Each member announces the newest version that it supports in the handshake of every connection.
-//! 2. The leader raises the version of the cluster by a `cluster_version` frame, if all listed members are alive and support it.
+//! 2. The leader raises the version of the cluster by a `cluster_version` frame, if all listed members are alive and support it. If the log is
+//!    archived, the archiver must support it too: it computes the ledger, and would stop at the frame. Every archiver supports version 2.
 //! 3. A member may be downgraded just then, or an old one may be added later. A leader sends neither log nor snapshot to such a member.
 //! 4. Before a member stores the frame, or a snapshot behind it, the runtime marks its data, so that older releases refuse to open them.
 //!
@@ -32,6 +33,11 @@ impl Core {
         self.announced.insert(peer, version);
     }
 
+    /// Records the version that the sender of a report about the archive has announced.
+    pub fn note_archiver(&mut self, version: ClusterVersion) {
+        self.leadership.archiver = Some(version);
+    }
+
     /// Newest version that a member supports; `None` if it has not been connected since this process started.
     pub fn version_of(&self, id: NodeId) -> Option<ClusterVersion> {
         if id == self.config.id { Some(ClusterVersion::NEWEST) } else { self.announced.get(&id).copied() }
@@ -55,6 +61,11 @@ impl Core {
                     return Err(Refusal::MemberOutdated { id, supported, version });
                 }
             }
+        }
+        let has_archive = self.ledger.retention().archived.is_some();
+        let archiver = self.leadership.archiver.unwrap_or(ClusterVersion::FIRST);
+        if has_archive && version >= ClusterVersion::SWITCHES && archiver < version {
+            return Err(Refusal::ArchiverOutdated { version });
         }
         self.append_version(version, now)
     }

@@ -15,6 +15,8 @@ use crate::query::{Query, QueryAnswer, QueryAnswered, QueryWanted, Serve};
 pub const HEAD_BYTES: usize = 16;
 /// Maximum size of a message, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 2 << 20;
+/// Maximum size of a replica's report, in bytes; the leader keeps the newest one of each replica in memory.
+pub const REPORT_BYTES_MAX: usize = 256 << 10;
 /// Subscribing from this position means from the end of the committed log.
 pub const FROM_END: Position = Position(u64::MAX);
 
@@ -61,6 +63,8 @@ pub enum Kind {
     ReadLocally = 28,
     /// Report of a replica that has halted at an input.
     Halted = 29,
+    /// Newest report of a replica.
+    Report = 30,
 
     /// Acknowledgement: messages are committed.
     Admitted = 64,
@@ -126,6 +130,13 @@ pub enum Ask<'a> {
         at: Position,
         /// The error, for people.
         reason: &'a str,
+    },
+    /// Replaces the report of the replica of this connection's offer. Only for nodes that support cluster version 3.
+    Report {
+        /// The replica has no state of the current epoch.
+        is_standby: bool,
+        /// Up to [`REPORT_BYTES_MAX`] bytes that the leader does not interpret.
+        data: &'a [u8],
     },
 }
 
@@ -334,6 +345,8 @@ pub enum Done {
         /// Last accepted sequence.
         last: u64,
     },
+    /// Answer to the request `find_base`; `docs/reference/client-protocol.md` describes its fields.
+    Whereabouts(serde_json::Map<String, serde_json::Value>),
     /// The heartbeat was accepted.
     Alive,
     /// Other replicas must send an equal output first.

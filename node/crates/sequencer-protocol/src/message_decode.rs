@@ -9,10 +9,11 @@ use sequencer_wire::{ALIGNMENT, NodeId, Position, Term};
 use crate::batch::{BATCH_HEAD_BYTES, Batch, BatchKind};
 use crate::error::LinkError;
 use crate::message::{
-    Ask, Command, EndReason, HEAD_BYTES, Kind, Leader, MESSAGE_BYTES_MAX, Open, Positions, Tell,
+    Ask, Command, EndReason, HEAD_BYTES, Kind, Leader, MESSAGE_BYTES_MAX, Open, Positions, REPORT_BYTES_MAX,
+    Tell,
 };
 use crate::message_encode::FRAMES_HEAD_BYTES;
-use crate::query::{Query, QueryAnswer, QueryAnswered, QueryWanted, Serve};
+use crate::query::{Query, QueryAnswer, QueryAnswered, QueryWanted, Serve, flag};
 
 /// Decoded header of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,6 +194,15 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
             let length = usize::from(u16_at(bytes, 8));
             body.exactly(16 + length)?;
             Ask::Halted { at: Position(u64_at(bytes, 0)), reason: body.text("the reason", 16, length)? }
+        }
+        Kind::Report => {
+            body.at_least(8)?;
+            let length = u32_at(bytes, 0) as usize;
+            if length > REPORT_BYTES_MAX {
+                return Err(body.wrong("the size of the report", length as u64));
+            }
+            body.exactly(8 + length)?;
+            Ask::Report { is_standby: flag(&body, 4, "the flag for a standby")?, data: &bytes[8..8 + length] }
         }
         Kind::Query => Ask::Query(Query::decode(&body)?),
         Kind::Serve => Ask::Serve(Serve::decode(&body)?),

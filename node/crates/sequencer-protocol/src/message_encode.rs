@@ -96,6 +96,12 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
             put(into, at + 8, (reason.len() as u16).to_le_bytes());
             into[at + 16..][..reason.len()].copy_from_slice(reason.as_bytes());
         }
+        Ask::Report { is_standby, data } => {
+            let at = begin(into, Kind::Report, tag, 8 + data.len());
+            put(into, at, (data.len() as u32).to_le_bytes());
+            into[at + 4] = u8::from(*is_standby);
+            into[at + 8..][..data.len()].copy_from_slice(data);
+        }
         Ask::Query(query) => query.encode(into, tag),
         Ask::Serve(serve) => serve.encode(into, tag),
         Ask::QueryAnswer(answer) => answer.encode(into, tag),

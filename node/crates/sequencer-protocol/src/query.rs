@@ -168,7 +168,7 @@ fn content_of<'a>(body: &Reader<'a>, limit_bytes: usize) -> Result<Content<'a>, 
     })
 }
 
-fn flag(body: &Reader<'_>, at: usize, field: &'static str) -> Result<bool, LinkError> {
+pub(crate) fn flag(body: &Reader<'_>, at: usize, field: &'static str) -> Result<bool, LinkError> {
     match body.bytes[at] {
         byte @ 0..=1 => Ok(byte == 1),
         byte => Err(body.wrong(field, u64::from(byte))),

@@ -1,5 +1,6 @@
 //! `CoreState`: the state of the core at a position of an archived log.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use pyo3::prelude::*;
@@ -48,6 +49,15 @@ impl CoreState {
         self.with(|state| {
             let live = state.ledger.services().filter(|(_, service)| !service.is_deleted());
             live.map(|(id, service)| (id, service.name.to_string(), service.verified.0)).collect()
+        })
+    }
+
+    /// Return position, epoch and version of the base of each service that has one, by the id of the service.
+    fn bases(&self) -> BTreeMap<u32, (u64, u32, u64)> {
+        self.with(|state| {
+            let bases =
+                state.ledger.services().filter_map(|(id, service)| Some((id, service.versions.base?)));
+            bases.map(|(id, base)| (id, (base.position.0, base.epoch, base.version))).collect()
         })
     }
 

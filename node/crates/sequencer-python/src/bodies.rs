@@ -4,10 +4,12 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
 use sequencer_wire::{
-    Body, Encoded, FrameKind, LogVersion, Named, NamedRequest, OutputSender, Record, Value,
+    Body, Encoded, FrameKind, LogVersion, Named, NamedRequest, OutputSender, Position, Record, Value,
+    WireError, header_kind, peek_length,
 };
 
 use crate::error::Error;
+use crate::inputs::Head;
 
 /// Kind of the frame, source sequence and payload.
 type Parts<'py> = (u8, u64, Bound<'py, PyBytes>);
@@ -133,6 +135,36 @@ pub(crate) fn decode_record<'py>(
     let body = Body::decode_known(kind_of(kind)?, body).ok();
     let record = body.and_then(|body| Record::of(&body, epoch, sequence));
     record.map(|record| Ok((record.variant().name, to_dict(py, record.values())?))).transpose()
+}
+
+/// Position, end, name and fields of a typed record.
+type Found<'py> = (u64, u64, &'static str, Bound<'py, PyDict>);
+
+/// Return the typed records of a service in whole frames that are already verified.
+#[pyfunction]
+#[pyo3(signature = (frames, *, at, service))]
+pub(crate) fn find_records<'py>(
+    py: Python<'py>,
+    frames: &[u8],
+    at: u64,
+    service: u32,
+) -> PyResult<Vec<Found<'py>>> {
+    let (mut found, mut rest, mut at) = (Vec::new(), frames, Position(at));
+    while !rest.is_empty() {
+        let needed = peek_length(rest, at).map_err(Error::from)?;
+        let truncated = || Error::from(WireError::Truncated { at, needed, available: rest.len() });
+        let (frame, behind) = rest.split_at_checked(needed).ok_or_else(truncated)?;
+        let end = at.advanced(needed as u64);
+        let head = Head { frame, kind: FrameKind::ClusterVersion };
+        if header_kind(frame) == Some(head.kind)
+            && head.source_id() == service
+            && let Some(record) = Record::of(&Body::ClusterVersion(head.payload()), head.epoch(), 0)
+        {
+            found.push((at.0, end.0, record.variant().name, to_dict(py, record.values())?));
+        }
+        (rest, at) = (behind, end);
+    }
+    Ok(found)
 }
 
 /// Encode a named request from its name and the values of its fields.

@@ -200,6 +200,11 @@ impl Client {
         Ok(())
     }
 
+    #[pyo3(signature = (data, *, is_standby = false))]
+    fn report(&self, data: &[u8], is_standby: bool) -> Result<(), Error> {
+        Ok(self.state()?.client.report(data, is_standby)?)
+    }
+
     #[pyo3(signature = (version, *, metrics_port = 0))]
     fn open_queries(&self, version: u64, metrics_port: u16) -> Result<(), Error> {
         Ok(self.state()?.client.open_queries(version, metrics_port)?)

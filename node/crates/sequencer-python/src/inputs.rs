@@ -123,13 +123,13 @@ impl<'py> Numbers<'py> {
 }
 
 /// Header of a frame, decoded field by field; `docs/reference/wire.md` describes the layout.
-struct Head<'a> {
-    frame: &'a [u8],
-    kind: FrameKind,
+pub(crate) struct Head<'a> {
+    pub(crate) frame: &'a [u8],
+    pub(crate) kind: FrameKind,
 }
 
 impl Head<'_> {
-    fn source_id(&self) -> u32 {
+    pub(crate) fn source_id(&self) -> u32 {
         u32_at(self.frame, 12)
     }
 
@@ -141,7 +141,7 @@ impl Head<'_> {
         u16_at(self.frame, 42)
     }
 
-    fn epoch(&self) -> u32 {
+    pub(crate) fn epoch(&self) -> u32 {
         u32_at(self.frame, 44)
     }
 
@@ -153,7 +153,7 @@ impl Head<'_> {
         u64_at(self.frame, 32)
     }
 
-    fn payload(&self) -> &[u8] {
+    pub(crate) fn payload(&self) -> &[u8] {
         &self.frame[HEADER_BYTES..u32_at(self.frame, 0) as usize]
     }
 

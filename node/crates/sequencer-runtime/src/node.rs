@@ -27,6 +27,7 @@ mod queries;
 mod replica_outputs;
 mod restored_log;
 mod retention;
+mod service_view;
 mod sockets;
 mod stepped_node;
 mod timing;

@@ -138,6 +138,11 @@ impl<D: Disk> Replica<D> {
         self.core.note_version(peer, version);
     }
 
+    /// See [`Core::note_archiver`].
+    pub fn note_archiver(&mut self, version: ClusterVersion) {
+        self.core.note_archiver(version);
+    }
+
     /// Cluster version that a release must support to open the data of this member.
     pub fn required_version(&self) -> ClusterVersion {
         self.log.required_version()

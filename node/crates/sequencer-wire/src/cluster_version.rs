@@ -9,8 +9,10 @@ pub struct ClusterVersion(pub u8);
 impl ClusterVersion {
     /// Version of every log without a finalization.
     pub const FIRST: Self = Self(1);
+    /// First version with the typed records of switches, and with the reports of replicas.
+    pub const SWITCHES: Self = Self(3);
     /// Newest version that this software supports.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self(3);
 
     /// Reads the byte of a handshake. The first release sends 0 there.
     #[must_use]

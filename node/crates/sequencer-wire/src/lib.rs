@@ -26,7 +26,7 @@ mod reserved;
 mod term_starts;
 mod term_table;
 
-pub use body::layout::{BodyError, FieldLayout, Given, Shape, Value, ValueError};
+pub use body::layout::{BodyError, FieldLayout, Given, Shape, TEXT_BYTES_MAX, Text, Value, ValueError};
 pub use body::{
     BODY_BYTES_MAX, Body, CloseReason, Diverged, Divergence, FrameKind, KindLayout, MEMBERS_MAX, Member,
     MemberRole, Members, Membership, NAME_BYTES_MAX, NEW_TERM_BYTES, NewTerm, Progress, Promote, Query,
@@ -51,8 +51,10 @@ pub use peer::{
 };
 pub use position::{LogEnd, Position, Term};
 pub use record::{
-    Carrier, Continuation, Encoded, Lease, Named, NamedRequest, Record, RecordEnvelope, Return, ServiceName,
-    StartState, Variant,
+    ActiveImage, Carrier, Continuation, Converted, Encoded, ExportPart, ExportPlace, ExportPurpose,
+    ExportWanted, Exported, Lease, Named, NamedRequest, Objection, Record, RecordEnvelope, Return,
+    SchemaLimit, ServiceName, StartState, SwitchKind, SwitchMethod, SwitchRecord, Variant, Void, VoidReason,
+    Withdrawal,
 };
 pub use reserved::{
     Agreement, EndSequence, LogVersion, OutputSender, PinId, Reporter, ServiceHold, TickInterval,

@@ -6,6 +6,7 @@
 mod envelope;
 mod named;
 mod request;
+mod switches;
 
 use self::named::named;
 use crate::body::definitions::{body, choice};
@@ -18,6 +19,10 @@ use crate::{
 pub use self::envelope::RecordEnvelope;
 pub use self::named::{Carrier, Encoded, Named, Variant};
 pub use self::request::{Continuation, NamedRequest, ServiceName};
+pub use self::switches::{
+    ActiveImage, Converted, ExportPart, ExportPlace, ExportPurpose, ExportWanted, Exported, Objection,
+    SchemaLimit, SwitchKind, SwitchMethod, SwitchRecord, Void, VoidReason, Withdrawal,
+};
 
 named! {
     /// Fact that a frame of the log states.
@@ -49,6 +54,24 @@ named! {
             FrameKind::Promote,
             "`version` has bit 63, the runner in bits 32 to 62, and the version of the code in bits 0 to 31",
         );
+        /// A service begins to switch to another version. Unless the record only describes a `promote` frame, `converted` or `void` follows.
+        Switch(body: SwitchRecord<'a>) "switch" since 3, Carrier::Typed(1);
+        /// The active replicas of a service shall export their state.
+        ExportWanted(body: ExportWanted) "export_wanted" since 3, Carrier::Typed(2);
+        /// Part of an exported state.
+        ExportPart(body: ExportPart<'a>) "export_part" since 3, Carrier::Typed(3);
+        /// An export is complete, or has failed.
+        Exported(body: Exported<'a>) "exported" since 3, Carrier::Typed(4);
+        /// The new version has converted the state, and its epoch begins.
+        Converted(body: Converted) "converted" since 3, Carrier::Typed(5);
+        /// A switch does not happen, and the old version continues.
+        Void(body: Void<'a>) "void" since 3, Carrier::Typed(6);
+        /// A canary differs from the active version.
+        Objection(body: Objection<'a>) "objection" since 3, Carrier::Typed(7);
+        /// A version is aborted, or is allowed again.
+        Withdrawal(body: Withdrawal<'a>) "withdrawal" since 3, Carrier::Typed(8);
+        /// The active version of a service runs in this image. A switch that begins an epoch replaces it with its own image.
+        Image(body: ActiveImage<'a>) "image" since 3, Carrier::Typed(10);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");
@@ -192,7 +215,6 @@ impl<'a> Record<'a> {
                 Encoded::of(&Body::Promote(Promote { version, at }), state.number())
             }
             Self::Unknown(envelope) => envelope.encode(),
-            #[allow(unreachable_patterns, reason = "for typed records, which need no arm")]
             _ => unreachable!("every record with reserved values has an arm"),
         }
     }

@@ -16,6 +16,8 @@ _LOG = logging.getLogger(__name__)
 REPORT_BYTES: Final = 16 << 20
 """Amount of log between two reports. Each report is a frame of the log, which is copied, too."""
 _RETRY_TURNS: Final = 50
+_REPEAT_TURNS: Final = 30
+"""Turns after which the last report is repeated. That adds no frame, and tells a new leader the archiver's release."""
 
 
 class ArchiveReports:
@@ -34,6 +36,8 @@ class ArchiveReports:
         self._closing_for = ""
         self._closed_for = set[str]()
         """Replacements for which the cluster was closed. It may have been opened since, and replaced by another."""
+        self._reported: Position | None = None
+        self._idle_turns = 0
         self._pause = 0
         self._has_warned = False
 
@@ -53,7 +57,11 @@ class ArchiveReports:
             self._closing_for = replaced_by
             self._asked = (self._client.command(FrameKind.RETENTION, replaced_body()), None)
         elif self._asked is None and position >= self._due:
-            self._asked = (self._client.command(FrameKind.RETENTION, archived_body(position)), position)
+            self._report(position)
+        elif self._asked is None and self._reported is not None:
+            self._idle_turns += 1
+            if self._idle_turns >= _REPEAT_TURNS:
+                self._report(self._reported)
         for event in self._client.poll(wait_s):
             match event:
                 case ("answer", tag, answer) if self._asked is not None and tag == self._asked[0]:
@@ -65,6 +73,10 @@ class ArchiveReports:
                 case _:
                     pass
 
+    def _report(self, position: Position) -> None:
+        self._idle_turns = 0
+        self._asked = (self._client.command(FrameKind.RETENTION, archived_body(position)), position)
+
     def _note(self, reply: dict[str, Any], position: Position | None) -> None:
         self._asked = None
         if "refusal" in reply:
@@ -75,7 +87,7 @@ class ArchiveReports:
             self._closed_for.add(self._closing_for)
             _LOG.error("another cluster replaces this one, which refuses all messages from now on")
         else:
-            self._due = Position(position + self._report_bytes)
+            self._reported, self._due = position, Position(position + self._report_bytes)
 
     def _warn(self, why: str) -> None:
         if not self._has_warned:

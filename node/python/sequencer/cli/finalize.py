@@ -9,10 +9,20 @@ from sequencer._native import CLUSTER_VERSION
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
 from sequencer.errors import FailedError
+from sequencer.node.status import NodeStatus
 
 
 def finalize(
     options: ConnectionOptions,
+    to: Annotated[
+        int | None,
+        typer.Option(
+            metavar="VERSION",
+            min=2,
+            max=CLUSTER_VERSION,
+            help="Cluster version. Default: the newest one that all members support.",
+        ),
+    ] = None,
     supports: Annotated[
         int | None,
         typer.Option(
@@ -26,17 +36,28 @@ def finalize(
 
     Example: sequencer finalize --node 10.0.0.1:7401
     """
+    version = CLUSTER_VERSION
     if supports is None:
         with printing_refusal(output):
-            answer = asdict(options.admin(changes=True).finalize(take_lease=take_lease))
-        text = (
-            f"Cluster version {CLUSTER_VERSION} is finalized. Older releases cannot run as members any more."
-        )
+            admin = options.admin(changes=True)
+            version = to or _next_version(admin.leader())
+            answer = asdict(admin.finalize(version, take_lease=take_lease))
+        text = f"Cluster version {version} is finalized. Older releases cannot run as members any more."
+        if version < CLUSTER_VERSION:
+            text += (
+                f" For version {CLUSTER_VERSION}, upgrade all members to this release, and finalize again."
+            )
     else:
         answer, text = {}, f"This release supports cluster versions up to {CLUSTER_VERSION}."
         if supports > CLUSTER_VERSION:
             raise FailedError(f"{text} Use a newer release for version {supports}.")
     if output is Output.JSON:
-        print_json({"ok": True, **answer, "version": CLUSTER_VERSION})
+        print_json({"ok": True, **answer, "version": version})
     else:
         print_text(text)
+
+
+def _next_version(leader: NodeStatus) -> int:
+    """Choose the newest version that all members support. If that is no progress, the leader names the obstacle."""
+    supported = min(member.supported_version or CLUSTER_VERSION for member in leader.members)
+    return min(max(supported, leader.cluster_version + 1), CLUSTER_VERSION)

@@ -108,7 +108,7 @@ class _NodeSupervisor:
         return self._restart and not one.is_given_up
 
     def _look_for_leader(self) -> None:
-        if (found := self._cluster.leader()) is not None:
+        if (found := self._cluster.ready_leader()) is not None:
             if (found.node, found.term) != self._leader:
                 self._report(LeaderElected(node=found.node, term=found.term, is_first=self._leader is None))
             self._leader = (found.node, found.term)

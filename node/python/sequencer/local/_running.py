@@ -10,9 +10,10 @@ from typing import Final
 
 from sequencer import _tls
 from sequencer._cluster_file import LocalCluster
+from sequencer._native import CLUSTER_VERSION
 from sequencer.admin import Admin, Connection, wait_for
 from sequencer.environment import SYSTEM
-from sequencer.errors import FailedError
+from sequencer.errors import FailedError, RefusedError, RetryableError
 from sequencer.local.cluster import config_path, data_path, log_path
 from sequencer.local.processes import Process, stop_all
 from sequencer.local.setup import ClusterSettings, prepare
@@ -45,8 +46,26 @@ class RunningCluster:
         """Return the status of the leader that accepts messages; None if there is none at the moment."""
         return self.admin.status().leader
 
+    def ready_leader(self) -> NodeStatus | None:
+        """As `leader`, but first finalize the cluster version of this release, which all nodes here run.
+
+        While a running node has not joined yet, the result is None. The cluster keeps its version if a node has ended,
+        or if its archiver is of an earlier release or does not run.
+        """
+        leader = self.leader()
+        is_whole = all(node.poll() is None for node in self.nodes.values())
+        if leader is None or leader.cluster_version >= CLUSTER_VERSION or not is_whole:
+            return leader
+        try:
+            self.admin.finalize()
+        except RetryableError:
+            return None
+        except RefusedError as error:
+            return None if error.kind in ("member_silent", "not_leader") else leader
+        return self.leader()
+
     def wait_for_leader(self, timeout_s: float = LEADER_WAIT_S) -> NodeStatus:
-        """Return the status of the leader, as soon as there is one.
+        """Return the status of the leader, as soon as there is one; see `ready_leader`.
 
         Raises:
             FailedError: All nodes have ended, or none became the leader in time. The message shows their logs.
@@ -55,7 +74,7 @@ class RunningCluster:
         def look() -> NodeStatus | None:
             if all(node.poll() is not None for node in self.nodes.values()):
                 self.check()
-            return self.leader()
+            return self.ready_leader()
 
         leader = wait_for(look, clock=SYSTEM.clock, timeout_s=timeout_s, every_s=0.02)
         if leader is None:

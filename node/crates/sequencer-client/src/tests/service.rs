@@ -33,7 +33,7 @@ impl ModelNode {
                 self.subscribe(index, head.tag, from);
                 return true;
             }
-            Ask::Locate | Ask::ReadLocally | Ask::Halted { .. } => {
+            Ask::Locate | Ask::ReadLocally | Ask::Halted { .. } | Ask::Report { .. } => {
                 panic!("a node of the first release refuses {ask:?}")
             }
             Ask::Unsubscribe => {

@@ -5,6 +5,8 @@ use sequencer_wire::{
     Schema, SchemaOwner, Service,
 };
 
+use super::conversion::check_not_pending;
+use super::outputs::check_epoch;
 use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
@@ -43,9 +45,15 @@ impl Core {
             Request::DeleteService { id } => self.delete_service(id, now),
             Request::Finalize(version) => self.admit_finalization(version, now),
             Request::Checkpoint => self.append_version(self.ledger.version(), now),
-            Request::Record { service, envelope } => self.admit_record(service, envelope, now),
+            Request::Record { service, replica, envelope } => {
+                self.admit_record(service, replica, envelope, now)
+            }
             Request::Encoded { kind, source_id, epoch, cause, body } => {
                 let decoded = decode(kind, source_id, epoch, cause, body)?;
+                // A replica that has not read a rollback yet must not raise the schemas that the rollback has lowered.
+                if kind == FrameKind::SchemaRegistration && epoch != 0 {
+                    check_epoch(self.known_service(source_id)?, source_id, epoch)?;
+                }
                 self.admit_control(&decoded, now)
             }
             Request::Message(_)
@@ -87,6 +95,7 @@ impl Core {
                 return Ok(Outcome::AlreadyAdmitted { last: u64::from(newest) });
             }
         }
+        self.check_schema_limits(schema)?;
         self.append_control(&Head::of(FrameKind::SchemaRegistration, 0), &Body::Schema(*schema), false, now)
     }
 
@@ -119,6 +128,7 @@ impl Core {
         if state.skips.contains(&position) {
             return Ok(Outcome::AlreadyAdmitted { last: position.0 });
         }
+        check_not_pending(state, service)?;
         if position >= self.commit {
             return Err(Refusal::NotCommitted { position, committed: self.commit });
         }
@@ -154,7 +164,9 @@ fn decode(
         Body::SnapshotMarker(marker) => Request::Snapshot { service: source_id, marker },
         Body::Retention(retention) => Request::Retain(retention),
         Body::TrimFloor(floor) => Request::Trim { floor: floor.floor },
-        Body::ClusterVersion(envelope) if epoch == 0 => Request::Record { service: source_id, envelope },
+        Body::ClusterVersion(envelope) if epoch == 0 => {
+            Request::Record { service: source_id, replica: 0, envelope }
+        }
         _ => return Err(Refusal::ReservedKind { kind }),
     })
 }

@@ -67,12 +67,12 @@ impl Core {
     fn admit_kept(&mut self, service: u32, now: Now) {
         while let Some(state) = self.ledger.services.get(&service) {
             let (epoch, k, needed) = (state.current.epoch, state.last_k + 1, state.agree);
-            let until = state.current_until();
+            let (end_at, until) = (state.current_until(), state.outputs_until());
             let Some(kept) = self.leadership.take_agreed(service, epoch, k, needed) else { return };
             let cause = kept.head.cause;
             // A switch may have been appended since the output was sent. Without room, the replicas send it again.
             let is_due = match kept.head.kind {
-                FrameKind::OutputEnd => until == Some(cause),
+                FrameKind::OutputEnd => end_at == Some(cause),
                 _ => until.is_none_or(|until| cause < until),
             };
             if !is_due || self.check_room(kept.payload.len(), true).is_err() {
@@ -141,6 +141,16 @@ impl Core {
         if last.epoch == epoch && applied <= last.applied {
             return Ok(Outcome::AlreadyAdmitted { last: last.applied.0 });
         }
+        let until = state.pending.map(|pending| pending.exported.unwrap_or(pending.at));
+        if until.is_some_and(|until| applied > until) {
+            return Err(Refusal::CauseOutside {
+                service,
+                epoch,
+                cause: applied,
+                from: state.current.at,
+                until,
+            });
+        }
         check_committed(Position(applied.0.saturating_sub(1)), self.commit)?;
         let head = Head { sequence: k, epoch, cause: applied, ..Head::of(FrameKind::Progress, service) };
         self.append_control(&head, &Body::Progress(sequencer_wire::Progress { digest }), true, now)
@@ -183,7 +193,7 @@ fn check_cause(state: &ServiceState, output: &Output<'_>, committed: Position) -
     if mutations::is_active(Bug::AdmitBeforeEnd) && epoch != state.current.epoch {
         return Ok(());
     }
-    let (from, until) = (state.current.at, state.current_until());
+    let (from, until) = (state.current.at, state.outputs_until());
     let is_too_late =
         until.is_some_and(|until| cause >= until) && !mutations::is_active(Bug::AdmitCauseAfterSwitch);
     if cause < from || is_too_late {

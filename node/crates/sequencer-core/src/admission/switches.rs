@@ -1,8 +1,9 @@
-//! Admission rules for epochs: promotion, cancellation and rollback.
+//! Admission rules for the frames that open epochs: promotion, cancellation and rollback. `conversion` has the switches that typed records make.
 
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{Body, FrameKind, Position, StartState};
 
+use super::conversion::check_not_pending;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
@@ -32,7 +33,14 @@ impl Core {
         self.promote(service, version, at, StartState::Recomputed, now)
     }
 
-    fn promote(&mut self, service: u32, version: u64, at: Position, start: StartState, now: Now) -> Ruling {
+    pub(super) fn promote(
+        &mut self,
+        service: u32,
+        version: u64,
+        at: Position,
+        start: StartState,
+        now: Now,
+    ) -> Ruling {
         let end = self.log.end();
         let state = self.switching(service, at, end)?;
         if let Some(next) = state.switches.last() {
@@ -74,6 +82,7 @@ impl Core {
 
     fn switching(&self, service: u32, at: Position, end: Position) -> Result<&ServiceState, Refusal> {
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;
+        check_not_pending(state, service)?;
         if at != Position(0) && at < end {
             return Err(Refusal::PositionPassed { at, end });
         }

@@ -65,6 +65,11 @@ impl Core {
         if id == self.config.id { self.low_space } else { peer.is_some_and(|peer| peer.low_space) }
     }
 
+    /// Newest log time that this node knows, in ns since the Unix epoch. On a leader it is at most a heartbeat old.
+    pub fn time_ns(&self) -> u64 {
+        self.clock.last_ns()
+    }
+
     /// First position of the log.
     pub fn log_start(&self) -> Position {
         self.log_start

@@ -7,7 +7,12 @@
 //! Fixed-width numbers are little endian. Lengths, counts and numbers that are usually small are LEB128. Lists are ordered by id, so equal ledgers give equal
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
 //!
-//! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized.
+//! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
+//! its `versions`.
+
+mod versions;
+
+use std::sync::Arc;
 
 use sequencer_wire::{
     Body, ClusterVersion, FrameKind, LogEnd, Position, SchemaOwner, Term, TermStart, TermTable,
@@ -15,12 +20,14 @@ use sequencer_wire::{
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::versions::{put_versions, take_versions};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
 use super::retention::{PINS_MAX, Pin};
 use super::services::{REPORTS_MAX, SKIPS_MAX, SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
 use super::sessions::{Cold, Hot, Session, WINDOW};
 use super::{Ledger, SCHEMA_ID_MAX};
 use crate::bytes::{Reader, Writer};
+use crate::refusal::OrNone;
 use crate::state::Snapshot;
 
 const MAGIC: [u8; 8] = *b"sqledger";
@@ -31,8 +38,9 @@ const DIGEST_BYTES: usize = 8;
 pub enum SnapshotError {
     /// The bytes are not a core snapshot, or one of another version.
     #[error(
-        "the data is not a core snapshot of a version up to {} (found version {found:?}); upgrade this program, or fetch another snapshot",
-        ClusterVersion::NEWEST
+        "the data is not a core snapshot of a version up to {} (found version: {}); upgrade this program, or fetch another snapshot",
+        ClusterVersion::NEWEST,
+        OrNone(*found)
     )]
     Unsupported {
         /// Version in the header, if the bytes are a core snapshot.
@@ -137,6 +145,9 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
     for (id, service) in &ledger.services {
         writer.u32(*id);
         put_service(writer, service);
+        if ledger.version >= ClusterVersion::SWITCHES {
+            put_versions(writer, service);
+        }
     }
     writer.u32(ledger.sessions.next_id);
     writer.varint(ledger.sessions.count() as u64);
@@ -174,7 +185,10 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
     }
     for _ in 0..reader.count(64)? {
         let id = reader.u32()?;
-        let service = take_service(reader)?;
+        let mut service = take_service(reader)?;
+        if version >= ClusterVersion::SWITCHES {
+            take_versions(reader, &mut service)?;
+        }
         ledger.services.insert(id, service);
     }
     ledger.sessions.next_id = reader.u32()?;
@@ -333,6 +347,8 @@ fn take_service(reader: &mut Reader<'_>) -> Option<ServiceState> {
         reports,
         skips,
         verified: Position(reader.u64()?),
+        pending: None,
+        versions: Arc::default(),
     })
 }
 

@@ -93,14 +93,16 @@ impl ServiceState {
         ServiceHold::read(self.hold_bytes_max).reads_archive
     }
 
-    /// Start of the service's retention hold without an archive: the position of its registration. `None` if the service was deleted, or registered without a hold.
+    /// Start of the service's retention hold without an archive: its base, or else its registration. `None` if the service was deleted, or registered without a
+    /// hold. A version that computes its own state needs the log from the registration on, until it has exported a base.
     ///
     /// In every log written by a released version, `verified` is the position of the registration: no client ever sent the marker that moves it, and leaders
     /// refuse that marker while snapshots are stored with the replicas. In the first epoch, `current.at` has that position too.
     pub fn held_from(&self) -> Option<Position> {
         let is_first = self.current.epoch == 1 && !mutations::is_active(Bug::TrustLocalSnapshots);
         let registered = if is_first { self.current.at } else { self.verified };
-        (self.hold_bytes_max > 0).then_some(registered)
+        let base = self.versions.base.filter(|_| self.switches.is_empty() && !self.versions.is_base_outdated);
+        (self.hold_bytes_max > 0).then_some(base.map_or(registered, |base| base.position))
     }
 }
 

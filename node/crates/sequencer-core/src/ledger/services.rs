@@ -1,6 +1,10 @@
 //! Services: epochs, the last output admitted in each, and what their replicas reported.
 
+use std::sync::Arc;
+
 use sequencer_wire::{Position, Reporter};
+
+use super::versions::{PendingSwitch, SwitchEntry, Versions};
 
 /// Largest number of switches that wait for the end of an earlier epoch: a promotion, its rollback, and both once more.
 pub const SWITCHES_MAX: usize = 4;
@@ -64,12 +68,53 @@ pub struct ServiceState {
     pub skips: Vec<Position>,
     /// Position of the registration, or of the newest snapshot that a marker in the log reports as verified.
     pub verified: Position,
+    /// The switch that waits for `converted` or `void`. While there is one, `switches` is empty.
+    pub pending: Option<PendingSwitch>,
+    /// Past switches, the base, and what else the typed records have said.
+    pub versions: Arc<Versions>,
 }
 
 impl ServiceState {
     /// End of the causes that belong to the current epoch; `None` if no switch is pending.
     pub fn current_until(&self) -> Option<Position> {
         self.switches.first().map(|next| next.at)
+    }
+
+    /// First cause for which the current epoch gets no more outputs; `None` if no switch of any method is under way.
+    #[inline]
+    pub(crate) fn outputs_until(&self) -> Option<Position> {
+        match &self.pending {
+            None => self.current_until(),
+            // Causes never go back, so this refuses every further output: the export has named the last one.
+            Some(PendingSwitch { exported: Some(_), .. }) => Some(self.last_cause),
+            Some(pending) => Some(pending.at),
+        }
+    }
+
+    /// The switch that waits for `converted` or `void`, with its description.
+    pub fn pending_switch(&self) -> Option<(&PendingSwitch, &SwitchEntry)> {
+        let (pending, entry) = (self.pending.as_ref()?, self.versions.history.last()?);
+        (entry.at == pending.at).then_some((pending, entry))
+    }
+
+    /// Switches of all methods whose epochs have not begun, in order.
+    pub(crate) fn announced(&self) -> impl Iterator<Item = Switch> {
+        let pending =
+            self.pending_switch().map(|(_, it)| Switch { epoch: it.epoch, version: it.version, at: it.at });
+        self.switches.iter().copied().chain(pending)
+    }
+
+    /// Whether the `switch` or `export_wanted` record at a position has its `exported` record; `None` if it is not open.
+    pub(crate) fn is_answered(&self, request: Position) -> Option<bool> {
+        match self.pending.filter(|pending| pending.at == request) {
+            Some(pending) => Some(pending.exported.is_some()),
+            None => self.versions.requests.iter().find(|known| known.at == request).map(|it| it.is_answered),
+        }
+    }
+
+    /// Whether a `converted` record has begun the current epoch. Replicas of releases before 0.3.0 know nothing of such an epoch.
+    pub fn is_converted(&self) -> bool {
+        self.versions.entry(self.current.epoch).is_some_and(|entry| !entry.method.is_frame())
     }
 
     /// Whether the log marks the current epoch as abandoned: its version sends no more outputs.
@@ -113,6 +158,11 @@ impl ServiceState {
     /// Ends the current epoch and starts the next one.
     pub(crate) fn advance(&mut self) {
         let next = self.switches.remove(0);
+        self.begin(next);
+    }
+
+    /// Makes an epoch the current one.
+    pub(super) fn begin(&mut self, next: Switch) {
         self.previous_version = Some(self.current.version);
         self.current = next;
         self.last_k = 0;

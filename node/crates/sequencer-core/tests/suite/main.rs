@@ -10,6 +10,7 @@ mod archived_state;
 mod claims;
 mod commit;
 mod config;
+mod conversion;
 mod elections;
 mod full_disk;
 mod ledger;

@@ -59,7 +59,10 @@ fn a_member_that_is_downgraded_just_then_gets_no_log_until_it_is_upgraded() {
     cluster.heartbeat(1);
     cluster.settle();
     assert_eq!(versions(&cluster), [NEW; 3]);
-    assert_eq!(ask(&mut cluster, Request::Finalize(NEW)), Ok(Outcome::AlreadyAdmitted { last: 2 }));
+    assert_eq!(
+        ask(&mut cluster, Request::Finalize(NEW)),
+        Ok(Outcome::AlreadyAdmitted { last: NEW.0.into() })
+    );
 }
 
 #[test]

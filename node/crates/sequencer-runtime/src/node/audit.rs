@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use sequencer_core::{Outcome, Refusal};
 use sequencer_protocol::Command;
-use sequencer_wire::FrameKind;
+use sequencer_wire::{Body, FrameKind, Named, Record};
 use serde_json::{Value, json};
 
 /// Largest number of waiting entries. Refused commands get only half of the places, so that they cannot hide accepted ones.
@@ -23,10 +23,11 @@ struct Waiting {
 impl Audit {
     pub(crate) fn note(&self, identity: &str, command: &Command<'_>, result: &Result<Outcome, Refusal>) {
         let Ok(kind) = FrameKind::try_from(command.kind) else { return };
+        let is_typed = kind == FrameKind::ClusterVersion;
+        let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0).filter(|_| is_typed);
+        let is_routine = kind == FrameKind::Progress || matches!(record, Some(Record::ExportPart(_)));
         let (outcome, position, limit) = match result {
-            Ok(Outcome::Admitted { at, .. }) if kind != FrameKind::Progress => {
-                ("admitted", Some(at), ENTRIES_MAX)
-            }
+            Ok(Outcome::Admitted { at, .. }) if !is_routine => ("admitted", Some(at), ENTRIES_MAX),
             Err(refusal @ (Refusal::NotPermitted { .. } | Refusal::ReservedKind { .. })) => {
                 (refusal.kind(), None, ENTRIES_MAX / 2)
             }
@@ -34,7 +35,8 @@ impl Audit {
         };
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.entries.len() < limit {
-            let (action, source) = (format!("{kind:?}"), command.source_id);
+            let action = record.map_or_else(|| format!("{kind:?}"), |record| record.variant().name.into());
+            let source = command.source_id;
             waiting.entries.push(json!({"identity": identity, "action": action, "source": source, "outcome": outcome, "position": position}));
         } else {
             waiting.dropped += 1;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use sequencer_protocol::{Acceptor, Initiator, InputBuffer, OutputBuffer, Role};
 use sequencer_sockets::{Certificates, Listener, Network, Ready, Stream, Transport};
-use sequencer_wire::NodeId;
 use sequencer_wire::mutations::{self, Bug};
+use sequencer_wire::{ClusterVersion, NodeId};
 
 use crate::host::Host;
 use crate::node::egress::Subscription;
@@ -44,6 +44,8 @@ pub(crate) struct ClientLink {
     pub(crate) class: u16,
     pub(crate) role: Role,
     pub(crate) identity: String,
+    /// Newest cluster version that the client supports.
+    pub(crate) supported: ClusterVersion,
     /// `None` without TLS; then only the role limits the client.
     pub(crate) permissions: Option<Arc<Permissions>>,
     /// Number of records of the oldest input message that were admitted before the log had no more room.

@@ -3,10 +3,9 @@
 use std::sync::mpsc::SyncSender;
 
 use sequencer_core::{
-    Answer, Checkpoint, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, ServiceState,
-    TransferError,
+    Answer, Checkpoint, MemberChange, Message, Now, Open, Outcome, Refusal, Request, Role, TransferError,
 };
-use sequencer_sockets::{Listener, Network};
+use sequencer_sockets::Listener;
 use sequencer_storage::Disk;
 use sequencer_wire::{ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, SessionOpen, Term};
 use serde::Deserialize;
@@ -14,12 +13,11 @@ use serde_json::{Value, json};
 
 use crate::error::ReplicaError;
 use crate::node::config::{parse_uuid, show_uuid};
-use crate::node::connections::{Links, Stage};
+use crate::node::connections::Stage;
 use crate::node::error::NodeError;
 use crate::node::hot_loop::Hot;
-use crate::node::pending_replies::{Answers, Asker, encode_reply};
-use crate::node::replica_outputs::Shares;
-use crate::node::retention;
+use crate::node::pending_replies::{Asker, encode_reply};
+use crate::node::{retention, service_view};
 use crate::replica::Replica;
 
 /// One request to the hot loop.
@@ -64,6 +62,9 @@ enum Do {
     Checkpoint {},
     ServiceDelete { id: u32 },
     ServicePromote { id: u32, version: u32, run_by: Option<u32>, epoch: u32, at: u64 },
+    ServiceRecord { id: u32, body: String },
+    ServiceSkip { id: u32, position: u64 },
+    ServiceView { id: u32 },
     GiveUpClaim { term: u64, position: u64 },
     LeaseTake { name: String, timeout_ms: u64 },
 }
@@ -75,14 +76,13 @@ impl Command {
 }
 
 /// Executes a command. If the command changes the log, the reply follows when the change is committed.
-pub(crate) fn carry_out<D: Disk, N: Network>(
+pub(crate) fn carry_out<D: Disk, N: Listener>(
     command: &Command,
     reply: SyncSender<Vec<u8>>,
-    replica: &mut Replica<D>,
-    answers: &mut Answers,
-    links: &mut Links<N>,
+    hot: &mut Hot<N, D>,
     now: Now,
 ) -> Result<(), ReplicaError> {
+    let Hot { replica, answers, links, shares, queries, .. } = hot;
     // The caller may have stopped waiting for the reply; the command takes effect anyway.
     let tell = |json: Vec<u8>| {
         let _gone = reply.try_send(json);
@@ -144,6 +144,28 @@ pub(crate) fn carry_out<D: Disk, N: Network>(
             let (service, at, seen) = (*id, Position(*at), *epoch);
             replica.request(&Request::Continue { service, version, at, seen }, now)
         }
+        Do::ServiceRecord { id, body } => match parse_hex(body) {
+            Some(envelope) => {
+                replica.request(&Request::Record { service: *id, replica: 0, envelope: &envelope }, now)
+            }
+            None => {
+                tell(refused("malformed", "the body of the record is not hexadecimal"));
+                return Ok(());
+            }
+        },
+        Do::ServiceSkip { id, position } => {
+            replica.request(&Request::Skip { service: *id, position: Position(*position) }, now)
+        }
+        Do::ServiceView { id } => {
+            let view = service_view::view(replica.core(), *id, shares, queries, now);
+            let view = view.ok_or(Refusal::UnknownService { service: *id });
+            match (service_view::confirm(replica), view) {
+                (Ok(answer), view) => answers.answer_read(Asker::Local(reply), answer, view),
+                (Err(Refusal::NotLeader { .. }), Ok(view)) => tell(view.to_string().into_bytes()),
+                (Err(refusal), _) => tell(encode_reply(&Err(refusal), None)),
+            }
+            return Ok(());
+        }
         Do::Finalize { version } => {
             replica.request(&Request::Finalize(version.map_or(ClusterVersion::NEWEST, ClusterVersion)), now)
         }
@@ -188,6 +210,10 @@ impl Lease {
             payload: b"",
         }
     }
+}
+
+fn parse_hex(text: &str) -> Option<Vec<u8>> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
 
 /// Most advanced voter except this node.
@@ -247,14 +273,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
             })
         })
         .collect();
-    let retention = core.ledger().retention();
-    let service = |(id, state)| {
-        let mut status = service_status(id, state, retention.held_by(state), shares);
-        if core.admits() {
-            hot.queries.add_health(&mut status, id, state, now);
-        }
-        status
-    };
+    let service = |(id, state)| service_view::status(core, id, state, shares, &hot.queries, now);
     let services: Vec<Value> = core.ledger().services().map(service).collect();
     let unattributed = shares.others();
     let syncs = replica.sync_times();
@@ -330,41 +349,4 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
     })
     .to_string()
     .into_bytes()
-}
-
-/// Status of one service at the end of this node's log, with the replicas that sent its outputs to this node.
-fn service_status(id: u32, state: &ServiceState, held_from: Option<Position>, shares: &Shares) -> Value {
-    let replicas: Vec<Value> = shares
-        .of(id)
-        .map(|share| {
-            let tally = share.tally;
-            json!({
-                "replica": share.replica,
-                "admitted": tally.admitted,
-                "repeated": tally.repeated,
-                "voted": tally.voted,
-                "refused": tally.refused,
-                "last_epoch": share.last.0,
-                "last_k": share.last.1,
-            })
-        })
-        .collect();
-    let LogVersion { code, runner } = LogVersion::read(state.current.version);
-    json!({
-        "id": id,
-        "name": state.name,
-        "agree": state.agree,
-        "epoch": state.current.epoch,
-        "newest_epoch": state.newest_epoch,
-        "version": code,
-        "run_by": (runner != code).then_some(runner),
-        "until": state.current_until(),
-        "k": state.last_k,
-        "last_cause": state.last_cause,
-        "applied": state.progress.applied,
-        "held_from": held_from,
-        "replicas": replicas,
-        "diverged": state.diverged().collect::<Value>(),
-        "is_deleted": state.is_deleted(),
-    })
 }

@@ -178,6 +178,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     class: known.class,
                     role: known.hello.role,
                     identity: known.hello.identity,
+                    supported: known.hello.supported,
                     permissions,
                     taken: 0,
                     refused_outputs: None,

@@ -356,14 +356,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     let _gone = reply.try_send(json);
                 }
                 Ok(Control::Command(command, reply)) => {
-                    control::carry_out(
-                        &command,
-                        reply,
-                        &mut self.replica,
-                        &mut self.answers,
-                        &mut self.links,
-                        now,
-                    )?;
+                    control::carry_out(&command, reply, self, now)?;
                 }
                 Ok(Control::Secure(access)) => self.secure(*access),
                 Ok(Control::Stop { hand_over }) => self.begin_stop(hand_over, now)?,

@@ -14,7 +14,7 @@ use sequencer_protocol::{
 };
 use sequencer_sockets::Stream;
 use sequencer_storage::Disk;
-use sequencer_wire::{Body, FrameKind, Position, Term};
+use sequencer_wire::{Body, ExportPurpose, FrameKind, NamedRequest, Position, Record, Retention, Term};
 
 use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
@@ -22,6 +22,7 @@ use crate::node::egress::{Egress, Subscription};
 use crate::node::pending_replies::{Answers, Asker};
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
+use crate::node::service_view;
 use crate::replica::Replica;
 
 /// Limit of a client's unread and pending replies, in bytes. Above it the node reads nothing more from the client.
@@ -121,7 +122,24 @@ pub(crate) fn take_in<D: Disk>(
             }
             Ask::Halted { at, reason } => desk.queries.note_halt(Place { index, generation }, at, reason),
             Ask::Serve(serve) if permitted.is_ok() => {
-                desk.queries.serve(Place { index, generation }, serve, link.peer_host());
+                desk.queries.serve(Place { index, generation }, serve, link.peer_host(), client.supported);
+            }
+            Ask::Report { is_standby, data } => {
+                desk.queries.note_report(Place { index, generation }, data, is_standby, desk.now);
+            }
+            Ask::Command(command) if permitted.is_ok() && is_find_base(&command) => {
+                let service = command.source_id;
+                let found = service_view::whereabouts(desk.replica.core(), service);
+                match service_view::confirm(desk.replica) {
+                    Ok(answer) => {
+                        desk.answers.answer_read(
+                            asker,
+                            answer,
+                            found.ok_or(Refusal::UnknownService { service }),
+                        );
+                    }
+                    Err(refusal) => desk.answers.answer(asker, refused_at_once(refusal), None),
+                }
             }
             Ask::QueryAnswer(answer) => {
                 if let Err(error) = desk.queries.answer(Place { index, generation }, &answer) {
@@ -131,7 +149,8 @@ pub(crate) fn take_in<D: Disk>(
             }
             other => {
                 let is_end = matches!(&other, Ask::Command(it) if it.kind == FrameKind::OutputEnd as u8);
-                let answer = match permitted.and_then(|()| as_request(&other, &client)) {
+                let request = permitted.and_then(|()| as_request(&other, &client));
+                let answer = match request.and_then(|request| check_releases(request, &client, &mut desk)) {
                     Ok(request) => desk.replica.request(&request, desk.now),
                     Err(refusal) => refused_at_once(refusal),
                 };
@@ -168,6 +187,40 @@ fn is_moot(ask: &Ask<'_>, tag: u32, client: &ClientLink) -> bool {
         _ => false,
     };
     is_of_outputs && client.refused_outputs == Some(tag)
+}
+
+/// Whether a command is the named request `find_base`.
+pub(crate) fn is_find_base(command: &Command<'_>) -> bool {
+    let kind = FrameKind::ClusterVersion;
+    command.kind == kind as u8 && NamedRequest::decode(kind, 0, command.body) == Some(NamedRequest::FindBase)
+}
+
+/// Applies the rules that depend on the releases of clients, which the core does not know.
+fn check_releases<'a, D: Disk>(
+    request: Request<'a>,
+    client: &ClientLink,
+    desk: &mut LeaderRequests<'_, D>,
+) -> Result<Request<'a>, Refusal> {
+    match request {
+        Request::Encoded { kind: kind @ FrameKind::Retention, body, .. } => {
+            if let Ok(Body::Retention(report @ Retention::Archived { .. })) = Body::decode(kind, body)
+                && report != Retention::ARCHIVE_ENDED
+            {
+                desk.replica.note_archiver(client.supported);
+            }
+        }
+        // Such a replica cannot start from a base, so the log that it needs must stay.
+        Request::Record { service, envelope, .. } => {
+            if let Some(Record::ExportWanted(wanted)) = Record::of(&Body::ClusterVersion(envelope), 0, 0)
+                && wanted.purpose == ExportPurpose::Base
+                && let Some(replica) = desk.queries.outdated_replica(service)
+            {
+                return Err(Refusal::ReplicaOutdated { service, replica });
+            }
+        }
+        _ => {}
+    }
+    Ok(request)
 }
 
 /// A refusal that does not depend on the log.
@@ -344,6 +397,10 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
             if client.role != Role::Operator {
                 return Err(Refusal::ReservedKind { kind });
             }
+            if kind == FrameKind::ClusterVersion && command.epoch == 0 {
+                let Command { source_id: service, replica, body: envelope, .. } = command;
+                return Ok(Request::Record { service, replica, envelope });
+            }
             Ok(Request::Encoded {
                 kind,
                 source_id: command.source_id,
@@ -356,6 +413,7 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
         | Ask::Subscribe { .. }
         | Ask::Unsubscribe
         | Ask::Halted { .. }
+        | Ask::Report { .. }
         | Ask::Locate
         | Ask::ReadLocally
         | Ask::Query(_)

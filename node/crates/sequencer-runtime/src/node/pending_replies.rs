@@ -34,7 +34,12 @@ struct Admitted {
 
 enum What {
     Admitted(Admitted),
-    Reply { result: Result<Outcome, Refusal>, sequence: Option<u64> },
+    Reply {
+        result: Result<Outcome, Refusal>,
+        sequence: Option<u64>,
+    },
+    /// What the leader has read in its ledger, as JSON.
+    Read(Vec<u8>),
 }
 
 /// Memory of a pending reply, in bytes; also about its size in the output later.
@@ -58,6 +63,8 @@ pub(crate) struct Answers {
     rounds: VecDeque<Waiting>,
     /// Positions of the messages in `commits`, 8 bytes each.
     places: VecDeque<u64>,
+    /// Size of the replies in `rounds` that are encoded already.
+    read_bytes: usize,
     scratch: Vec<u8>,
     /// Number of acknowledged messages.
     pub(crate) acknowledged: u64,
@@ -97,6 +104,17 @@ impl Answers {
         }
     }
 
+    /// Queues what a leader has read at the end of its log, or else the refusal.
+    pub(crate) fn answer_read(&mut self, asker: Asker, answer: Answer, read: Result<Value, Refusal>) {
+        let json = match read {
+            Ok(value) => value.to_string().into_bytes(),
+            Err(refusal) => return self.answer(asker, Answer { result: Err(refusal), ..answer }, None),
+        };
+        self.read_bytes += json.len();
+        let Answer { after, round, term, .. } = answer;
+        self.rounds.push_back(Waiting { asker, after, round, term, what: What::Read(json) });
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.commits.len() + self.rounds.len()
     }
@@ -104,7 +122,7 @@ impl Answers {
     /// Memory of the pending replies, in bytes, without parts that have no limit of their own. One connection may cause only a limited amount.
     #[inline]
     pub(crate) fn held_bytes(&self) -> usize {
-        self.len() * ANSWER_BYTES + self.places.len() * size_of::<u64>()
+        self.len() * ANSWER_BYTES + self.places.len() * size_of::<u64>() + self.read_bytes
     }
 
     /// Sends all replies that may be sent now.
@@ -155,27 +173,29 @@ impl Answers {
                 }
             }
             What::Reply { result, sequence } => {
-                if is_void {
-                    // A caller in this process has no other way to learn of the change of leader.
-                    if let Asker::Local(reply) = waiting.asker {
-                        let _gone =
-                            reply.try_send(encode_reply(&Err(Refusal::NotLeader { leader: None }), None));
-                    }
-                    return;
-                }
-                let json = encode_reply(&result, sequence);
-                match waiting.asker {
-                    Asker::Link { index, generation, tag } => {
-                        if let Some(link) = links.get_same(index, generation) {
-                            encode_tell(link.tail(), tag, &Tell::Answer { json: &json });
-                        }
-                    }
-                    // The caller may have stopped waiting; the result is in the log.
-                    Asker::Local(reply) => {
-                        let _gone = reply.try_send(json);
-                    }
-                }
+                send(waiting.asker, encode_reply(&result, sequence), is_void, links)
             }
+            What::Read(json) => {
+                self.read_bytes -= json.len();
+                send(waiting.asker, json, is_void, links);
+            }
+        }
+    }
+}
+
+fn send(asker: Asker, json: Vec<u8>, is_void: bool, links: &mut Links<impl Network>) {
+    match asker {
+        Asker::Link { index, generation, tag } => {
+            if !is_void && let Some(link) = links.get_same(index, generation) {
+                encode_tell(link.tail(), tag, &Tell::Answer { json: &json });
+            }
+        }
+        Asker::Local(reply) => {
+            // A caller in this process has no other way to learn of the change of leader.
+            let json =
+                if is_void { encode_reply(&Err(Refusal::NotLeader { leader: None }), None) } else { json };
+            // The caller may have stopped waiting; the result is in the log.
+            let _gone = reply.try_send(json);
         }
     }
 }
@@ -183,8 +203,12 @@ impl Answers {
 impl Waiting {
     /// The part of [`Answers::held_bytes`] that this reply adds.
     fn held_bytes(&self) -> usize {
-        let places = if let What::Admitted(batch) = &self.what { batch.count as usize } else { 0 };
-        ANSWER_BYTES + places * size_of::<u64>()
+        ANSWER_BYTES
+            + match &self.what {
+                What::Admitted(batch) => batch.count as usize * size_of::<u64>(),
+                What::Reply { .. } => 0,
+                What::Read(json) => json.len(),
+            }
     }
 
     fn telling(&self, core: &Core) -> Telling {

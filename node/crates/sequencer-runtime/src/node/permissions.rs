@@ -2,8 +2,10 @@
 
 use sequencer_core::{Ledger, Refusal};
 use sequencer_protocol::{Ask, BatchKind, Command};
-use sequencer_wire::{Body, FrameFields, FrameKind, SchemaOwner};
+use sequencer_wire::{Body, FrameFields, FrameKind, Record, SchemaOwner};
 use serde::Deserialize;
+
+use crate::node::ingress::is_find_base;
 
 /// Ids of schemas or services; `None` for all.
 type Ids = Option<Vec<u32>>;
@@ -32,6 +34,16 @@ fn has(ids: &Ids, id: u32) -> bool {
     ids.as_ref().is_none_or(|ids| ids.contains(&id))
 }
 
+/// Whether replicas send this typed record or request. Only administrators begin a switch, withdraw a version, or name an image.
+fn is_of_replicas(command: &Command<'_>) -> bool {
+    use Record::{Converted, ExportPart, ExportWanted, Exported, Objection, Void};
+    let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0);
+    matches!(
+        record,
+        Some(ExportWanted(_) | ExportPart(_) | Exported(_) | Converted(_) | Void(_) | Objection(_))
+    ) || is_find_base(command)
+}
+
 impl Permissions {
     /// Checks a request, except for the schemas of its records, and for subscriptions.
     pub(crate) fn check(&self, ask: &Ask<'_>, ledger: &Ledger) -> Result<(), Refusal> {
@@ -58,13 +70,14 @@ impl Permissions {
             Ask::Command(command) => self.check_command(command),
             Ask::Query(query) => need(has(&self.ask, query.service), "ask", "service", query.service),
             Ask::Serve(serve) => self.check_run(serve.service),
-            // The last two have an effect only after an offer.
+            // The last three have an effect only after an offer.
             Ask::Subscribe { .. }
             | Ask::Unsubscribe
             | Ask::Locate
             | Ask::ReadLocally
             | Ask::QueryAnswer(_)
-            | Ask::Halted { .. } => Ok(()),
+            | Ask::Halted { .. }
+            | Ask::Report { .. } => Ok(()),
         }
     }
 
@@ -116,6 +129,7 @@ impl Permissions {
                     }
                 }
             }
+            Ok(FrameKind::ClusterVersion) if is_of_replicas(command) => self.check_run(command.source_id),
             _ => need(false, "administer", "frames of kind", command.kind.into()),
         }
     }

@@ -21,7 +21,7 @@ use sequencer_protocol::{
     encode_tell,
 };
 use sequencer_storage::Disk;
-use sequencer_wire::{Position, Term};
+use sequencer_wire::{ClusterVersion, Position, Term};
 
 use crate::node::pending_replies::{Answers, Asker};
 use crate::node::queries::refusal::QueryRefusal;
@@ -86,6 +86,17 @@ struct Offer {
     /// Number of unanswered queries at the replica.
     asked: usize,
     halt: Option<(Position, Box<str>)>,
+    /// Whether the replica is of a release before 0.3.0, which knows no typed records.
+    is_outdated: bool,
+    report: Option<health::Report>,
+}
+
+impl Offer {
+    /// Whether the replica runs the active version of the service. An outdated replica has not noticed a `converted` record, so it would answer from the
+    /// state of an earlier epoch of its version.
+    fn has_active_version(&self, service: &ServiceState) -> bool {
+        self.serve.version == service.current.version && !(self.is_outdated && service.is_converted())
+    }
 }
 
 #[derive(Debug)]
@@ -227,10 +238,17 @@ impl Queries {
     }
 
     /// Handles the offer of a replica, or its withdrawal.
-    pub(crate) fn serve(&mut self, place: Place, serve: Serve, host: Option<std::net::IpAddr>) {
+    pub(crate) fn serve(
+        &mut self,
+        place: Place,
+        serve: Serve,
+        host: Option<std::net::IpAddr>,
+        supported: ClusterVersion,
+    ) {
         self.withdraw(place);
         if serve.is_open {
-            self.offers.push(Offer { place, serve, host, asked: 0, halt: None });
+            let is_outdated = supported < ClusterVersion::SWITCHES;
+            self.offers.push(Offer { place, serve, host, asked: 0, halt: None, is_outdated, report: None });
         }
     }
 
@@ -481,7 +499,7 @@ fn choose(
         let Offer { place, serve, asked, .. } = &offers[index];
         let has_diverged = service.reports.contains(&(service.current.epoch, serve.replica));
         if serve.service != waiting.service
-            || serve.version != service.current.version
+            || !offers[index].has_active_version(service)
             || has_diverged
             || waiting.asked.contains(place)
             || out.tail(*place).is_none()

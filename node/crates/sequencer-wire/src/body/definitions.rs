@@ -86,7 +86,7 @@ macro_rules! body {
             const VARIES: bool = false $(|| <$type as Field<'a>>::VARIES)+;
 
             fn read(source: &Source<'a>) -> Result<Self, BodyError> {
-                let mut at = 0;
+                let (mut at, mut tail) = (0, Self::FIXED);
                 $(
                     let behind = at + <$type as Field<'a>>::BYTES;
                     let reserved = 0 $(+ $zeros)?;
@@ -94,7 +94,8 @@ macro_rules! body {
                     if <$type as Field<'a>>::VARIES {
                         source.zeros(behind, reserved)?;
                     }
-                    let $field = <$type as Field<'a>>::read(source, at, Self::FIXED, stringify!($field))?;
+                    let $field = <$type as Field<'a>>::read(source, at, tail, stringify!($field))?;
+                    tail += Field::rest(&$field);
                     $(source.require(u64::from($field) > 0, $called, 0)?;)?
                     if !<$type as Field<'a>>::VARIES {
                         source.zeros(behind, reserved)?;
@@ -102,6 +103,7 @@ macro_rules! body {
                     at = behind + reserved;
                 )+
                 debug_assert_eq!(at, Self::FIXED);
+                source.exactly(tail)?;
                 let body = Self { $($field,)+ };
                 $(
                     let $it = &body;
@@ -116,12 +118,13 @@ macro_rules! body {
 
             fn write(&self, into: &mut [u8]) {
                 into[..Self::FIXED].fill(0);
-                let mut at = 0;
+                let (mut at, mut tail) = (0, Self::FIXED);
                 $(
-                    Field::write(&self.$field, into, at, Self::FIXED);
+                    Field::write(&self.$field, into, at, tail);
                     at += <$type as Field<'a>>::BYTES $(+ $zeros)?;
+                    tail += Field::rest(&self.$field);
                 )+
-                debug_assert_eq!(at, Self::FIXED);
+                debug_assert_eq!((at, tail), (Self::FIXED, into.len()));
             }
 
             fn list(&self, into: &mut Vec<(&'static str, Value<'a>)>) {

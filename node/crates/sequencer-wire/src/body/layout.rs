@@ -3,7 +3,7 @@
 //! The decoder checks in this order, and stops at the first error:
 //! 1. The size: it must be exact. If the length varies, it must include at least the fixed part.
 //! 2. Each field in the order of the offsets: its value must have a meaning, and the reserved bytes after it must be 0.
-//! 3. The variable part: a name (its length, the size, its bytes), members, or opaque bytes.
+//! 3. The variable part: a name (its length, the size, its bytes), texts, members, or opaque bytes.
 //!
 //! Decoding and encoding do not allocate; descriptions and named values do.
 
@@ -101,6 +101,8 @@ pub enum Shape {
     NameLength,
     /// Name up to the end of the payload: 1 to 64 bytes of UTF-8.
     Name,
+    /// Length of a text in bytes, at most 1,024. The texts follow the fixed part in the order of their fields, as UTF-8.
+    TextLength,
     /// Opaque bytes up to the end of the payload.
     Rest,
     /// Members of 24 bytes each, up to the end of the payload; the field before contains their number.
@@ -189,7 +191,8 @@ pub(crate) trait Layout<'a>: Sized {
     fn describe(into: &mut Vec<FieldLayout>);
 }
 
-/// Encoder and decoder for a field. A field that extends to the end of the payload comes last.
+/// Encoder and decoder for a field. A field that extends to the end of the payload comes last. `read` and `write` get the offset of the field's variable
+/// part as `fixed`.
 pub(crate) trait Field<'a>: Sized {
     /// Size within the fixed part, in bytes.
     const BYTES: usize;
@@ -309,6 +312,52 @@ impl<'a> Field<'a> for &'a str {
     fn describe(layout: FieldLayout, fixed: usize, into: &mut Vec<FieldLayout>) {
         let name = FieldLayout { at: fixed, bytes: 0, shape: Shape::Name, ..layout.clone() };
         into.extend([FieldLayout { shape: Shape::NameLength, about: "bytes of the name", ..layout }, name]);
+    }
+}
+
+/// Maximum size of a [`Text`], in bytes.
+pub const TEXT_BYTES_MAX: usize = 1024;
+
+/// Text of up to [`TEXT_BYTES_MAX`] bytes, which may be empty. Its length is in the fixed part, and a body may have several.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, Default)]
+pub struct Text<'a>(pub &'a str);
+
+impl<'a> Field<'a> for Text<'a> {
+    const BYTES: usize = 2;
+    const VARIES: bool = true;
+
+    fn read(source: &Source<'a>, at: usize, fixed: usize, _: &'static str) -> Result<Self, BodyError> {
+        let length = usize::from(u16_at(source.bytes, at));
+        source.require(length <= TEXT_BYTES_MAX, "text length", length as u64)?;
+        source.at_least(fixed + length)?;
+        let text = std::str::from_utf8(&source.bytes[fixed..fixed + length]);
+        text.map(Text).map_err(|error| source.wrong("text byte", error.valid_up_to() as u64))
+    }
+
+    fn write(&self, into: &mut [u8], at: usize, fixed: usize) {
+        put(into, at, (self.0.len() as u16).to_le_bytes());
+        into[fixed..][..self.0.len()].copy_from_slice(self.0.as_bytes());
+    }
+
+    fn rest(&self) -> usize {
+        self.0.len()
+    }
+
+    fn list(&self, name: &'static str, into: &mut Vec<(&'static str, Value<'a>)>) {
+        into.push((name, Value::Text(self.0)));
+    }
+
+    fn make(kind: FrameKind, given: Given<'_, 'a>, field: &'static str) -> Result<Self, ValueError> {
+        match given(field) {
+            Some(Value::Text(text)) if text.len() <= TEXT_BYTES_MAX => Ok(Text(text)),
+            Some(Value::Text(_)) => Err(ValueError { kind, field, problem: "has more than 1,024 bytes" }),
+            Some(_) => Err(ValueError { kind, field, problem: "is not a text" }),
+            None => Err(ValueError { kind, field, problem: "is missing" }),
+        }
+    }
+
+    fn describe(layout: FieldLayout, _: usize, into: &mut Vec<FieldLayout>) {
+        into.push(FieldLayout { shape: Shape::TextLength, ..layout });
     }
 }
 

@@ -1,5 +1,6 @@
 //! Requests to a leader that the kind of their command does not name. The log never contains them in this form.
 
+use super::envelope::{RecordEnvelope, enclose};
 use super::named::{Carrier, Encoded, Named, Variant, named};
 use crate::body::definitions::body;
 use crate::body::layout::{BodyError, Field, FieldLayout, Given, Layout, Shape, Source, Value, ValueError};
@@ -9,7 +10,7 @@ use crate::{
 };
 
 named! {
-    /// Request that a command encodes with reserved values.
+    /// Request that a command encodes with reserved values, or in the envelope of typed records.
     NamedRequest {
         /// Changes nothing. The leader answers that it knows a newer snapshot, at the position of the service's registration.
         FindRegistration "find_registration" since 1, Carrier::Reserved(FrameKind::SnapshotMarker, "`verified` with the position 0");
@@ -26,6 +27,8 @@ named! {
         TakeOver "take_over_now" since 2, Carrier::Reserved(FrameKind::OutputEnd, "the output sequence is 2^64 - 2");
         /// Abandons the epoch only if a replica has reported a divergence.
         TakeOverIfReported "take_over_if_reported" since 2, Carrier::Reserved(FrameKind::OutputEnd, "the output sequence is 2^64 - 1");
+        /// Changes nothing. The leader answers with the base and the epochs of the service, and with all schemas. This needs no finalization.
+        FindBase "find_base" since 3, Carrier::Typed(9);
     }
 }
 
@@ -60,6 +63,7 @@ impl<'a> NamedRequest<'a> {
         }
         match Body::decode(kind, payload).ok()? {
             Body::SnapshotMarker(REGISTERED) => Some(Self::FindRegistration),
+            Body::ClusterVersion(envelope) => RecordEnvelope::decode(envelope).ok()?.open().ok(),
             Body::Service(service) => Self::of_registration(&service),
             Body::OutputEnd => match EndSequence::read(sequence) {
                 EndSequence::TakeOver => Some(Self::TakeOver),
@@ -92,6 +96,10 @@ impl<'a> NamedRequest<'a> {
             Encoded::of(&Body::Service(Service { version: 1, hold_bytes_max, tick_ns, agree, name }), 0)
         };
         match *self {
+            Self::FindBase => match self.variant().carrier {
+                Carrier::Typed(number) => enclose(self, number),
+                Carrier::Reserved(..) => unreachable!("the request is typed"),
+            },
             Self::FindRegistration => Encoded::of(&Body::SnapshotMarker(REGISTERED), 0),
             Self::DeleteService(name) => registration(name, true, false),
             Self::DeclareArchiveReader(name) => registration(name, false, true),

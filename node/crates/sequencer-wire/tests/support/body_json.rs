@@ -65,6 +65,7 @@ pub(crate) fn field(field: &FieldLayout) -> Value {
         Shape::Reserved => "reserved",
         Shape::NameLength => "name_length",
         Shape::Name => "name",
+        Shape::TextLength => "text_length",
         Shape::Rest => "rest",
         Shape::Members => "members",
     };

@@ -79,6 +79,7 @@ fn read(
                 fields.iter().find(|field| field.shape == Shape::NameLength).expect("it has a length");
             Some(name(&payload[field.at..], number(&payload[length.at..length.at + 2]), field.at)?)
         }
+        Shape::TextLength => unreachable!("only typed records have texts"),
         Shape::Rest => Some(json!(hex(&payload[field.at..]))),
         Shape::Members => {
             let number = |name: &str| before[name].as_u64().expect("a number");

@@ -6,7 +6,48 @@ use serde_json::{Value, json};
 
 use super::{Offer, Place, Queries};
 
+/// Newest report of a replica.
+#[derive(Debug)]
+pub(super) struct Report {
+    data: Box<[u8]>,
+    is_standby: bool,
+    arrived_ns: u64,
+}
+
+impl Offer {
+    /// Whether the replica runs the active version, and has its state.
+    fn is_active(&self, service: &ServiceState) -> bool {
+        self.has_active_version(service) && self.report.as_ref().is_none_or(|report| !report.is_standby)
+    }
+}
+
 impl Queries {
+    /// Keeps the newest report of a replica.
+    pub(crate) fn note_report(&mut self, place: Place, data: &[u8], is_standby: bool, now: Now) {
+        if let Some(offer) = self.offers.iter_mut().find(|offer| offer.place == place) {
+            offer.report = Some(Report { data: data.into(), is_standby, arrived_ns: now.monotonic_ns });
+        }
+    }
+
+    /// The connected replicas of a service, with their reports.
+    pub(crate) fn reports(&self, id: u32, now: Now) -> Value {
+        let describe = |Offer { serve, report, .. }: &Offer| {
+            json!({
+                "replica": serve.replica,
+                "version": serve.version,
+                "data": report.as_ref().map(|report| base64(&report.data)),
+                "age_s": report.as_ref().map(|report| (now.monotonic_ns - report.arrived_ns) as f64 / 1e9),
+            })
+        };
+        self.offers.iter().filter(|offer| offer.serve.service == id).map(describe).collect()
+    }
+
+    /// Number of a connected replica of the service that knows no typed records.
+    pub(crate) fn outdated_replica(&self, id: u32) -> Option<u32> {
+        let outdated = self.offers.iter().find(|offer| offer.serve.service == id && offer.is_outdated);
+        outdated.map(|offer| offer.serve.replica)
+    }
+
     /// Notes that a replica has halted at a position, or runs again.
     pub(crate) fn note_halt(&mut self, place: Place, at: Position, reason: &str) {
         if let Some(offer) = self.offers.iter_mut().find(|offer| offer.place == place) {
@@ -18,7 +59,8 @@ impl Queries {
     pub(crate) fn watch_services(&mut self, core: &Core, now: Now) {
         for (id, service) in core.ledger().services() {
             let works = |offer: &&Offer| {
-                (offer.serve.service, offer.serve.version) == (id, service.current.version)
+                offer.serve.service == id
+                    && offer.is_active(service)
                     && offer.halt.is_none()
                     && !service.is_abandoned()
                     && !service.reports.contains(&(service.current.epoch, offer.serve.replica))
@@ -33,10 +75,10 @@ impl Queries {
 
     /// Adds the fields that only a leader knows to the status of a service.
     pub(crate) fn add_health(&self, status: &mut Value, id: u32, service: &ServiceState, now: Now) {
-        let describe = |Offer { serve, host, halt, .. }: &Offer| {
+        let describe = |offer @ Offer { serve, host, halt, .. }: &Offer| {
             json!({
                 "replica": serve.replica,
-                "is_active": serve.version == service.current.version,
+                "is_active": offer.is_active(service),
                 "version": serve.version,
                 "host": host.map(|host| host.to_string()),
                 "metrics_port": serve.metrics_port,
@@ -51,4 +93,18 @@ impl Queries {
         status["is_taken_over"] = service.is_abandoned().into();
         status["down_s"] = self.down_ns.get(&id).map(|since| (now.monotonic_ns - since) as f64 / 1e9).into();
     }
+}
+
+/// Encodes bytes for JSON, as in section 4 of RFC 4648.
+fn base64(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
+    for chunk in bytes.chunks(3) {
+        let bits =
+            chunk.iter().zip([16, 8, 0]).fold(0, |bits, (byte, shift)| bits | usize::from(*byte) << shift);
+        for (index, shift) in [18, 12, 6, 0].into_iter().enumerate() {
+            text.push(if index <= chunk.len() { char::from(DIGITS[bits >> shift & 63]) } else { '=' });
+        }
+    }
+    text
 }

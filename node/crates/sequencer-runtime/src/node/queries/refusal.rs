@@ -11,7 +11,7 @@ use thiserror::Error;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum QueryRefusal {
     /// This node does not lead; the client looks for the leader by itself.
-    #[error("this node is not the leader; known leader: {leader:?}")]
+    #[error("this node is not the leader; known leader: {}", sequencer_core::OrNone(*leader))]
     NotLeader { leader: Option<NodeId> },
     /// Too many queries are waiting.
     #[error("{limit} queries are pending, which is the maximum; try again shortly")]

@@ -11,7 +11,7 @@ use sequencer_protocol::{
     Tell, decode_tell, peek_message,
 };
 use sequencer_storage::{Durability, Log, Options, SimDisk};
-use sequencer_wire::{ClusterId, NodeId, Position, Service};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId, Position, Service};
 
 use super::{CLIENT_QUERIES_MAX, Outlet, PATIENCE_NS, Place, QUERIES_MAX, Queries, REPLICA_QUERIES_MAX};
 use crate::host::Host;
@@ -124,6 +124,7 @@ impl LeaderRequests {
             at,
             Serve { service: SERVICE, replica: index as u32, version, is_open: true, metrics_port: 0 },
             None,
+            ClusterVersion::NEWEST,
         );
         at
     }
@@ -359,6 +360,7 @@ fn a_replica_that_goes_away_is_made_up_for_by_another() {
         second,
         Serve { service: SERVICE, replica: 3, version: 1, is_open: false, metrics_port: 0 },
         None,
+        ClusterVersion::NEWEST,
     );
     desk.turn();
     assert_eq!(desk.told(client), [refused(1, "no_replica")]);

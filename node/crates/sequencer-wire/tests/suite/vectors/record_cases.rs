@@ -1,8 +1,10 @@
-//! Cases of `records.json`. `tests/released/test_records.py` checks that 0.2.0 writes the same bytes.
+//! Cases of `records.json`. `tests/released/test_records.py` checks that 0.2.0 writes the same bytes for those that it knows.
 
 use sequencer_wire::{
-    Carrier, Continuation, Encoded, Lease, LogVersion, Named, NamedRequest, Position, Promote, Record,
-    RecordEnvelope, Return, Service, ServiceName, StartState,
+    ActiveImage, Carrier, Continuation, Converted, Encoded, ExportPart, ExportPlace, ExportPurpose,
+    ExportWanted, Exported, Lease, LogVersion, Named, NamedRequest, Objection, Position, Promote, Record,
+    RecordEnvelope, Return, Service, ServiceName, StartState, SwitchKind, SwitchMethod, SwitchRecord, Text,
+    Void, VoidReason, Withdrawal,
 };
 use serde_json::{Value, json};
 
@@ -13,7 +15,7 @@ use crate::support::body_json;
 pub(crate) fn records() -> Vec<Record<'static>> {
     let bank =
         Service { version: 1, hold_bytes_max: 1 << 30, tick_ns: 60_000_000_000, agree: 1, name: "bank" };
-    let at = Position::START;
+    let (at, request, code) = (Position::START, Position(4096), Text("5d41402a"));
     vec![
         Record::LeaseTaken(Lease { timeout_ns: 30_000_000_000, name: "operator" }),
         Record::ServiceDeleted(Service { hold_bytes_max: 0, ..bank }),
@@ -26,6 +28,47 @@ pub(crate) fn records() -> Vec<Record<'static>> {
         Record::TakeOver,
         Record::Continuation(Promote { version: 2, at }),
         Record::Return(Return { version: 1, runner: 2, at, state: StartState::Continued }),
+        Record::Switch(SwitchRecord {
+            seen: 2,
+            kind: SwitchKind::Rollback,
+            method: SwitchMethod::Transfer,
+            votes: 2,
+            version: 1,
+            continues: 2,
+            timeout_ns: 60_000_000_000,
+            code,
+            image: Text("bank:1"),
+            previous_image: Text("bank:2"),
+            may_lose: Text("Bank.fees"),
+            schemas: &[7, 0, 1, 0, 2, 0],
+        }),
+        Record::ExportWanted(ExportWanted { purpose: ExportPurpose::Base, version: 2 }),
+        Record::ExportPart(ExportPart { request, replica: 1, hash: 9, offset: 0, data: b"state" }),
+        Record::Exported(Exported {
+            request,
+            replica: 1,
+            epoch: 2,
+            position: request,
+            k: 17,
+            digest: 8,
+            size: 5,
+            hash: 9,
+            seconds_ns: 1_000_000,
+            place: ExportPlace::Log,
+            problem: Text(""),
+        }),
+        Record::Converted(Converted { request, epoch: 3, version: 1, start: request, digest: 10 }),
+        Record::Void(Void { request, reason: VoidReason::Failed, text: Text("no store") }),
+        Record::Objection(Objection {
+            version: 2,
+            count: 3,
+            cause: request,
+            epoch: 1,
+            code,
+            text: Text("outputs differ"),
+        }),
+        Record::Withdrawal(Withdrawal { version: 2, is_withdrawn: 1, image: Text("bank:2") }),
+        Record::Image(ActiveImage { epoch: 1, image: Text("bank:1") }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }
@@ -40,6 +83,7 @@ pub(crate) fn requests() -> Vec<NamedRequest<'static>> {
         NamedRequest::Continue(Continuation { version, at: Position::START, seen: 2 }),
         NamedRequest::TakeOver,
         NamedRequest::TakeOverIfReported,
+        NamedRequest::FindBase,
     ]
 }
 
