@@ -60,6 +60,7 @@ _WITHOUT_OPTION = {
     ),
 }
 _MEANINGS = {
+    "SEQUENCER_ACCEPT_CODE": "Version of a gateway that may take the role without the proof of a canary.",
     "SEQUENCER_ADDRESSES": "Addresses at which the members serve the log, as host:port, separated by commas.",
     "SEQUENCER_ADMIN": "Admin endpoints of nodes, as host:port or URL, separated by commas. One is enough.",
     "SEQUENCER_CHECK_CODE": "After a change of the code, send nothing unless it computes the same from the log.",

@@ -48,6 +48,35 @@ def test_gateways_of_each_release_and_of_this_build_take_over_from_each_other(
     )
 
 
+def test_a_canary_beside_a_gateway_of_a_release_needs_a_snapshot_of_it(
+    tmp_path: Path, builds: Sequence[Build]
+) -> None:
+    with (
+        MixedCluster(tmp_path, dict(enumerate(builds, 1))) as cluster,
+        start_replica(cluster, builds[0], 1) as replica,
+    ):
+        replica.wait_until_ready()
+        tellers, store = Tellers(cluster), ("--store", str(tmp_path / "store"))
+        with tellers.start(builds[-2], "old", *store) as old:
+            tellers.wait_until_active(old)
+            with tellers.start(CURRENT, "new", "--check-code") as unproved:
+                unproved.wait_for_text("canary")
+                assert old.stop() == ExitCode.OK
+                old.again()
+                tellers.wait_until_active(old)
+                assert unproved.stop() == ExitCode.OK and IN_LINE not in unproved.text()
+            with tellers.start(CURRENT, "new", "--check-code", *store) as new:
+                new.wait_for_text(IN_LINE)
+                assert old.stop() == ExitCode.OK
+                tellers.wait_until_active(new)
+                assert new.stop() == ExitCode.OK
+            # The release reads the snapshot of this build.
+            with tellers.start(builds[-2], "new") as back:
+                tellers.wait_until_active(back)
+                assert back.text().count("a snapshot was taken up") == 1
+        tellers.check()
+
+
 def take_turns(tellers: Tellers, released: Build, ends: Sequence[str]) -> None:
     """Begin with a gateway of the release, and end the role of the active gateway in each of these ways."""
     with tellers.start(released, f"old-{released.name}") as old:

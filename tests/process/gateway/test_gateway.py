@@ -243,26 +243,19 @@ def test_a_gateway_goes_on_from_its_snapshot(doors: Doors) -> None:
         doors.check()
 
 
-def test_changed_code_takes_the_role_only_if_it_computes_the_same_state(doors: Doors) -> None:
+def test_a_canary_is_not_started_for_its_probes_and_a_differing_one_ends(doors: Doors) -> None:
     with contextlib.ExitStack() as stack:
         first = stack.enter_context(doors.start("east", "--check-code"))
         doors.wait_until_it_speaks(first)
-        assert first.stop() == ExitCode.OK
-        first.again()
-        doors.wait_until_it_speaks(first)
-        assert first.stop() == ExitCode.OK
-        (first.state / "code").write_text("the code before")
-        first.again()
-        first.wait_for_text("the changed code computes the same state")
-        doors.wait_until_it_speaks(first)
-        assert first.stop() == ExitCode.OK
-        (first.state / "code").write_text("the code before")
-        forgetful = stack.enter_context(doors.start("east", "--check-code", gateway="Forgetful"))
+        forgetful = stack.enter_context(doors.start("west", "--check-code", gateway="Forgetful"))
         assert forgetful.wait() == ExitCode.FAILED
-        assert "computes another state from the log" in forgetful.text()
-        first.again()
-        doors.wait_until_it_speaks(first)
-        assert first.stop() == ExitCode.OK
+        assert "computes another state from the log" in forgetful.text().splitlines()[-1]
+        options = ("--check-code", "--check-messages", "1000000")
+        canary = stack.enter_context(doors.start("north", *options, gateway="Successor"))
+        canary.wait_for_text("caught up")
+        wait_for(lambda: "were compared" in doors.probe(canary, "/role")[1] or None, "a comparison")
+        assert doors.probe(canary, "/startedz") == doors.probe(canary, "/readyz") == (503, "canary")
+        assert (canary.stop(), first.stop()) == (ExitCode.OK, ExitCode.OK)
         doors.check()
 
 

@@ -80,6 +80,9 @@ class MemoryLink:
             if begin <= frame.position < end and isinstance(frame.message, tuple(self._gateway.messages)):
                 yield _message_of(frame)
 
+    def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
+        """Record nothing, because no canary asks here."""
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run the coroutine as a task."""
         task = asyncio.get_running_loop().create_task(work)

@@ -120,10 +120,14 @@ class Talker(Gateway):
         self._count = msgspec.msgpack.decode(state, type=int)
 
 
+class Successor(Talker):
+    """Another version with the same behaviour."""
+
+
 class Forgetful(Talker):
     """Counts only every other message."""
 
     def on_log_message(self, message: LogMessage) -> None:
-        """Count messages at some positions."""
-        if message.position % 16:
+        """Count the words with an odd number."""
+        if isinstance(message.value, Word) and message.value.number % 2:
             super().on_log_message(message)

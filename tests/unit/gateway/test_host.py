@@ -78,6 +78,12 @@ class LogClient:
             self.open -= 1
 
 
+async def begin(keeper, role=None):
+    """Restore the newest snapshot, and return its position."""
+    start, _ = await keeper.find(can_read=None)
+    return keeper.begin(start, role or RoleView(group_id("doors")))
+
+
 def words(count: int) -> LogBuilder:
     """Return a log with this many words."""
     log = LogBuilder()
@@ -121,7 +127,7 @@ def test_a_snapshot_says_who_held_the_role_so_that_a_warm_one_knows_where_to_sen
             second, found = Counter(), RoleView(group_id("doors"))
             # Any gateway of the group may use the snapshot.
             other = msgspec.structs.replace(SETTINGS, name="west")
-            assert GatewaySnapshots(other, second, snapshots).begin(found) == 4096
+            assert await begin(GatewaySnapshots(other, second, snapshots), found) == 4096
             assert (second.count, found.grant, found.address) == (5, role.grant, "ws://west")
 
     asyncio.run(story())
@@ -136,7 +142,7 @@ def test_snapshots_are_kept_as_the_log_goes_on(tmp_path: Path) -> None:
             host._on_batch(Batch(Position(0), Term(0), log.end, log.data))
             await asyncio.gather(*host._tasks)
             again = Counter()
-            assert GatewaySnapshots(SETTINGS, again, snapshots).begin(RoleView(group_id("doors"))) == log.end
+            assert await begin(GatewaySnapshots(SETTINGS, again, snapshots)) == log.end
             assert again.count == 100
 
     asyncio.run(story())
@@ -166,7 +172,7 @@ def test_the_loop_goes_round_while_a_snapshot_is_written_and_the_state_is_that_o
             await saving
             assert keeper.is_due(Position(1 << 30), is_busy=False)
             again = Counter()
-            GatewaySnapshots(SETTINGS, again, snapshots).begin(role)
+            await begin(GatewaySnapshots(SETTINGS, again, snapshots))
             assert again.count == 1
 
     asyncio.run(story())
@@ -177,7 +183,7 @@ def test_a_snapshot_of_another_form_is_passed_over(tmp_path: Path) -> None:
         with SnapshotDirectory(tmp_path) as snapshots:
             head = SnapshotHead(cluster="c", service=group_id("doors"), name="doors", version=1, position=8)
             snapshots.save(head, msgspec.msgpack.encode(5))
-            assert GatewaySnapshots(SETTINGS, Counter(), snapshots).begin(RoleView(group_id("doors"))) == 0
+            assert await begin(GatewaySnapshots(SETTINGS, Counter(), snapshots)) == 0
 
     asyncio.run(story())
 

@@ -187,7 +187,9 @@ def test_the_first_sign_leaves_as_soon_as_the_session_has_the_role_and_it_acts_w
         assert (line.member.state, line.session.published) == (GatewayState.GRANTED, [])
         # The clock does not advance, and `look` is not called.
         await turns()
-        assert [read_sign(it) for it in line.session.published] == [Sign(line.member._life, 1, "ws://east")]
+        assert [read_sign(it) for it in line.session.published] == [
+            Sign(line.member._life, 1, "ws://east", line.member.code)
+        ]
         assert not line.speaks()
         line.return_sign()
         assert line.speaks()

@@ -24,7 +24,17 @@ from exchange.ws.commands import Commands, Order
 from exchange.ws.config import WsConfig, token_hash
 from exchange.ws.connection import CLOSE_S, Connection
 from exchange.ws.files import answer
-from exchange.ws.protocol import CloseCode, Login, Problem, Subscribe, Unsubscribe, decode_from_client
+from exchange.ws.protocol import (
+    CloseCode,
+    Execution,
+    Level,
+    Login,
+    Problem,
+    Subscribe,
+    Trade,
+    Unsubscribe,
+    decode_from_client,
+)
 from exchange.ws.view import MESSAGES, View, new_view
 
 _LOG = logging.getLogger(__name__)
@@ -75,9 +85,17 @@ class WsGateway(Gateway):
     def on_log_message(self, message: LogMessage) -> None:
         """Apply a message to the view. An active gateway also notifies the affected clients."""
         value = message.value
-        self._view.apply(message, self._audience.tell_account, self._audience.tell_market)
+        self._view.apply(message, self._tell_account, self._tell_market)
         if isinstance(value, NewOrder | CancelOrder | ReplaceOrder) and value.key:
             self._commands.arrived(value.account, value.key)
+
+    def _tell_account(self, account: int, execution: Execution) -> None:
+        self.link.record_route(account, execution.seq, execution)
+        self._audience.tell_account(account, execution)
+
+    def _tell_market(self, instrument: int, increment: Level | Trade) -> None:
+        self.link.record_route(f"instrument {instrument}", increment.seq, increment)
+        self._audience.tell_market(instrument, increment)
 
     def on_promote(self, role_epoch: int) -> None:
         """Welcome the waiting clients."""

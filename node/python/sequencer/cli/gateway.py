@@ -104,10 +104,30 @@ def gateway(
         bool,
         typer.Option(
             "--check-code",
-            help="After a change of the code, take the role only if it computes the same state from the log.",
+            help="Start a new version as a canary, which takes the role only after it has numbered and routed "
+            "messages like the active gateway.",
             envvar="SEQUENCER_CHECK_CODE",
         ),
     ] = False,
+    check_messages: Annotated[
+        int,
+        typer.Option(
+            "--check-messages",
+            metavar="COUNT",
+            help="Routes that a canary must have compared; messages, if the class records no routes.",
+            envvar="SEQUENCER_CHECK_MESSAGES",
+            min=1,
+        ),
+    ] = 10,
+    accept_code: Annotated[
+        str,
+        typer.Option(
+            "--accept-code",
+            metavar="VERSION",
+            help="Let this version take the role although it differs, or cannot be compared. Its log names it.",
+            envvar="SEQUENCER_ACCEPT_CODE",
+        ),
+    ] = "",
     read_at: Annotated[
         str,
         typer.Option(
@@ -152,6 +172,8 @@ def gateway(
         store_bytes=round(store_mib * _MIB),
         read_at=read_at,
         check_code=check_code,
+        check_messages=check_messages,
+        accept_code=accept_code,
     )
     settings.check()
     made = load_gateway(gateway, config)

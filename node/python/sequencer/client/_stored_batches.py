@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 
+from sequencer._threads import DaemonThreads
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.client._batch import Batch
 from sequencer.object_store import ObjectStore
@@ -22,6 +23,8 @@ class StoredBatches:
 
     def __init__(self, urls: Sequence[str], cluster: str) -> None:
         self._log = ArchivedLog([LogArchive(ObjectStore(url), cluster=cluster) for url in urls])
+        # The end of an event loop waits for the threads of `asyncio.to_thread`, and so for a store that never answers.
+        self._reader = DaemonThreads("stored log", 1)
         self.end = Position(0)
 
     async def open(self, begin: Position, end: Position) -> bool:
@@ -31,10 +34,10 @@ class StoredBatches:
             SubscriptionEndedError: The log from there on was lost before the cluster was restored.
         """
         self.end = end
-        return await asyncio.to_thread(self._log.open, begin, end)
+        return await asyncio.wrap_future(self._reader.submit(self._log.open, begin, end))
 
     async def __aiter__(self) -> AsyncIterator[Batch]:
-        while (piece := await asyncio.to_thread(self._log.read)) is not None:
+        while (piece := await asyncio.wrap_future(self._reader.submit(self._log.read))) is not None:
             if piece.frames:
                 yield Batch(piece.at, piece.term_before, piece.end, piece.frames)
             self.end = piece.end

@@ -110,6 +110,18 @@ class Link(Protocol):
             SubscriptionEndedError: The log no longer contains this part.
         """
 
+    def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
+        """State that the current message of the log becomes a numbered message for a recipient. This sends nothing.
+
+        Call it in `on_log_message`, also while the gateway is warm or the recipient is not connected. A new version
+        gets the role only if it records the same routes as the active gateway; see `GatewaySettings.check_code`.
+
+        Args:
+            recipient: Account, topic or session of the protocol.
+            number: Sequence number that the recipient sees.
+            content: What else must stay the same: bytes, text, or a value that msgspec can encode.
+        """
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run a coroutine as a background task.
 
@@ -130,7 +142,7 @@ class Gateway:
     Class attributes:
         messages: Classes of the messages and outputs to receive, each with its schema.
         state_version: Version of the state that `snapshot` returns. Snapshots of other versions are skipped, and the
-            log is read from the beginning.
+            log is read from the beginning. A canary compares its state only with one of the same version.
         config_type: Struct with the fields of the `--config` file; None for no configuration.
 
     Attributes:

@@ -1,6 +1,7 @@
 """Runs one gateway of a group: follows the log, and reports messages and role changes to the gateway.
 
-1. The host restores a snapshot and reads the existing log. Then it waits for the role (see _member.py).
+1. The host restores a snapshot and reads the existing log. Then it waits for the role (see _member.py). A new
+   version must first prove that it behaves like the active gateway (see _canary.py).
 2. The host follows the log batch by batch. Other tasks run between two batches, so that heartbeats and timers are on
    time even while much is to be read.
 3. On a stop request the host hands over the role and saves a snapshot.
@@ -19,6 +20,7 @@ import msgspec
 from sequencer.client import Batch, Client
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
+from sequencer.gateway._canary import Canary
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage
 from sequencer.gateway._lifeline import Lifeline
@@ -26,7 +28,7 @@ from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
 from sequencer.gateway._relay import Relay
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
-from sequencer.gateway._snapshots import GatewaySnapshots
+from sequencer.gateway._snapshots import GatewaySnapshots, Reference
 from sequencer.gateway._states import GatewayState
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID
@@ -35,6 +37,7 @@ from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 _MESSAGE: Final = int(FrameKind.MESSAGE)
+_NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY)
 _CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
@@ -74,7 +77,9 @@ class GatewayHost:
         self._decoder = Decoder(gateway.messages)
         self._role = RoleView(group_id(settings.group))
         self._turned_s = now_s()
+        self._waits_for = ""
         self._leaving: asyncio.Task[None] | None = None
+        self._proving: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._client = client or Client(
@@ -88,6 +93,7 @@ class GatewayHost:
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
+        self._canary = Canary(settings, gateway, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._lifeline = Lifeline(settings)
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self.position = Position(0)
@@ -119,6 +125,11 @@ class GatewayHost:
     def other_acts(self) -> bool:
         """Whether another gateway of the group holds the role."""
         return self.member.other_acts
+
+    @property
+    def waits_for(self) -> str:
+        """What a canary still needs before it may get the role; empty in other states."""
+        return self._waits_for if self.state is GatewayState.CANARY else ""
 
     @property
     def still_s(self) -> float:
@@ -154,6 +165,10 @@ class GatewayHost:
                     return
                 await asyncio.sleep(0)
 
+    def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
+        """Record a route of the current message, for the comparison with a canary."""
+        self._canary.routes.add(self.position, recipient, number, content)
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run a coroutine as a background task."""
         task = asyncio.get_running_loop().create_task(work)
@@ -163,7 +178,7 @@ class GatewayHost:
 
     def hand_over(self) -> None:
         """Hand over the role to the next gateway of the group, and continue as a warm one."""
-        if self._leaving is None and self.state is not GatewayState.STARTING and not self._ended.done():
+        if self._leaving is None and self.state not in _NOT_IN_LINE and not self._ended.done():
             self._leaving = self.spawn(self.member.leave(is_final=False))
             self._leaving.add_done_callback(self._on_left)
 
@@ -177,13 +192,29 @@ class GatewayHost:
 
         Raises:
             StartError: The gateway cannot start, for example because its port is in use.
+            ChangedStateError: This version differs from the active one.
+            ConfigError: The cluster does not admit `timeout_s`.
             FencedError: Another process has opened the session's name.
             RejectedError: The cluster refuses the session, or the credentials.
             SubscriptionEndedError: The log no longer contains the part that this gateway needs.
             StorageError: A snapshot cannot be written.
         """
         self.gateway.link = self
-        self.position = self._snapshots.begin(self._role)
+        finding = asyncio.ensure_future(self._snapshots.find(self._can_read))
+        stopped = asyncio.ensure_future(stopping.wait())
+        try:
+            # A store that does not answer must not delay a stop request.
+            await asyncio.wait((finding, stopped), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stopped.cancel()
+            is_stopped = finding.cancel()
+        if is_stopped or finding.exception() is not None:
+            await asyncio.wait((finding,))
+            await self._client.close()
+            if is_stopped:
+                return
+        start, reference = finding.result()
+        self.position = self._snapshots.begin(start, self._role)
         try:
             await self.gateway.on_start()
         except OSError as error:
@@ -192,7 +223,7 @@ class GatewayHost:
             ) from error
         try:
             work = [
-                self.spawn(self._follow()),
+                self.spawn(self._follow(reference)),
                 self.spawn(self._keep_time()),
                 self.spawn(self._lifeline.keep()),
                 self.spawn(self._snapshots.keep_uploading()),
@@ -200,13 +231,16 @@ class GatewayHost:
             stop = self.spawn(self._await_stop(stopping))
             await self._ended
             stop.cancel()
+            if self._proving is not None:
+                self._proving.cancel()
             if self._leaving is not None:
                 await self._leaving
             await self.member.leave(is_final=True)
             self._lifeline.tell(*self.member.session)
             for task in work:
                 task.cancel()
-            await self._snapshots.save(self.position, self._role)
+            if self._may_save():
+                await self._save()
             await self._snapshots.finish()
         finally:
             self.member.cease()
@@ -225,22 +259,40 @@ class GatewayHost:
         if not self._ended.done():
             self._ended.set_result(None)
 
-    async def _catch_up(self) -> None:
+    async def _can_read(self, position: Position) -> bool:
+        """Return whether the nodes or the stores have the log from a position on."""
+        try:
+            async with contextlib.aclosing(self._client.subscribe_batches(position, live=False)) as batches:
+                await anext(batches, None)
+        except SubscriptionEndedError:
+            return False
+        return True
+
+    async def _catch_up(self, reference: Reference | None) -> None:
         async with contextlib.aclosing(self._client.subscribe_batches(self.position, live=False)) as batches:
             async for batch in batches:
-                self._on_batch(batch)
+                begin = Position(0)
+                if reference is not None and batch.end >= reference.position:
+                    self._read(batch, end=reference.position)
+                    await self._canary.compare_with(reference)
+                    begin, reference = reference.position, None
+                self._on_batch(batch, begin)
                 await asyncio.sleep(0)
 
-    async def _follow(self) -> None:
-        try:
-            await self._catch_up()
-        except SubscriptionEndedError:
-            if self._snapshots.expected is None:
-                raise
-            self.position = self._snapshots.begin_unchecked(self._role)
-            await self._catch_up()
+    async def _prove(self) -> None:
+        await self._canary.prove(lambda: self._client.open_session(self.settings.canary_session))
+        if self.state is GatewayState.CANARY:
+            self.member.stand_in_line()
+
+    async def _follow(self, reference: Reference | None) -> None:
+        await self._catch_up(reference)
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
-        self.member.stand_in_line()
+        if self._canary.is_admitted:
+            self.member.stand_in_line()
+        else:
+            self._waits_for = self._canary.waits_for
+            self.member.wait_for_proof()
+            self._proving = self.spawn(self._prove())
         live = self._client.subscribe_batches(self.position, at=self.settings.read_at)
         async with contextlib.aclosing(live) as batches:
             async for batch in batches:
@@ -258,23 +310,37 @@ class GatewayHost:
             self.member.look()
             self._lifeline.tell(*self.member.session)
             self.relay.look()
+            if self.state is GatewayState.CANARY:
+                # Probes read this text in another thread.
+                self._waits_for = self._canary.waits_for
             self.gateway.on_tick()
             due_s = max(due_s + step_s, loop.time())
             await asyncio.sleep(max(0.0, due_s - loop.time()))
 
-    def _on_batch(self, batch: Batch) -> None:
+    def _on_batch(self, batch: Batch, begin: int = 0) -> None:
+        self._read(batch, begin=begin)
+        self.position = batch.end
+        if self._snapshots.is_due(batch.end, is_busy=self.state is GatewayState.ACTIVE) and self._may_save():
+            self.spawn(self._save())
+        self.member.look()
+        self.relay.look()
+
+    def _read(self, batch: Batch, *, begin: int = 0, end: int | None = None) -> None:
+        """Process the frames of a batch; with `begin` or `end`, only those between these positions."""
         self.commit = max(self.commit, batch.commit)
-        role, message, on_message = self._role, self._decoder.message, self.gateway.on_log_message
-        expected = self._snapshots.expected
-        for found in self._decoder.inputs(batch):
-            if expected is not None and found[AT] >= expected.position:
-                self._snapshots.compare()
-                expected = None
+        role, canary = self._role, self._canary
+        message, on_message = self._decoder.message, self.gateway.on_log_message
+        inputs = self._decoder.inputs(batch)
+        if begin or end is not None:
+            inputs = [found for found in inputs if begin <= found[AT] and (end is None or found[AT] < end)]
+        for found in inputs:
             kind = found[KIND]
             if kind == _MESSAGE and found[SCHEMA_ID] == 0:
-                sign = role.read_message(found[SOURCE_ID], found[EPOCH], found[PAYLOAD])
-                if sign is not None:
+                source, epoch = found[SOURCE_ID], found[EPOCH]
+                if (sign := role.read_message(source, epoch, found[PAYLOAD])) is not None:
                     self.member.on_sign(sign)
+                else:
+                    canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
             elif kind != _MESSAGE and kind != FrameKind.OUTPUT:
                 # Handle role changes at their position in the log, before the frames after them.
                 role.read(kind, found[SOURCE_ID], found[EPOCH], found[PAYLOAD])
@@ -283,14 +349,19 @@ class GatewayHost:
                 self.relay.look()
             elif (wanted := message(found)) is not None:
                 self.position = wanted.position
+                canary.messages += 1
                 on_message(wanted)
-        self.position = batch.end
-        if expected is not None and batch.end >= expected.position:
-            self._snapshots.compare()
-        if self._snapshots.is_due(batch.end, is_busy=self.state is GatewayState.ACTIVE):
-            self.spawn(self._snapshots.save(batch.end, self._role))
-        self.member.look()
-        self.relay.look()
+        if end is not None:
+            self.position = Position(end)
+
+    def _may_save(self) -> bool:
+        """Invariant: unproved code saves no snapshot, since the other gateways of the group would start from it."""
+        if not self.settings.is_checked(self.member.code):
+            return True
+        return self.member.code in self._role.versions.equal and self._canary.is_admitted
+
+    def _save(self) -> Coroutine[Any, Any, None]:
+        return self._snapshots.save(self.position, self._role, has_routes=self._canary.routes.is_used)
 
     async def _open_session(self) -> RoleSession:
         settings = self.settings

@@ -13,7 +13,9 @@ This module keeps invariants 1, 2, 3, 6 and 7 of docs/internals/gateways.md.
 """
 
 import asyncio
+import contextlib
 import logging
+import re
 import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
@@ -23,6 +25,7 @@ import msgspec
 
 from sequencer.client.messages import encode_message
 from sequencer.errors import (
+    ConfigError,
     FencedError,
     NotActiveError,
     RejectedError,
@@ -35,11 +38,14 @@ from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._role import Announcement, Lease, RoleView, Sign, encode_announcement, encode_sign
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import DemoteReason, GatewayState
+from sequencer.gateway._versions import code_of
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 SIGNS_PER_TIMEOUT: Final = 8
 _SESSION_RETRY_S: Final = 0.2
+_TIMEOUT_REFUSAL: Final = re.compile(r"timeout_ns is \d+\D+(\d+)\D+(\d+)")
+"""The leader states the bounds only in the text of its refusal."""
 
 
 class RoleSession(Protocol):
@@ -83,6 +89,7 @@ class Member:
 
     Attributes:
         state: State of the gateway.
+        code: Version of the gateway.
         role_epoch: Epoch of the role while this gateway holds it, otherwise 0.
         counts: Event counters by name.
         relay: Address at which this gateway accepts clients of other gateways; empty for none.
@@ -115,6 +122,7 @@ class Member:
         self._open_at_s: float | None = None
         self._signs_heard = 0
         self.state = GatewayState.STARTING
+        self.code = code_of(type(gateway))
         self.role_epoch = 0
         self.counts: Counter[str] = Counter()
         self.relay = ""
@@ -173,7 +181,17 @@ class Member:
         self.counts["published"] += 1
         return future
 
+    def announce(self, payload: bytes) -> None:
+        """Publish a message without a schema under the role, if that is possible now."""
+        if self.may_speak and self._session is not None:
+            with contextlib.suppress(RejectedError, RetryableError):
+                self._session.publish_nowait(payload).add_done_callback(_ignore)
+
     # Waiting for the role.
+
+    def wait_for_proof(self) -> None:
+        """Become a canary, which opens no session in the group."""
+        self._to(GatewayState.CANARY)
 
     def stand_in_line(self) -> None:
         """Open the session, after the existing log was read.
@@ -226,6 +244,15 @@ class Member:
             except RetryableError as error:
                 _LOG.warning("the session cannot be opened yet", extra={"facts": {"why": str(error)}})
                 await asyncio.sleep(_SESSION_RETRY_S)
+            except RejectedError as error:
+                if (bounds := _TIMEOUT_REFUSAL.search(str(error))) is None:
+                    raise
+                raise ConfigError(
+                    f"The takeover timeout is {self._settings.timeout_s:g} s, but this cluster admits "
+                    f"{int(bounds[1]) / 1e9:g} to {int(bounds[2]) / 1e9:g} s: at least four of its election timeouts. "
+                    "Set it with --takeover-after, or with `timeout_s` in Python.",
+                    path="timeout_s",
+                ) from error
         self._opening = None
         self._session_id = self._session.id
         facts = {"session": self._session.id, "epoch": self._session.epoch}
@@ -335,7 +362,7 @@ class Member:
 
     def _send_sign(self, session: RoleSession, now_s: float) -> None:
         number = self._number + 1
-        sign = Sign(self._life, number, self._settings.public)
+        sign = Sign(self._life, number, self._settings.public, self.code)
         try:
             if self.relay and (self._role.relay != self.relay or number % SIGNS_PER_TIMEOUT == 0):
                 own = encode_announcement(Announcement(self.relay, self._settings.name))

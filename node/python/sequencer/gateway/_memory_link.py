@@ -25,6 +25,7 @@ class MemoryLink:
     Attributes:
         port: First port that the gateway has opened; 0 for none.
         read: Number of frames that the gateway has read.
+        routes: Position, recipient and number of the routes that it has recorded.
     """
 
     def __init__(self, group: "MemoryGateways[Any]", gateway: Gateway) -> None:
@@ -32,6 +33,7 @@ class MemoryLink:
         self._tasks: set[asyncio.Task[None]] = set()
         self.state, self.position = GatewayState.STARTING, Position(0)
         self.role_epoch = self.port = self.read = 0
+        self.routes: list[tuple[Position, str, int]] = []
         gateway.link = self
 
     @property
@@ -64,6 +66,9 @@ class MemoryLink:
         for frame in self._group.log.inputs[: self.read]:
             if begin <= frame[AT] < end and (message := self._decoder.message(frame)) is not None:
                 yield message
+
+    def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
+        self.routes.append((self.position, repr(recipient), number))
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         def on_done(task: "asyncio.Task[None]") -> None:

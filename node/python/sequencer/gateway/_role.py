@@ -16,6 +16,7 @@ import msgspec
 
 from sequencer._bodies import read_role_grant
 from sequencer.client.messages import DECODING_ERRORS
+from sequencer.gateway._versions import RELEASED, Versions
 from sequencer.types import FrameKind
 
 _SIGN_MAGIC: Final = b"seqgwsn1"
@@ -40,6 +41,7 @@ class RoleView:
         address: Public address of the holder, according to its newest heartbeat; empty before the first one.
         relay: Address at which the holder accepts clients of other gateways; empty until it has announced one.
         name: Name of the holder in the group; empty until it has announced it.
+        versions: Versions that may get the role.
     """
 
     kinds: Final = 1 << FrameKind.SESSION_OPEN | 1 << FrameKind.SESSION_CLOSE | 1 << FrameKind.ROLE_GRANTED
@@ -50,6 +52,7 @@ class RoleView:
         self.address = ""
         self.relay = ""
         self.name = ""
+        self.versions = Versions()
 
     def read(self, kind: int, source: int, epoch: int, payload: bytes) -> None:
         """Process the next frame of the log, of any kind."""
@@ -69,17 +72,21 @@ class RoleView:
 
     def read_message(self, source: int, epoch: int, payload: bytes) -> "Sign | None":
         """Process a message without a schema. Return the heartbeat if it is one of the role's holder."""
-        grant = self.grant
-        if grant is None or (grant.session, grant.role_epoch) != (source, epoch):
+        if not self.is_holder(source, epoch):
             return None
         sign = read_sign(payload)
         if sign is not None:
             self.address = sign.address
+            self.versions.on_heartbeat(sign.code)
         else:
             found = read_announcement(payload)
             if found is not None:
                 self.relay, self.name = found.relay, found.name
         return sign
+
+    def is_holder(self, source: int, epoch: int) -> bool:
+        """Return whether a message with this source and epoch was published under the role."""
+        return self.grant is not None and (self.grant.session, self.grant.role_epoch) == (source, epoch)
 
     def own(self, session: int, session_epoch: int) -> int:
         """Return the role epoch if this session holds the role in this session epoch; otherwise 0."""
@@ -96,6 +103,8 @@ class Sign(msgspec.Struct, frozen=True, array_like=True, gc=False):
     number: int
     address: str
     """Public address of the gateway."""
+    code: str = RELEASED
+    """Its version. Gateways of earlier releases ignore this field."""
 
 
 _decode_sign = msgspec.msgpack.Decoder(Sign).decode

@@ -77,7 +77,11 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     store_bytes: int = 1024 * MIB
     """Bytes of the log between two stored snapshots of the group."""
     check_code: bool = False
-    """Whether changed code takes the role only if it computes the same state as the code before."""
+    """Whether a new version is a canary: it takes the role only after it has behaved like the active gateway."""
+    check_messages: int = 10
+    """Number of routes that a canary must have compared; for a class that records none, the number of messages."""
+    accept_code: str = ""
+    """Version that may take the role without that proof, as the log of the canary names it."""
     read_at: str = "any"
     """Node to read the log from.
 
@@ -88,6 +92,15 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     def session(self) -> str:
         """Name of the gateway's session."""
         return f"{self.group}/{self.name}"
+
+    @property
+    def canary_session(self) -> str:
+        """Name of the session in which a canary asks. It belongs to no group."""
+        return self.session.encode()[: _NAME_BYTES_MAX - 1].decode(errors="ignore") + "?"
+
+    def is_checked(self, code: str) -> bool:
+        """Return whether a version needs a proof."""
+        return self.check_code and self.accept_code != code
 
     def check(self) -> None:
         """Check the limits of all settings.
@@ -105,6 +118,7 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
             ("tick_s", self.tick_s, 0.001, 60),
             ("linger_s", self.linger_s, 0, 600),
             ("window_messages", self.window_messages, 1, 1 << 20),
+            ("check_messages", self.check_messages, 1, 2**63),
             ("snapshot_bytes", self.snapshot_bytes, 4096, 2**63),
             ("store_bytes", self.store_bytes, 0, 2**63),
         )

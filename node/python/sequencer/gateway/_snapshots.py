@@ -3,22 +3,25 @@
 The state and the holder of the role depend on the log up to this position alone. A gateway can therefore restore the
 snapshot of another process, and one stored snapshot is sufficient for the whole group.
 
-Once the gateway runs, all work on the disk happens on one executor, so that a slow disk never blocks the event loop.
+A new version with `check_code` starts from an older snapshot, or from the beginning of the log. The newest snapshot is
+then its *reference*: on its way there, it must compute the same state.
+
+All work on the disk happens on one executor, so that a slow disk never blocks the event loop.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from sequencer.environment import SYSTEM, Environment
-from sequencer.gateway._code_check import check_same_state
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
+from sequencer.gateway._versions import RELEASED, Versions, code_of
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory
 from sequencer.types import Position
@@ -27,14 +30,22 @@ _LOG = logging.getLogger(__name__)
 _ACTIVE_FACTOR: Final = 8
 """An active gateway reads this many times as much log between two snapshots as a warm one."""
 _UPLOADS_EVERY_S: Final = 0.1
+FINISH_S = 10.0
+"""Longest wait for the stores at the end. Kubernetes kills a process 30 s after its stop request by default."""
+
+T = TypeVar("T")
 
 
 class _Content(msgspec.Struct, frozen=True, array_like=True):
-    """Content of a snapshot."""
+    """Content of a snapshot. Releases up to 0.2.0 write the first three fields, and ignore the others."""
 
     grant: Grant | None
     address: str
     state: bytes
+    code: str = RELEASED
+    """Version that has computed the state."""
+    versions: Versions | None = None
+    has_routes: bool = False
 
 
 class _Decoded(NamedTuple):
@@ -42,6 +53,16 @@ class _Decoded(NamedTuple):
 
     position: Position
     content: _Content
+
+
+class Reference(NamedTuple):
+    """Snapshot of other code, whose state a new version must compute too."""
+
+    position: Position
+    state: bytes
+    code: str
+    has_routes: bool
+    """Whether that code records routes. Then an equal state alone is no proof."""
 
 
 class GatewaySnapshots:
@@ -52,7 +73,6 @@ class GatewaySnapshots:
 
     Attributes:
         position: Position of the newest snapshot.
-        expected: Snapshot ahead of the gateway, whose state changed code must compute too; None without a check.
 
     Raises:
         ConfigError: A URL names no store.
@@ -68,6 +88,7 @@ class GatewaySnapshots:
     ) -> None:
         self._settings = settings
         self._gateway = gateway
+        self._code = code_of(type(gateway))
         self._saved: SavedState | None = None
         if directory is not None:
             owner = StateOwner(group_id(settings.group), settings.group, gateway.state_version)
@@ -75,57 +96,60 @@ class GatewaySnapshots:
         self._executor = environment.executor("snapshots", 1)
         self._writing = asyncio.Lock()
         self.position = Position(0)
-        self.expected: _Decoded | None = None
 
     # Starting.
 
-    def begin(self, role: RoleView) -> Position:
-        """Restore the newest intact snapshot of this version, and return its position; 0 without one.
-
-        Changed code restores the oldest one instead, and `expected` is then the newest. With fewer than two snapshots
-        there is nothing to compare, and the code is accepted.
+    async def find(
+        self, can_read: Callable[[Position], Awaitable[bool]]
+    ) -> tuple[_Decoded | None, Reference | None]:
+        """Choose the snapshot to start from, in the directory or else in the stores, and the reference if there is one.
 
         Args:
-            role: Set to the role's holder at this position.
+            can_read: Returns whether the log from a position on is still available.
 
         Raises:
             ConfigError: The directory belongs to another group or cluster.
         """
         if (saved := self._saved) is None:
-            return Position(0)
-        if saved.code.is_new:
-            usable = [found for found in map(self._decode, saved.snapshots()) if found is not None]
-            if len(usable) >= 2:
-                self.expected, self.position = usable[0], usable[0].position
-                facts = {"begin": usable[-1].position, "end": self.position}
-                _LOG.info("the code has changed, so its state is compared", extra={"facts": facts})
-                return self._restore(usable[-1], role)
-            self._accept_code()
-        if (newest := saved.restore(self._decode)) is not None:
-            self.position = self._restore(newest, role)
-            # Tests that mix releases look for this text in the logs of both.
-            _LOG.info("a snapshot was taken up", extra={"facts": {"position": self.position}})
-        return self.position
+            return None, None
+        if (newest := await self._unguarded(partial(saved.restore, self._decode))) is None:
+            return None, None
+        content = newest.content
+        is_known = self._code == content.code or self._code in (content.versions or Versions()).equal
+        if is_known or not self._settings.is_checked(self._code):
+            return newest, None
 
-    def begin_unchecked(self, role: RoleView) -> Position:
-        """As `begin`, after the log no longer reached back to the older snapshot."""
-        self._accept_code()
-        return self.begin(role)
+        def decode_older(snapshot: Snapshot) -> _Decoded | None:
+            return self._decode(snapshot) if snapshot.head.position < newest.position else None
 
-    def compare(self) -> None:
-        """Compare the state of the gateway, which has reached the position of `expected`, and accept its code.
+        def find_older() -> _Decoded | None:
+            local = [found for found in map(decode_older, saved.snapshots()) if found is not None]
+            return local[-1] if local else saved.restore(decode_older, at_most=Position(newest.position - 1))
 
-        Raises:
-            ChangedStateError: The states differ.
+        older = await self._unguarded(find_older)
+        begin = Position(0) if older is None else older.position
+        if not await can_read(begin):
+            return newest, None
+        facts = {"begin": begin, "end": newest.position}
+        _LOG.info("the code has changed, so its state is compared", extra={"facts": facts})
+        self.position = newest.position
+        return older, Reference(newest.position, content.state, content.code, content.has_routes)
+
+    def begin(self, start: _Decoded | None, role: RoleView) -> Position:
+        """Restore the snapshot that `find` has chosen, and return its position; 0 without one.
+
+        Args:
+            role: Set to the role's holder and the versions at this position.
         """
-        if (expected := self.expected) is not None:
-            check_same_state(self._gateway, expected.content.state, expected.position)
-            self._accept_code()
-
-    def _accept_code(self) -> None:
-        self.expected = None
-        if self._saved is not None:
-            self._saved.code.accept()
+        if start is None:
+            return Position(0)
+        self._gateway.restore(start.content.state)
+        role.grant, role.address = start.content.grant, start.content.address
+        role.versions = start.content.versions or Versions(RELEASED, [RELEASED])
+        self.position = max(self.position, start.position)
+        # Tests that mix releases look for this text in the logs of both.
+        _LOG.info("a snapshot was taken up", extra={"facts": {"position": start.position}})
+        return start.position
 
     def _decode(self, snapshot: Snapshot) -> _Decoded | None:
         if snapshot.head.version != self._gateway.state_version:
@@ -137,11 +161,6 @@ class GatewaySnapshots:
             return None
         return _Decoded(Position(snapshot.head.position), content)
 
-    def _restore(self, snapshot: _Decoded, role: RoleView) -> Position:
-        self._gateway.restore(snapshot.content.state)
-        role.grant, role.address = snapshot.content.grant, snapshot.content.address
-        return snapshot.position
-
     # Saving.
 
     def is_due(self, position: Position, *, is_busy: bool) -> bool:
@@ -150,7 +169,9 @@ class GatewaySnapshots:
             return False
         return position - self.position >= self._settings.snapshot_bytes * (_ACTIVE_FACTOR if is_busy else 1)
 
-    def save(self, position: Position, role: RoleView) -> Coroutine[Any, Any, None]:
+    def save(
+        self, position: Position, role: RoleView, *, has_routes: bool = False
+    ) -> Coroutine[Any, Any, None]:
         """Take a snapshot of the current state, which is that of `position`.
 
         Awaiting the result writes it and begins its upload. The event loop continues meanwhile.
@@ -158,11 +179,12 @@ class GatewaySnapshots:
         Raises:
             StorageError: The snapshot cannot be written.
         """
-        is_new = self._saved is not None and position != self.position and self.expected is None
+        is_new = self._saved is not None and position > self.position
         if not is_new or (state := self._gateway.snapshot()) is None:
             return self._write(position, None)
         self.position = position
-        return self._write(position, msgspec.msgpack.encode(_Content(role.grant, role.address, state)))
+        content = _Content(role.grant, role.address, state, self._code, role.versions, has_routes)
+        return self._write(position, msgspec.msgpack.encode(content))
 
     async def keep_uploading(self) -> None:
         """Repeat failed uploads, and continue those of the previous process, until this task is cancelled."""
@@ -172,9 +194,15 @@ class GatewaySnapshots:
             await asyncio.sleep(_UPLOADS_EVERY_S)
 
     async def finish(self) -> None:
-        """Wait for the upload of the last snapshot. If it fails, the next process in this directory repeats it."""
+        """Wait a while for the upload of the last snapshot. The next process in this directory repeats it if needed."""
         if self._saved is not None and self._saved.uploads is not None:
-            await self._on_executor(self._saved.uploads.finish)
+            try:
+                async with asyncio.timeout(FINISH_S):
+                    await self._unguarded(self._saved.uploads.finish)
+            except TimeoutError:
+                _LOG.warning(
+                    "the last snapshot was not stored in time", extra={"facts": {"seconds": FINISH_S}}
+                )
 
     async def _write(self, position: Position, data: bytes | None) -> None:
         def write(saved: SavedState, data: bytes) -> None:
@@ -188,6 +216,10 @@ class GatewaySnapshots:
         async with self._writing:
             if self._saved is not None and data is not None:
                 await self._on_executor(partial(write, self._saved, data))
+
+    async def _unguarded(self, work: Callable[[], T]) -> T:
+        """Run work that waits for a store. If the caller is cancelled, the work is left to itself."""
+        return await asyncio.wrap_future(self._executor.submit(work))
 
     async def _on_executor(self, work: Callable[[], None]) -> None:
         running = asyncio.wrap_future(self._executor.submit(work))

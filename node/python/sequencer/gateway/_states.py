@@ -8,6 +8,8 @@ class GatewayState(StrEnum):
 
     STARTING = "starting"
     """The gateway reads the existing log, and has no session yet."""
+    CANARY = "canary"
+    """The gateway runs a new version, and follows the log. It cannot get the role until its version is proved."""
     WARM = "warm"
     """The gateway follows the log and sends nothing."""
     GRANTED = "granted"

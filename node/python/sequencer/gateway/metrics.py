@@ -6,9 +6,9 @@ the metrics of the protocol. Each request reads the metrics in a separate thread
 | path | answers 200 |
 | --- | --- |
 | `/healthz` | while the event loop runs; restart a gateway that fails this probe |
-| `/startedz` | after the log was read, while the gateway waits for the role or holds it |
+| `/startedz` | after the log was read, while the gateway waits for the role or holds it; not for a canary |
 | `/readyz` | while clients may be routed here: the gateway holds the role, or relays clients to the one that does |
-| `/role` | always: whether this gateway is the active one, as JSON |
+| `/role` | always: whether this gateway is the active one, its version, and what a canary waits for, as JSON |
 """
 
 from collections.abc import Callable, Iterable
@@ -37,7 +37,7 @@ _COUNTERS = {
 
 _IN_ROLE = frozenset({GatewayState.GRANTED, GatewayState.ACTIVE, GatewayState.SILENT})
 _WARM = frozenset({GatewayState.WARM, GatewayState.LEAVING})
-_NOT_IN_LINE = frozenset({GatewayState.STARTING, GatewayState.LEAVING})
+_NOT_IN_LINE = frozenset({GatewayState.STARTING, GatewayState.CANARY, GatewayState.LEAVING})
 
 
 class GatewayCollector(Collector):
@@ -118,6 +118,7 @@ def serve_metrics(host: GatewayHost, address: str) -> WSGIServer:
     }
 
     def role(_: str) -> bytes:
-        return msgspec.json.encode({"is_active": host.state in _IN_ROLE, "state": host.state})
+        facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
+        return msgspec.json.encode({**facts, "waits_for": host.waits_for})
 
     return serve_probes(registry, probes, address, {"/role": role}, tls=host.settings.tls)

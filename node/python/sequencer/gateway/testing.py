@@ -123,12 +123,20 @@ class MemoryGateways(Generic[G]):
         await self._start()
 
     async def check(self) -> None:
-        """Check that snapshots depend only on the log: in the active gateway, the warm one, and a restored one.
+        """Check that routes and snapshots depend only on the log, in an active, a warm and a restored gateway.
 
         Raises:
             ReplayMismatchError: Two of them differ.
         """
         self._settle()
+        active, warm = (set(link.routes) for _, link in self._members)
+        if unequal := sorted(active ^ warm):
+            position, recipient, number = unequal[0]
+            raise ReplayMismatchError(
+                f"only one of the gateways has recorded number {number} for {recipient}; call `record_route` in "
+                "on_log_message, whether the gateway is active or not",
+                position=position,
+            )
         if (expected := self.warm.snapshot()) is None:
             return
         before, restored = self._make(), self._make()

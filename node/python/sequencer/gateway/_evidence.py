@@ -1,0 +1,210 @@
+"""What a gateway has computed up to a position, in a form that fits in a message, and how two of these are compared.
+
+The evidence has two parts: digests of the state, and the routes that the class has recorded since the question before.
+Recipients and contents appear only as checksums.
+"""
+
+import asyncio
+import hashlib
+import time
+import zlib
+from collections.abc import Generator, Mapping
+from itertools import zip_longest
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from sequencer.client.messages import DECODING_ERRORS
+from sequencer.gateway._versions import Finding
+
+MAGIC: Final = b"seqgwcn1"
+_ROUTES_MAX: Final = 1024
+"""Routes that are kept behind a question. So an answer stays small, and a canary that has died costs nothing."""
+_NAMED_MAX: Final = 16
+"""A map with more keys is one part of the state. Its keys are data, and not names of fields."""
+_NAMED_DEPTH: Final = 2
+_WHOLE_BYTES: Final = 4096
+"""A larger value is decoded one level at a time, so that the event loop can run in between."""
+_STEP_S: Final = 0.0005
+_MASK: Final = 2**64 - 1
+_decode_level = msgspec.msgpack.Decoder(dict[Any, msgspec.Raw] | list[msgspec.Raw]).decode
+_encode_content = msgspec.msgpack.Encoder(enc_hook=repr, order="deterministic").encode
+
+
+class Route(NamedTuple):
+    """One call of `Link.record_route`."""
+
+    position: int
+    recipient: int
+    number: int
+    content: int
+
+
+class Question(msgspec.Struct, frozen=True, array_like=True, tag="question"):
+    """Asks the holder of the role for its evidence at the position of this message."""
+
+    group: int
+
+
+class Evidence(msgspec.Struct, frozen=True, array_like=True, tag="evidence"):
+    """What one gateway has computed in front of a question.
+
+    Attributes:
+        position: Position of the question.
+        state: Digests of the parts of the state by name; None if `snapshot` has returned none.
+        since: Position of the question before it, at which the routes begin; 0 if the gateway has read none.
+        routes: The first routes from there on; None if the gateway has never recorded one.
+    """
+
+    group: int
+    code: str
+    position: int
+    state_version: int
+    state: dict[str, int] | None
+    since: int
+    routes: list[Route] | None
+
+
+_decode_message = msgspec.msgpack.Decoder(Question | Evidence | Finding).decode
+
+
+def encode_check(message: Question | Evidence | Finding) -> bytes:
+    """Encode a message of the check, which has no schema."""
+    return MAGIC + msgspec.msgpack.encode(message)
+
+
+def read_check(payload: bytes) -> Question | Evidence | Finding | None:
+    """Decode a message without a schema. Return None if it is no message of the check."""
+    try:
+        return _decode_message(payload[len(MAGIC) :]) if payload.startswith(MAGIC) else None
+    except DECODING_ERRORS:
+        return None
+
+
+class Routes:
+    """The routes that a gateway has recorded since the last question in the log.
+
+    Attributes:
+        is_used: Whether the gateway has recorded any route since its start.
+    """
+
+    def __init__(self) -> None:
+        self.is_used = False
+        self._since = 0
+        self._routes: list[Route] = []
+
+    def add(self, position: int, recipient: int | str, number: int, content: object) -> None:
+        """Record a route for the message at a position."""
+        self.is_used = True
+        if self._since and len(self._routes) < _ROUTES_MAX:
+            self._routes.append(Route(position, _checksum(recipient), number & _MASK, _checksum(content)))
+
+    def take(self, question: int) -> tuple[int, list[Route] | None]:
+        """Return `Evidence.since` and `Evidence.routes` for the question at a position, and begin again there."""
+        since, routes, self._since, self._routes = self._since, self._routes, question, []
+        if len(routes) == _ROUTES_MAX:
+            # The routes of the last message may be incomplete.
+            routes = [route for route in routes if route.position != routes[-1].position]
+        # One message may reach its recipients in any order, but each recipient in one order only.
+        return since, sorted(routes, key=lambda route: route[:2]) if self.is_used else None
+
+
+def _checksum(value: object) -> int:
+    try:
+        return zlib.crc32(_encode_content(value))
+    except (TypeError, ValueError, OverflowError, msgspec.MsgspecError):
+        # The question of a canary must not end the active gateway.
+        return zlib.crc32(repr(value).encode(errors="replace"))
+
+
+def route_difference(own: list[Route], other: list[Route]) -> str:
+    """Describe the first difference between the routes of this code and those of the active gateway; empty for none."""
+    for mine, its in zip_longest(own, other):
+        if mine == its:
+            continue
+        if mine is None or (its is not None and its.position < mine.position):
+            return f"for the message at {its.position}, it omits number {its.number}"
+        if its is None or mine.position < its.position:
+            return f"for the message at {mine.position}, it also sends number {mine.number}"
+        if mine.recipient != its.recipient:
+            return f"it routes the message at {mine.position} to another recipient"
+        if mine.number != its.number:
+            return f"it gives the message at {mine.position} the number {mine.number} instead of {its.number}"
+        return f"for the message at {mine.position}, it sends number {mine.number} with another content"
+    return ""
+
+
+def state_difference(own: Mapping[str, int], other: Mapping[str, int], position: int) -> str:
+    """Name the parts in which two results of `state_digests` differ; empty for none."""
+    names = [name for name in {**other, **own} if own.get(name) != other.get(name)]
+    more = " and more" if len(names) > 3 else ""
+    return (
+        f"it computes another state from the log up to {position}, in {', '.join(names[:3])}{more}"
+        if names
+        else ""
+    )
+
+
+async def state_digests(state: bytes) -> dict[str, int]:
+    """Return digests of the parts of an encoded state by name. Other tasks run meanwhile.
+
+    In msgpack, the order of maps and lists is ignored, since it may come from sets. Other encodings are one part.
+    """
+    parts: dict[str, int] = {}
+    due_s = time.monotonic() + _STEP_S
+    for _ in _add_parts(parts, "state", msgspec.Raw(state), _NAMED_DEPTH):
+        if time.monotonic() >= due_s:
+            await asyncio.sleep(0)
+            due_s = time.monotonic() + _STEP_S
+    return parts
+
+
+def _add_parts(
+    parts: dict[str, int], name: str, value: msgspec.Raw, depth: int
+) -> Generator[None, None, None]:
+    level = _level(value) if depth else None
+    if isinstance(level, dict) and 0 < len(level) <= _NAMED_MAX and all(_is_name(key) for key in level):
+        for key, inner in level.items():
+            yield from _add_parts(parts, f"{name}.{key}", inner, depth - 1)
+    else:
+        parts[name] = yield from _digest(value)
+
+
+def _is_name(key: object) -> bool:
+    return isinstance(key, str) and key.isidentifier() and len(key) <= 32
+
+
+def _level(value: msgspec.Raw) -> dict[Any, msgspec.Raw] | list[msgspec.Raw] | None:
+    try:
+        level: dict[Any, msgspec.Raw] | list[msgspec.Raw] = _decode_level(value)
+    except (*DECODING_ERRORS, TypeError):
+        return None
+    return level
+
+
+def _digest(value: msgspec.Raw) -> Generator[None, None, int]:
+    yield
+    if len(value) <= _WHOLE_BYTES:
+        try:
+            return _hash(_settled(msgspec.msgpack.decode(value)).encode())
+        except (*DECODING_ERRORS, TypeError):
+            pass
+    if (level := _level(value)) is None:
+        return _hash(bytes(value))
+    total = 0
+    for key, inner in level.items() if isinstance(level, dict) else ((None, one) for one in level):
+        total += _hash(repr((key, (yield from _digest(inner)))).encode())
+    return total & _MASK
+
+
+def _settled(value: object) -> str:
+    """Return a text that is equal for values that differ only in the order of their maps and lists."""
+    if isinstance(value, dict):
+        return f"{{{','.join(sorted(f'{key!r}:{_settled(one)}' for key, one in value.items()))}}}"
+    if isinstance(value, list):
+        return f"[{','.join(sorted(map(_settled, value)))}]"
+    return repr((value.code, bytes(value.data)) if isinstance(value, msgspec.msgpack.Ext) else value)
+
+
+def _hash(data: bytes) -> int:
+    return int.from_bytes(hashlib.blake2b(data, digest_size=8).digest())

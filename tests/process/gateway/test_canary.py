@@ -1,0 +1,276 @@
+"""New versions of a gateway beside the active one, and the ways in which a gateway ends.
+
+The nodes are real processes. The gateways run in the event loop of the test, each with a new state directory, as in a
+new pod. A version is a class here.
+"""
+
+import asyncio
+import contextlib
+import itertools
+import socket
+from zlib import crc32
+
+import msgspec
+import pytest
+from sequencer.client import Client
+from sequencer.errors import ConfigError
+from sequencer.gateway import Gateway, GatewaySettings, GatewayState, _snapshots, run_gateway
+from sequencer.gateway._canary import ChangedStateError
+from sequencer.gateway._versions import code_of
+from sequencer.hosting.snapshots import list_snapshots
+from support.machines.gateways import WORD, Word
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S
+from support.processes.services import ReplicaProcess
+
+
+class Counts(Gateway):
+    """Numbers the words of each speaker, and records no routes."""
+
+    messages = (Word,)
+    step = 1
+
+    def __init__(self):
+        super().__init__()
+        self.numbers = {}
+
+    def on_log_message(self, message):
+        speaker = message.value.speaker
+        self.numbers[speaker] = self.numbers.get(speaker, 0) + self.step
+        self.route(speaker, self.numbers[speaker])
+
+    def route(self, speaker, number):
+        pass
+
+    def snapshot(self):
+        return msgspec.msgpack.encode({"numbers": self.numbers})
+
+    def restore(self, state):
+        self.numbers = msgspec.msgpack.decode(state)["numbers"]
+
+
+class CountsToo(Counts):
+    pass
+
+
+class Miscounts(Counts):
+    step = 2
+
+
+class Reshaped(Counts):
+    state_version = 2
+
+
+class Routes(Counts):
+    def route(self, speaker, number):
+        self.link.record_route(speaker, number)
+
+
+class RoutesReshaped(Routes):
+    state_version = 2
+
+
+class Misroutes(Counts):
+    def route(self, speaker, number):
+        self.link.record_route("somebody else", number)
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("canaries")) as cluster:
+        machine = "support.machines.gateways:Listener"
+        with ReplicaProcess(cluster, "listener", 0, machine=machine, schemas=(WORD,)) as replica:
+            replica.wait_for_text("ready: this version is active")
+        yield cluster
+
+
+class Running:
+    def __init__(self, settings, gateway):
+        self.settings, self.stopping, self.hosts = settings, asyncio.Event(), []
+        self.task = asyncio.create_task(
+            run_gateway(settings, gateway, self.stopping, on_start=self.hosts.append)
+        )
+
+    @property
+    def host(self):
+        return self.hosts[0]
+
+    async def until(self, holds):
+        async with asyncio.timeout(WAIT_S):
+            while not (self.hosts and holds(self.host)):
+                assert not self.task.done(), self.task.exception()
+                await asyncio.sleep(0.01)
+        return self
+
+    async def becomes(self, state):
+        return await self.until(lambda host: host.state is state and host.member.session[0])
+
+    async def fails(self, kind=ChangedStateError):
+        with pytest.raises(kind) as raised:
+            await asyncio.wait_for(self.task, WAIT_S)
+        assert not self.host.member.session[0] and not list_snapshots(self.settings.state)
+        return str(raised.value)
+
+    async def stop(self):
+        self.stopping.set()
+        await asyncio.wait_for(self.task, WAIT_S)
+
+
+@pytest.fixture
+def group(cluster, tmp_path, request):
+    """Return a context with traffic, whose value starts gateways of a group of this test."""
+    names, addresses = itertools.count(), tuple(cluster.addresses.values())
+
+    @contextlib.asynccontextmanager
+    async def enter():
+        started = []
+
+        def start(version, **changes):
+            name = str(next(names))
+            settings = {
+                "cluster": cluster.name,
+                "addresses": addresses,
+                "group": f"{crc32(request.node.name.encode()):x}",
+                "name": name,
+                "state": tmp_path / name,
+                "timeout_s": 30.0,
+                "check_code": True,
+            }
+            started.append(Running(GatewaySettings(**settings | changes), version()))
+            return started[-1]
+
+        async def speak():
+            for number in itertools.count():
+                await session.publish(Word(f"s{number % 3}", number))
+                await asyncio.sleep(0.01)
+
+        async with Client(list(addresses), cluster=cluster.name) as client:
+            session = await client.open_session("speaker")
+            for number in range(10):
+                await session.publish(Word("first", number))
+            traffic = asyncio.create_task(speak())
+            try:
+                yield start
+            finally:
+                traffic.cancel()
+                for one in started:
+                    one.stopping.set()
+                await asyncio.gather(traffic, *(one.task for one in started), return_exceptions=True)
+
+    return enter
+
+
+@pytest.mark.parametrize(("old", "new"), [(Counts, CountsToo), (Routes, RoutesReshaped)])
+def test_an_equal_version_takes_the_role_by_a_handover_and_needs_no_second_proof(group, old, new):
+    async def story():
+        async with group() as start:
+            active = await start(old).becomes(GatewayState.ACTIVE)
+            canary = await start(new).becomes(GatewayState.WARM)
+            await active.stop()
+            await canary.becomes(GatewayState.ACTIVE)
+            await canary.stop()
+            # No gateway is left that could answer, so only the log can admit these.
+            await (await start(new).becomes(GatewayState.ACTIVE)).stop()
+            await start(old).becomes(GatewayState.ACTIVE)
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        (Counts, Miscounts, "in state.numbers.first"),
+        (Routes, Misroutes, "to another recipient"),
+        (Routes, Counts, "omits"),
+    ],
+)
+def test_a_differing_version_never_gets_the_role_unless_it_is_accepted(group, old, new, said):
+    async def story():
+        async with group() as start:
+            active = await start(old).becomes(GatewayState.ACTIVE)
+            error = await start(new).fails()
+            assert said in error and active.host.may_speak
+            await active.stop()
+            assert await start(new, accept_code=code_of(old)).fails() == error
+            advised = error.removesuffix(".").rpartition(" ")[2]
+            await start(new, accept_code=advised).becomes(GatewayState.ACTIVE)
+
+    asyncio.run(story())
+
+
+def test_a_version_that_cannot_be_compared_waits_and_says_why(group):
+    async def story():
+        async with group() as start:
+            active = await start(Counts).becomes(GatewayState.ACTIVE)
+            reshaped, patient = start(Reshaped), start(CountsToo, check_messages=10**6)
+            await reshaped.until(lambda host: "no state of this `state_version`" in host.waits_for)
+            await patient.until(lambda host: "of 1000000 messages were compared" in host.waits_for)
+            reshaped.host.hand_over()
+            await active.stop()
+            for canary in (reshaped, patient, start(CountsToo)):
+                await canary.until(lambda host: "no gateway is active" in host.waits_for)
+                await canary.stop()
+                assert not canary.host.member.counts and not list_snapshots(canary.settings.state)
+
+    asyncio.run(story())
+
+
+def test_without_an_active_gateway_a_stored_snapshot_is_the_reference(group, tmp_path):
+    stores = (str(tmp_path / "store"),)
+
+    async def story():
+        async with group() as start:
+            await (await start(Counts, stores=stores).becomes(GatewayState.ACTIVE)).stop()
+            assert "another state" in await start(Miscounts, stores=stores).fails()
+            await start(CountsToo, stores=stores).becomes(GatewayState.ACTIVE)
+
+    asyncio.run(story())
+
+
+def test_a_snapshot_does_not_prove_routes(group, tmp_path):
+    stores = (str(tmp_path / "store"),)
+
+    async def story():
+        async with group() as start:
+            await (await start(Routes, stores=stores).becomes(GatewayState.ACTIVE)).stop()
+            canary = await start(Misroutes, stores=stores).until(lambda host: host.waits_for)
+            await start(Routes, stores=stores).becomes(GatewayState.ACTIVE)
+            with pytest.raises(ChangedStateError, match="another recipient"):
+                await asyncio.wait_for(canary.task, WAIT_S)
+
+    asyncio.run(story())
+
+
+def test_a_timeout_that_the_cluster_refuses_names_the_flag_and_a_value_that_works(group):
+    async def story():
+        async with group() as start:
+            error = await start(Counts, timeout_s=0.2).fails(ConfigError)
+            assert "admits 1.2 to 3600 s" in error and "--takeover-after" in error
+            await start(Counts, timeout_s=1.2).becomes(GatewayState.ACTIVE)
+
+    asyncio.run(story())
+
+
+def test_a_gateway_ends_although_its_store_never_answers(group, monkeypatch, caplog):
+    monkeypatch.setattr(_snapshots, "FINISH_S", 0.1)
+
+    async def story(store):
+        async with group() as start:
+            first = await start(Counts).becomes(GatewayState.ACTIVE)
+            await first.stop()
+            await (await start(Counts, stores=(store,)).until(lambda _: True)).stop()
+            second = start(Counts, stores=(store,), state=first.settings.state)
+            await (await second.becomes(GatewayState.ACTIVE)).stop()
+            assert "the last snapshot was not stored in time" in caplog.messages
+            assert list(first.settings.state.glob("upload-*")), "the next process repeats the upload"
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        for name, value in {
+            "AWS_ENDPOINT_URL": f"http://127.0.0.1:{silent.getsockname()[1]}",
+            "AWS_ALLOW_HTTP": "true",
+            "AWS_REGION": "test",
+            "AWS_ACCESS_KEY_ID": "test",
+            "AWS_SECRET_ACCESS_KEY": "test",
+        }.items():
+            monkeypatch.setenv(name, value)
+        asyncio.run(story("s3://bucket/gateways"))

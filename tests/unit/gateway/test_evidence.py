@@ -1,0 +1,84 @@
+"""Evidence of gateways and the versions that the log admits, as plain values."""
+
+import asyncio
+
+import msgspec
+import pytest
+from sequencer.gateway._evidence import Routes, route_difference, state_difference, state_digests
+from sequencer.gateway._versions import Finding, Versions
+
+
+def digests(value):
+    return asyncio.run(state_digests(value if isinstance(value, bytes) else msgspec.msgpack.encode(value)))
+
+
+@pytest.mark.parametrize("size", [3, 3000])
+def test_states_are_equal_in_any_order_and_a_difference_names_its_field(size):
+    def state(order, last=0):
+        accounts = {(number, "eur"): {"seq": number or last} for number in order}
+        return {"view": {"accounts": accounts, "names": [f"n{number}" for number in order]}, "count": size}
+
+    own = digests(state(range(size)))
+    assert state_difference(own, digests(state(range(size)[::-1])), 8) == ""
+    assert state_difference(own, digests(state(range(size), last=7)), 8) == (
+        "it computes another state from the log up to 8, in state.view.accounts"
+    )
+
+
+def test_other_encodings_are_compared_as_bytes():
+    assert digests(b'{"a": 1}') == digests(b'{"a": 1}') != digests(b'{"a": 2}')
+
+
+def recorded(routes):
+    kept = Routes()
+    kept.take(8)
+    for route in routes:
+        kept.add(*route)
+    return kept.take(1 << 20)[1]
+
+
+@pytest.mark.parametrize(
+    ("own", "said"),
+    [
+        ([(16, "bob", 4, "y"), (16, "ann", 1, "x"), (24, "ann", 2, "z")], ""),
+        ([(16, "ann", 1, "x"), (16, "bob", 4, "y")], "for the message at 24, it omits number 2"),
+        ([(8, "ann", 1, "x")], "for the message at 8, it also sends number 1"),
+        ([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "bob", 2, "z")], "at 24 to another recipient"),
+        ([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 3, "z")], "the number 3 instead of 2"),
+        ([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 2, object())], "2 with another content"),
+    ],
+)
+def test_the_first_difference_of_routes_is_described(own, said):
+    active = recorded([(16, "ann", 1, "x"), (16, "bob", 4, "y"), (24, "ann", 2, "z")])
+    found = route_difference(recorded(own), active)
+    assert found.endswith(said) and bool(found) == bool(said)
+
+
+def test_many_routes_are_cut_between_two_messages():
+    def routes(order):
+        return recorded(
+            (16 + 8 * message, client, message, None) for message in range(50) for client in order
+        )
+
+    assert routes(range(100)) == routes(range(100)[::-1])
+    assert len(routes(range(100))) == 1000
+
+
+def test_a_difference_stands_until_another_version_gets_the_role_without_a_comparison():
+    versions = Versions()
+    versions.on_heartbeat("a")
+    for finding in [("b", "a", ""), ("c", "a", "at 8"), ("c", "b", ""), ("d", "unknown", "")]:
+        versions.on_finding(Finding(1, *finding))
+    versions.on_heartbeat("b")
+    assert versions == Versions("b", ["a", "b"], {"c": "at 8"})
+    versions.on_heartbeat("c")
+    assert versions == Versions("c", ["c"], {})
+
+
+def test_many_versions_need_bounded_room_and_never_displace_the_holder():
+    versions = Versions()
+    versions.on_heartbeat("a")
+    for number in range(200):
+        versions.on_finding(Finding(1, str(number), "a", "at 8" if number % 2 else ""))
+    assert "a" in versions.equal and "198" in versions.equal and "199" in versions.differing
+    assert len(versions.equal) + len(versions.differing) < 40
