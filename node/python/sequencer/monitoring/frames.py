@@ -29,12 +29,15 @@ def heartbeat_text(frame: Frame) -> str | None:
     if frame.schema_id or frame.kind != FrameKind.MESSAGE or not frame.payload.startswith(_OF_GATEWAYS):
         return None
     # Import the SDK only here, because it loads slowly.
+    from sequencer.gateway._evidence import read_check
     from sequencer.gateway._role import read_announcement, read_sign
 
     if (sign := read_sign(frame.payload)) is not None:
         return f"heartbeat {sign.number} of a gateway"
     if (announcement := read_announcement(frame.payload)) is not None:
         return f"heartbeat of gateway {announcement.name!r}, which relays at {announcement.relay!r}"
+    if (check := read_check(frame.payload)) is not None:
+        return f"{type(check).__name__.lower()} in the check of a gateway's canary"
     return None
 
 
