@@ -7,6 +7,7 @@ Administrators use `BackupStores`. `sequencer.service` stores snapshots here and
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import core_state_at
 from sequencer.backup._core_states import CoreStates
+from sequencer.backup._exports import export_name, hash_of
 from sequencer.backup._fetching import (
     FetchedLog,
     fetch_log,
@@ -22,7 +23,7 @@ from sequencer.backup._log_archive import (
     log_archives,
     unbroken_runs,
 )
-from sequencer.backup._origin import Origin, read_origin
+from sequencer.backup._origin import Origin, line_of, read_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._replacement import forget_replacement, replacement_of
 from sequencer.backup._restorable import RestorableRange, StoredCluster
@@ -57,10 +58,13 @@ __all__ = [
     "Verification",
     "chain_from",
     "core_state_at",
+    "export_name",
     "fetch_log",
     "fetch_older_snapshot",
     "fetch_snapshots",
     "forget_replacement",
+    "hash_of",
+    "line_of",
     "log_archives",
     "only_cluster",
     "read_origin",
