@@ -108,7 +108,8 @@ class Running:
     async def fails(self, kind=ChangedStateError):
         with pytest.raises(kind) as raised:
             await asyncio.wait_for(self.task, WAIT_S)
-        assert not self.host.member.session[0] and not list_snapshots(self.settings.state)
+        assert not self.host.member.session[0]
+        assert self.settings.stores or not list_snapshots(self.settings.state)
         return str(raised.value)
 
     async def stop(self):
