@@ -19,12 +19,16 @@ _KEPT: Final = 16
 """Number of equal versions, and of differing ones, that are remembered. A forgotten one is compared again."""
 
 
-@cache
 def code_of(gateway: type) -> str:
     """Return a digest of the Python version, the installed packages, and the loaded modules of the application.
 
     It does not depend on the options of the process, which decide which of the installed modules are loaded.
     """
+    return _code_of(gateway)
+
+
+@cache
+def _code_of(gateway: type) -> str:
     digest = hashlib.blake2b(
         f"{sys.version} {gateway.__module__}:{gateway.__qualname__}".encode(), digest_size=6
     )
