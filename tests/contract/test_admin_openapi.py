@@ -31,6 +31,12 @@ PROMISED = {
     ("delete", "/v1/members/{member_id}"),
     ("delete", "/v1/services/{service_id}"),
     ("post", "/v1/services/{service_id}/promote"),
+    ("get", "/v1/services/{service_id}"),
+    ("get", "/v1/services/{service_id}/verdict"),
+    *(
+        ("post", f"/v1/services/{{service_id}}/{action}")
+        for action in ("rehearse", "switch", "void", "image", "withdraw", "skip")
+    ),
     ("post", "/v1/trim"),
     ("post", "/v1/checkpoint"),
     ("post", "/v1/finalize"),

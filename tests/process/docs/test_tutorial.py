@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.processes.dev_cluster import DevCluster, running, wait_for
+from support.processes.dev_cluster import running
 from support.shown_output import ROOT, Guide, blocks, logs_in, run_shell
 
 GUIDE = "docs/guides/state-machines.md"
@@ -23,16 +23,6 @@ def directory(tmp_path: Path) -> Path:
     """Copy the example that the guides to canaries and backups use."""
     shutil.copytree(ROOT / "examples" / "accounts", tmp_path, dirs_exist_ok=True)
     return tmp_path
-
-
-def wait_for_progress(cluster: DevCluster) -> None:
-    """Wait until the log proves that the last message has all its answers."""
-
-    def look() -> bool | None:
-        services = [one for status in cluster.statuses().values() for one in status.services]
-        return all(one.applied > one.last_cause for one in services) or None
-
-    wait_for(look, "progress of the service")
 
 
 @pytest.fixture
@@ -54,7 +44,6 @@ def test_the_ledger_is_built_changed_and_debugged_as_it_is_printed(
         assert '"cents": 950' in printed
         assert re.search(r"output +ledger .* Booked\(key=", printed)
         assert re.search(r"ledger +1 +up +1, 2", printed)
-        wait_for_progress(cluster)
         guide.run("Change the rules", project)
         report = cluster.event("replayed")["text"]
         assert "1 of 2 answers would differ" in report and "'daily limit'" in report
@@ -124,8 +113,6 @@ def test_the_recording_in_the_readme(tmp_path: Path) -> None:
         await balance=9750
         sequencer publish --type ledger:Transfer '{rent}'
         await balance=9050
-        # The replay compares only messages whose answers are complete, which the digest of a snapshot proves.
-        sequencer service snapshot ledger
         sed -i 's/DAILY_LIMIT = 1_000/DAILY_LIMIT = 500/' ledger.py
         await "Version 2 of"
     """

@@ -17,11 +17,13 @@ from sequencer.admin.endpoint import AdminClient
 
 if TYPE_CHECKING:
     from sequencer.admin._backup import Activation, BackupAdmin
-    from sequencer.admin._canary import Canary, CanaryStatus, UnmetConditionsError
+    from sequencer.admin._canary import Canary, CanaryStatus
+    from sequencer.admin._canary_switch import UnmetConditionsError
     from sequencer.admin._log import Appended, LogAccess
     from sequencer.admin._service import Service
     from sequencer.admin._service_snapshot import ServiceSnapshot
     from sequencer.admin._switch import EpochEnd, Switch, TakeOver
+    from sequencer.admin._switch_decision import SwitchVoidError
 
 __all__ = [
     "Activation",
@@ -46,13 +48,22 @@ __all__ = [
     "ServiceHealth",
     "ServiceSnapshot",
     "Switch",
+    "SwitchVoidError",
     "TakeOver",
     "UnmetConditionsError",
     "judge_services",
     "wait_for",
 ]
 
-_LOADED_ON_USE = ("_log", "_backup", "_switch", "_service_snapshot", "_canary", "_service")
+_LOADED_ON_USE = (
+    "_log",
+    "_backup",
+    "_switch",
+    "_switch_decision",
+    "_service_snapshot",
+    "_canary",
+    "_service",
+)
 """Modules with the other public names. They load the client or the SDK, which most commands do not need."""
 
 if not TYPE_CHECKING:

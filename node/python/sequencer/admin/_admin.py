@@ -1,4 +1,4 @@
-"""The operations of an administrator on a whole cluster."""
+"""Administers a cluster: its status, leadership, members, trims and upgrades."""
 
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -9,7 +9,7 @@ from sequencer import _native
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
-from sequencer.admin._service_health import ServiceHealth, judge_services
+from sequencer.admin._service_health import ServiceHealth
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
@@ -27,10 +27,10 @@ TRANSFER_WAIT_S = 10.0
 
 @dataclass(frozen=True, kw_only=True)
 class Change:
-    """A change that the cluster has made.
+    """Result of a change that the cluster has committed.
 
     Attributes:
-        outcome: The cluster's name for the result.
+        outcome: `admitted`, or `already_admitted` if the log had the change before. Some changes have other values.
         facts: Details of the result, by name.
     """
 
@@ -40,7 +40,7 @@ class Change:
 
 @dataclass(frozen=True, kw_only=True)
 class AddedMember(Change):
-    """A new learner.
+    """Result of `Admin.add_member`, with the two values that the new learner's configuration needs.
 
     Attributes:
         id: The value for `node` in its configuration.
@@ -58,7 +58,7 @@ class LeadershipTransfer:
     Attributes:
         leader: Id of the new leader.
         term: Its term.
-        previous: Id of the leader before.
+        previous: Id of the previous leader.
     """
 
     leader: int
@@ -68,11 +68,11 @@ class LeadershipTransfer:
 
 @dataclass(frozen=True, kw_only=True)
 class Lease:
-    """The `operator` lease, after it was taken.
+    """The `operator` lease, as `Admin.take_lease` returns it.
 
     Attributes:
         session: Id of the lease's session in the log.
-        epoch: Raised whenever somebody takes the lease. The cluster refuses changes with an older one.
+        epoch: Rises each time that the lease is taken. The cluster refuses changes with an older epoch.
         operation: Number for the first change under the lease.
     """
 
@@ -84,10 +84,11 @@ class Lease:
 class Admin:
     """Administers one cluster. It keeps no connection open, and finds the leader for each change.
 
-    Each change raises `RefusedError` if the cluster refuses it; it has then changed nothing. It raises
-    `UnavailableError` if there is no leader, or if the leader did not answer in time or lost its role meanwhile; in the
-    last two cases the change may still be made. With `take_lease=True`, a change is made under the `operator` lease;
-    see `take_lease`.
+    A method that changes the cluster raises `RefusedError` if the cluster refuses; nothing has changed then. It raises
+    `UnavailableError` if there is no leader, if the leader does not answer in time, or if it loses the leadership
+    during the request. In the last two cases, the change may still take effect.
+
+    With `take_lease=True`, a method first takes the `operator` lease, and makes its change under it; see `take_lease`.
 
     Args:
         connection: How to reach the cluster.
@@ -102,9 +103,9 @@ class Admin:
     # Status
 
     def status(self) -> ClusterStatus:
-        """Ask all nodes for their status: those of the connection, and the other members that these name.
+        """Return the status of all nodes: those that the connection lists, and the other members of their cluster.
 
-        A node that does not answer is part of the result.
+        For a node that does not answer, the result contains the reason.
 
         Raises:
             ConfigError: The connection has no admin endpoint.
@@ -119,7 +120,8 @@ class Admin:
         """Return the status of the node at one admin endpoint.
 
         Args:
-            is_listed: Whether the user has chosen the endpoint. If not, it gets the token only if it names the cluster.
+            is_listed: Whether the user has configured this endpoint. Any other endpoint gets the token only after it
+                has said that it belongs to this cluster.
 
         Raises:
             UnavailableError: The node does not answer.
@@ -138,15 +140,16 @@ class Admin:
         return self._nodes.leader(wait_s)[0]
 
     def services(self) -> list[ServiceHealth]:
-        """Return the health of all services: which are down, since when, why, and the next step."""
-        return judge_services(self.leader())
+        """Return whether each service answers. For one that does not, the result says why, and how to repair it."""
+        known = [one for one in self.leader().services if not one.is_deleted]
+        return [self.service(one.name, service_id=one.id).health() for one in known]
 
     def service(self, service: str | int, *, service_id: int | None = None) -> "Service":
-        """Return the operations on one service.
+        """Return an object that administers one service.
 
         Args:
-            service: Its name, or its id. The leader is asked for the name that belongs to an id.
-            service_id: With a name, the id if it is not the one that the name determines.
+            service: Name or id of the service. For an id, this call asks the leader for the name.
+            service_id: Id of a service that is selected by name; needed only if the id is not derived from the name.
         """
         # This loads the SDK, which is slow; most commands do not need it.
         from sequencer.admin._service import Service
@@ -155,24 +158,24 @@ class Admin:
 
     @property
     def backup(self) -> "BackupAdmin":
-        """The operations on the cluster's backup."""
+        """An object that administers the cluster's backup."""
         from sequencer.admin._backup import BackupAdmin
 
         return BackupAdmin(self)
 
     def resolved(self) -> Connection:
-        """Return the connection with `cluster` and `addresses`. If it lacks them, ask a node once.
+        """Return the connection with its fields `cluster` and `addresses` set. If they are empty, ask a node once.
 
         Raises:
             UnavailableError: No node responds.
-            FailedError: A certificate is the reason, or the node knows no address.
+            FailedError: A certificate is refused, or the node knows no address of the log.
         """
         return self._nodes.resolved()
 
     def check(self) -> str:
         """Check that a node answers and accepts the token or certificate; return the cluster's UUID.
 
-        If the connection has credentials for the log, or no admin endpoint, the log must accept it too.
+        If the connection has credentials for the log, or has no admin endpoint, this also connects to the log.
 
         Raises:
             UnavailableError: No node responds.
@@ -191,7 +194,7 @@ class Admin:
     def take_lease(self) -> Lease:
         """Take over the `operator` lease, which stops its previous holder from making changes.
 
-        The operator on Kubernetes holds it, and takes it back when it next has to change the cluster.
+        On Kubernetes, the operator holds the lease. It takes the lease back before its next change.
         """
         return _take_lease(self.leader_endpoint())
 
@@ -299,7 +302,7 @@ class Admin:
         return self.change("POST", "/v1/finalize", {"version": version}, take_lease=take_lease)
 
     def give_up_claim(self, member: int, *, term: int, position: int) -> Change:
-        """Accept that bytes which a member may have acknowledged are lost, so that a leader can be elected.
+        """Give up a member's claim to a part of the log that it has lost, so that the cluster can elect a leader.
 
         Acknowledged messages between the end of the longest remaining log and `position` are lost for good. This needs
         no leader, and uses no lease.
@@ -327,7 +330,7 @@ class Admin:
 
     @property
     def log(self) -> "LogAccess":
-        """Access to the log with the role `operator`, for changes that have no method here."""
+        """Access to the log with the role `operator`, for changes that no other method makes."""
         from sequencer.admin._log import LogAccess
 
         return LogAccess(self)
@@ -343,7 +346,7 @@ class Admin:
     def change(
         self, method: str, path: str, body: dict[str, Any] | None = None, *, take_lease: bool = False
     ) -> Change:
-        """Send a request of docs/reference/admin-openapi.json to the leader."""
+        """Send any change to the leader's admin endpoint. docs/reference/admin-openapi.json lists the routes."""
         return _send(self.leader_endpoint(), method, path, body or {}, take_lease=take_lease)
 
     def log_client(self, *, role: str = "client") -> _native.Client:

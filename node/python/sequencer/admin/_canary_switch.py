@@ -1,45 +1,64 @@
-"""Switches a service to a canary or back, and reports success only when the replicas have done it."""
+"""Switches to a canary or back with a `promote` frame, and reports success only when the replicas have done it."""
 
 from collections.abc import Callable
 from typing import Final
 
 from sequencer._bodies import continue_body, promote_body
-from sequencer.admin._canary_reports import Found, ReportReader
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
-from sequencer.admin._switch import Switch, advice_for_previous_replicas, read_switch, wait_for_change
+from sequencer.admin._switch import Switch, advice_for_previous_replicas, wait_for_change
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, CanaryState
-from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.errors import FailedError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 
-_REPORT_S_MAX: Final = 10.0
-"""Longest wait for reports of the current end of the log."""
 _ANSWERING: Final = frozenset({CanaryState.ACTIVE, CanaryState.RETURNED})
 _HINTS: Final = {
     "malformed": "The leader's release cannot promote a version with the state of the previous one. Upgrade the nodes."
 }
 
 
-def switch_canary(
+class UnmetConditionsError(FailedError):
+    """The reports of the replicas do not allow a promotion or a rollback. Nothing has changed.
+
+    Attributes:
+        unmet: The conditions that are not met, as sentences without a full stop.
+    """
+
+    def __init__(self, what: str, unmet: list[str], advice: str = "") -> None:
+        super().__init__(f"{what}: {'; '.join(unmet)}. {advice}".strip())
+        self.unmet = unmet
+
+
+def send_frame(log: ServiceLog, to: LogVersion, *, at: int, seen: int | None) -> Appended:
+    """Append a `promote` frame.
+
+    Args:
+        seen: Newest epoch that the caller has seen, if the version continues the state; None if it has its own.
+    """
+    if seen is None:
+        return log.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at))
+    return log.send(FrameKind.PROMOTE, continue_body(version=to.number, at=at, seen=seen), hints=_HINTS)
+
+
+def follow_frame(
     log: ServiceLog,
-    reader: ReportReader,
-    found: list[Found],
+    switch: Switch,
     to: LogVersion,
-    at: int,
+    refresh: Callable[[], list[CanaryReport]],
     wait_s: float,
     on_progress: Callable[[Switch], None],
 ) -> Switch:
-    """Append the switch to the log, and wait until it has happened; see `Canary.promote`.
+    """Wait until a switch whose frame is in the log has happened; see `Canary.promote`.
 
     Args:
-        found: The reports that allow the switch.
+        refresh: Returns the newest reports of the replicas that have allowed the switch.
     """
-    on_progress(switch := read_switch(log, _send(log, reader, found, to, at), version=to.version, at=at))
+    on_progress(switch)
     if not wait_s:
         return switch
-    _wait_for_replicas(log, reader, found, to, switch.epoch, wait_s)
+    _wait_for_replicas(log, refresh, to, switch.epoch, wait_s)
     advice = advice_for_previous_replicas(log.name)
     if to.version != to.runner:
         advice = (
@@ -49,49 +68,17 @@ def switch_canary(
     return wait_for_change(log, switch, wait_s=wait_s, advice=advice, on_progress=on_progress)
 
 
-def _send(log: ServiceLog, reader: ReportReader, found: list[Found], to: LogVersion, at: int) -> Appended:
-    if to.version == to.runner and not found[0].report.continues:
-        return log.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at))
-
-    def send(newest: int) -> Appended:
-        return log.send(FrameKind.PROMOTE, continue_body(version=to.number, at=at, seen=newest), hints=_HINTS)
-
-    seen = min(one.report.epoch for one in found)
-    try:
-        return send(seen)
-    except RefusedError as error:
-        newest = error.facts.get("newest")
-        if error.kind == "epoch_changed" and isinstance(newest, int) and _stay_in(seen, log, reader, found):
-            # A cancelled switch has used this number. If it is still pending, the leader refuses again.
-            return send(newest)
-        raise
-
-
-def _stay_in(epoch: int, log: ServiceLog, reader: ReportReader, found: list[Found]) -> bool:
-    """Return whether all replicas report this epoch at the current end of the log."""
-    end = max(one.report.position for one in found)
-    for at, frames in log.admin.log.read_to_end(end):
-        end = at + len(frames)
-
-    def read_at_end() -> list[CanaryReport] | None:
-        reports = [one.report for one in reader.refresh(found)]
-        return reports if all(one.position >= end for one in reports) else None
-
-    reports = wait_for(read_at_end, clock=log.admin.environment.clock, timeout_s=_REPORT_S_MAX)
-    return reports is not None and all(one.epoch == epoch for one in reports)
-
-
 def _wait_for_replicas(
-    log: ServiceLog, reader: ReportReader, found: list[Found], to: LogVersion, epoch: int, wait_s: float
+    log: ServiceLog, refresh: Callable[[], list[CanaryReport]], to: LogVersion, epoch: int, wait_s: float
 ) -> None:
     """Wait until all replicas report that they answer in an epoch."""
+    found: list[CanaryReport] = []
     waiting: list[CanaryReport] = []
 
     def is_decided() -> bool:
         nonlocal found, waiting
-        found = reader.refresh(found)
-        reports = (one.report for one in found)
-        waiting = [one for one in reports if one.epoch < epoch or one.state not in _ANSWERING]
+        found = refresh()
+        waiting = [one for one in found if one.epoch < epoch or one.state not in _ANSWERING]
         return all(one.state is CanaryState.FAILED for one in waiting)
 
     if not wait_for(is_decided, clock=log.admin.environment.clock, timeout_s=wait_s):

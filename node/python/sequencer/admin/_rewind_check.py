@@ -4,7 +4,8 @@ A rewind, and a forced promotion of a lower version, return to the state that th
 intent if both versions compute their own state from the log. But once a version that continues the state of the
 previous one has run, it holds the only state that agrees with the outputs in the log.
 
-The log says whether a version continues the state, unless its promotion was forced. Then only its replicas know.
+The log says whether a version continues the state, unless its promotion was forced. Then only its replicas know. The
+leader remembers the switches that have converted the state, also after the log was trimmed.
 """
 
 from collections.abc import Callable, Iterable
@@ -12,13 +13,16 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from sequencer._bodies import continues_state, is_take_over, read_promotion
+from sequencer._switch_records import Converted, read_records
 from sequencer.admin._canary_reports import Reports
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
+from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.state_machine import Input
-from sequencer.state_machine.inputs import EPOCH, KIND, PAYLOAD, SEQUENCE
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SEQUENCE
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
+from sequencer.verdict.service_facts import RECORD_METHODS, command, read_replicas, runner_of, start_words
 
 _SWITCHES = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL, FrameKind.DIVERGENCE_REPORT)
 
@@ -113,6 +117,46 @@ def find_promotion_harm(history: History, runner: int) -> str | None:
     return None
 
 
+def find_rewind_obstacle(view: ServiceView, *, discard_state: bool) -> str | None:
+    """Return why a rewind behind a conversion of the state is refused, and what to do instead; None if it is not."""
+    begun = [one for one in view.history if one.outcome is not SwitchOutcome.VOID]
+    if not begun or not _has_converted(last := begun[-1]):
+        return None
+    if not discard_state:
+        return (
+            f"Version {last.version} continues the state of version {last.continues}, whose own state lacks the "
+            "changes since then. Return to older code, and keep the state, with "
+            f"{command(view, 'canary rollback NAME')}. --discard-state rewinds regardless."
+        )
+    before = begun[-2] if len(begun) > 1 else None
+    runner = last.continues if before is None else before.run_by or before.version
+    if any(one.version == runner for one in read_replicas(view)):
+        return None
+    start = command(view, start_words(view, runner))
+    return f"No replica of version {runner} runs, so nothing would answer. Start one first: {start}."
+
+
+def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
+    """Return why no frame may promote the replicas of a version after conversions of the state; None if one may."""
+    conversions = [one for one in view.history if _has_converted(one)]
+    if runner == runner_of(view) or not conversions:
+        return None
+    if runner < runner_of(view) and any((one.run_by or one.version) > runner for one in conversions):
+        rollback = command(view, f"canary rollback NAME --to {runner}")
+        return (
+            "A higher version continues the state, and the replicas of this one lack the changes since then. Return to "
+            f"its code, and keep the state, with {rollback}."
+        )
+    if not any(one.version == runner for one in read_replicas(view)):
+        start = command(view, start_words(view, runner))
+        return f"None of its replicas runs, so nothing would answer. Start one first: {start}."
+    return None
+
+
+def _has_converted(entry: SwitchEntry) -> bool:
+    return entry.method in RECORD_METHODS and entry.outcome is SwitchOutcome.CONVERTED
+
+
 def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
     """Return why a return to the previous epoch would lose state; None if its replicas still have the right state."""
     if not newest.has_run:
@@ -126,7 +170,7 @@ def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
         return (
             f"{who} continues the state of the previous version, whose own replicas lack the changes since "
             f"then. Return to the previous code, and keep the state, with `sequencer service canary rollback "
-            f"{history.name}`. If it has halted, skip the message, or promote a corrected version."
+            f"{history.name}`, or promote a corrected version."
         )
     if before.is_taken_over:
         return (
@@ -146,13 +190,21 @@ def _read_epochs(parts: Iterable[tuple[Position, bytes]], service: int) -> list[
     """Return the epochs that were not cancelled; the first one began before these parts of the log."""
     epochs = [_Epoch()]
     for at, frames in parts:
+        records = read_records(frames, at, service=service)
+        conversions = [(start, one) for start, _, one in records if isinstance(one, Converted)]
         # Decoding all outputs would be slow, and the first one of an epoch is enough.
-        if epochs[-1].has_run or len(epochs) == 1:
+        if not conversions and (epochs[-1].has_run or len(epochs) == 1):
             kinds = (frames_of_service(frames, at, service=service, kind=kind) for kind in _SWITCHES)
             if not any(kinds):
                 continue
-        for item in frames_of_service(frames, at, service=service):
-            _note(epochs, item)
+        items = [(item[AT], item) for item in frames_of_service(frames, at, service=service)]
+        for _, one in sorted([*items, *conversions], key=lambda pair: pair[0]):
+            if isinstance(one, Converted):
+                epochs.append(
+                    _Epoch(one.epoch, LogVersion.read(one.version), is_continued=True, has_run=True)
+                )
+            else:
+                _note(epochs, one)
     return epochs
 
 

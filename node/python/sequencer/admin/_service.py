@@ -1,4 +1,4 @@
-"""The operations of an administrator on one service."""
+"""Administers one service: its status, snapshots and versions."""
 
 import contextlib
 from collections.abc import Callable, Sequence
@@ -7,12 +7,21 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sequencer._bodies import deletion_body, promote_body, registered_body, rollback_body, take_over_sequence
+from sequencer._switch_records import SwitchMethod
 from sequencer.admin._canary import Canary
 from sequencer.admin._canary_reports import ReportReader
 from sequencer.admin._log import Appended
-from sequencer.admin._rewind_check import History, find_promotion_harm, find_rewind_harm, read_history
+from sequencer.admin._rewind_check import (
+    History,
+    find_promotion_harm,
+    find_promotion_obstacle,
+    find_rewind_harm,
+    find_rewind_obstacle,
+    read_history,
+)
 from sequencer.admin._service_health import ServiceHealth, judge_service
 from sequencer.admin._service_log import ServiceLog
+from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._service_snapshot import ServiceSnapshot, take_snapshot
 from sequencer.admin._switch import (
     Switch,
@@ -22,19 +31,29 @@ from sequencer.admin._switch import (
     read_switch,
     wait_for_change,
 )
-from sequencer.errors import ConfigError, FailedError, RetryableError, SequencerError, SubscriptionEndedError
+from sequencer.errors import (
+    ConfigError,
+    FailedError,
+    RefusedError,
+    RetryableError,
+    SequencerError,
+    SubscriptionEndedError,
+    UnavailableError,
+)
+from sequencer.node.service_view import ServiceView, SwitchEntry
 from sequencer.node.status import ServiceStatus
 from sequencer.state_machine.versions import VERSION_MAX, LogVersion
 from sequencer.types import FrameKind, service_id
+from sequencer.verdict.service_facts import RECORD_METHODS, read_replicas, runner_of
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
 
 _BEYOND_ANY_LOG = 2**63
 _TAKE_OVER_HINTS = {
-    "no_switch": "No replicas of another version wait for the end of this epoch. Promote a version first with "
-    "`sequencer service force-promote`. After `canary rollback`, or a promotion of the active version, the same "
-    "replicas continue: start them instead.",
+    "no_switch": "No replicas of another version wait for the end of this epoch, so there is nothing to take over. A "
+    "take-over is needed only after `force-promote` or `rewind`. If the active version has halted, or its replicas "
+    "are down, `sequencer service status` names the next step.",
     "output_gap": "The leader's release cannot prevent outputs of the previous version. Upgrade the nodes, or start "
     "replicas of the previous version.",
 }
@@ -44,11 +63,12 @@ _DELETE_HINTS = {"out_of_range": "The leader's release cannot delete services. U
 class Service:
     """One service of a cluster; `Admin.service` returns it. Changes need credentials with the role `operator`.
 
-    A change raises `RefusedError` if the cluster refuses it, and `FailedError` if a check before it fails. In both
-    cases, nothing has changed. After `UnavailableError`, the change may be in the log; the message says what is known.
+    A method that changes the service raises `FailedError` if its own check fails, and `RefusedError` if the cluster
+    refuses. In both cases, it has changed nothing. After `UnavailableError`, the change may be in the log; the message
+    says what is known.
 
-    Methods with `on_progress` call it once the change is in the log, and after each further step. So the caller knows
-    how far a change has got, also if the wait for it fails.
+    Some methods take a callback `on_progress`. They call it when the change is in the log, and again after each later
+    step. So the caller knows which steps have happened, even if the method then raises an error.
 
     Attributes:
         name: Name of the service.
@@ -62,9 +82,10 @@ class Service:
             self.name, self.id = service, explicit_id or service_id(service)
         self._admin = admin
         self._log = ServiceLog(admin, self.name, self.id)
+        self._routes = ServiceRoutes(self._log)
 
     def status(self) -> ServiceStatus:
-        """Return what the leader knows about the service: its epoch, version, holds and connected replicas.
+        """Return the service's epoch, version, retention hold and connected replicas, as the leader reports them.
 
         Raises:
             FailedError: The service is not registered.
@@ -73,17 +94,32 @@ class Service:
             raise FailedError(self._log.unknown())
         return found
 
-    def health(self) -> ServiceHealth:
-        """Return whether the service answers; if it does not, since when, why, and the next step."""
-        return judge_service(self.status())
+    def health(self, options: str = "") -> ServiceHealth:
+        """Return whether the service answers. If it does not, the result says why, and which commands repair it.
+
+        Args:
+            options: Text to append to each advised command, such as ` --profile prod`.
+        """
+        return judge_service(self._view() or self.status(), options)
+
+    def history(self) -> list[SwitchEntry]:
+        """Return the service's last 128 switches of versions, oldest first, including void and pending ones.
+
+        Switches from before cluster version 3 are not listed.
+
+        Raises:
+            FailedError: The service is not registered, or the cluster is below version 3.
+        """
+        self._routes.require("The history of a service")
+        return list(self._routes.view().history)
 
     def canary(self, version: int | None = None, *, states: Sequence[str | Path] = ()) -> Canary:
-        """Return the replicas of a version that runs with `--previous` or `--recompute`. This call reads nothing yet.
+        """Return an object that judges, promotes, rolls back or aborts a version. This call reads nothing yet.
 
         Args:
             version: None for the newest version that runs.
-            states: State directories on this host from which to read reports; by default, all below the directory of
-                the connection. Replicas on other hosts are asked over HTTP in any case.
+            states: State directories on this host with the reports of replicas; by default, all below the directory of
+                the connection. They are read only if the leader has no reports, as in a cluster below version 3.
         """
         return Canary(self._log, ReportReader(self._log, [Path(one) for one in states]), version)
 
@@ -130,21 +166,26 @@ class Service:
         run_by: int | None = None,
         at: int = 0,
         discard_state: bool = False,
+        may_lose: bool = False,
         wait_s: float = 30.0,
         on_progress: Callable[[Switch], None] = ignore,
     ) -> Switch:
         """Promote a version without the checks of a canary. Prefer `canary().promote()`, which has them.
 
-        This is for state machines in Rust, and for a service that has halted or diverged.
+        Replicas that have computed a state keep it. This repairs a service that has diverged. Standbys have no state,
+        so they get the present one, after a rehearsal of its conversion.
 
         Args:
             run_by: Higher version whose replicas run this version's code, as after a rollback; None for its own.
             at: First position that the version answers; 0 for the next one.
-            discard_state: Whether to promote a lower version although its replicas lack changes of the state.
+            discard_state: Whether to omit all checks. The replicas then answer with a state of their own, even if it
+                lacks changes; standbys compute one from the log.
+            may_lose: Whether standbys may drop attributes or timers of the present state.
             wait_s: Longest wait for the end of the previous epoch, and then for an answer; 0 returns at once.
 
         Raises:
-            FailedError: A higher version has continued the state of this one, or has taken over from it.
+            FailedError: A higher version has continued the state of this one, or has taken over from it; or standbys
+                cannot convert the state.
         """
         to = LogVersion(version, run_by or version)
         if to.runner != version and not version < to.runner <= VERSION_MAX:
@@ -153,8 +194,18 @@ class Service:
                 f"only up to version {VERSION_MAX}.",
                 path="run_by",
             )
-        if not discard_state and self._may_be_lower(to.runner):
-            harm = find_promotion_harm(self._read_history(), to.runner)
+        if not discard_state:
+            view = self._view()
+            if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
+                if at or to.runner != version:
+                    raise FailedError(
+                        f"Version {version} is not promoted: its replicas are standbys, which get the state at once "
+                        "and run only their own code. Omit --at and --run-by."
+                    )
+                return self.canary(version)._force(may_lose=may_lose, wait_s=wait_s, on_progress=on_progress)
+            harm = None if view is None else find_promotion_obstacle(view, to.runner)
+            if harm is None and self._may_be_lower(to.runner):
+                harm = find_promotion_harm(self._read_history(), to.runner)
             if harm is not None:
                 raise FailedError(
                     f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
@@ -170,7 +221,7 @@ class Service:
         wait_s: float = 30.0,
         on_progress: Callable[[Switch], None] = ignore,
     ) -> Switch:
-        """Return to the replicas of the previous version, and to the state that they have computed themselves.
+        """Make the previous version active again, with its own state. That lacks the active version's changes.
 
         To keep the present state and return only to the previous code, use `canary().rollback()`.
 
@@ -183,21 +234,44 @@ class Service:
             FailedError: The active version has continued the state or has taken over, and has run since; or the log
                 and the replicas cannot rule that out.
         """
+        view = self._view(is_needed=not discard_state)
+        if view is not None and (why := find_rewind_obstacle(view, discard_state=discard_state)):
+            raise FailedError(f"{self.name} is not rewound. {why}")
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise FailedError(f"{self.name} is not rewound. {harm} --discard-state rewinds regardless.")
         request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at))
         return self._follow(read_switch(self._log, request, version=None, at=at), wait_s, on_progress)
 
-    def cancel(self, epoch: int) -> Appended:
-        """Cancel a switch of versions that has not taken effect yet; `epoch` is `Switch.epoch`."""
+    def cancel(self, epoch: int | None = None) -> Appended:
+        """Cancel a switch of versions that has not taken effect yet. The active version then goes on.
+
+        Args:
+            epoch: `Switch.epoch` of the switch; None for the one that is pending.
+
+        Raises:
+            FailedError: No epoch is named, and no switch is pending.
+        """
+        view = self._view(is_needed=False)
+        if epoch is None:
+            status = view or self.status()
+            if status.switch is None and status.until is None:
+                raise FailedError(
+                    f"No switch of {self.name} is pending, and version {status.version} is active. `sequencer service "
+                    f"history {self.name}` shows how the last one has ended."
+                )
+            epoch = status.newest_epoch
+        entries = () if view is None else view.history
+        if any(one.epoch == epoch and one.method in RECORD_METHODS for one in entries):
+            return self._routes.post("void", epoch=epoch)[0]
         return self._log.send(FrameKind.CANCEL, epoch=epoch)
 
     def take_over(
         self, *, wait_s: float = 30.0, on_progress: Callable[[TakeOver], None] = ignore
     ) -> TakeOver:
-        """Have the promoted version send the remaining outputs of the previous one, whose replicas are gone or halted.
+        """Finish a `force_promote` or a `rewind` when the previous version's replicas are gone or have halted.
 
-        The cluster then refuses all outputs of the previous version, even if its replicas come back.
+        The next version sends the outputs that the previous one still owes. The cluster refuses all further outputs of
+        the previous version, even if its replicas come back.
 
         Args:
             wait_s: Longest wait for the end of the previous epoch, and then for an answer; 0 returns at once.
@@ -210,7 +284,7 @@ class Service:
         return wait_for_change(self._log, done, wait_s=wait_s, advice=advice, on_progress=on_progress)
 
     def delete(self) -> Appended:
-        """Release the log that the cluster keeps for the service, so that it can be trimmed.
+        """Release the service's retention hold, so that the log can be trimmed.
 
         Stop all replicas first: one that still runs restores the hold. After a trim, only snapshots can restore the
         state.
@@ -224,6 +298,22 @@ class Service:
             return switch
         advice = advice_for_previous_replicas(self.name)
         return wait_for_change(self._log, switch, wait_s=wait_s, advice=advice, on_progress=on_progress)
+
+    def _view(self, *, is_needed: bool = True) -> ServiceView | None:
+        """Return the leader's view of the service; None if this cluster or these credentials do not give one.
+
+        Args:
+            is_needed: Whether to raise `UnavailableError` if no leader answers at its admin endpoint.
+        """
+        try:
+            return None if self._routes.why_unusable() else self._routes.view()
+        except UnavailableError:
+            if is_needed:
+                raise
+        except (RefusedError, FailedError):
+            # The caller goes on with the log alone, where the leader refuses an unknown service too.
+            pass
+        return None
 
     def _may_be_lower(self, runner: int) -> bool:
         """Return False if the leader's status shows that no higher version runs; that saves reading the log."""
@@ -242,6 +332,12 @@ class Service:
             registered_at=registered_at,
             read_reports=partial(ReportReader(self._log).read, wait_for_leader=True),
         )
+
+
+def _has_standbys(view: ServiceView, version: int) -> bool:
+    """Return whether a version has replicas that wait for a transfer of the state."""
+    reports = [one.report for one in read_replicas(view) if one.version == version and one.report]
+    return any(one.mode == "standby" and SwitchMethod.TRANSFER in one.methods for one in reports)
 
 
 def _find_name(admin: "Admin", service: int) -> str:

@@ -1,30 +1,51 @@
-"""Judges services by the leader's status: which are down, since when, why, and the commands that repair them."""
+"""Says whether each service answers. If one does not, it says since when, why, and which commands repair it.
+
+The leader's status is enough for that. With the leader's view of a service, which also has the history and the
+replicas' reports, this module notices replicas that hang, and can advise a rollback or a corrected version.
+"""
 
 import shlex
 from datetime import timedelta
-from typing import Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
-from sequencer._native import successor_number
+from sequencer._native import decode_version, successor_number
+from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod, VoidReason
+from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
-from sequencer.types import service_id
+from sequencer.verdict.service_facts import (
+    continued_version,
+    free_number,
+    id_option,
+    next_version,
+    read_replicas,
+    runner_of,
+    start_words,
+)
 
-State = Literal["up", "halted", "diverged", "down", "unknown"]
+State = Literal["up", "switching", "halted", "diverged", "down", "unknown"]
+_HANGS_S: Final = 10.0
+"""A replica reports once per second from the loop that also answers. After this long, that loop counts as hanging."""
 
 
 class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
-    """Condition of one service, as the leader sees it.
+    """Health of one service, as the leader sees it.
 
     Attributes:
         name: Name of the service.
-        version: Version whose code answers.
-        state: `up` if enough replicas answer; `halted` or `diverged` if they have stopped for that reason; `down` if
-            they are missing; `unknown` if the leader's release does not report replicas.
+        version: Version of the code that is active.
+        state: `up` if enough replicas answer. `switching` while the state passes to another version, and nobody
+            answers. `halted` if the replicas cannot process a message, `diverged` if they differ from the log, and
+            `down` if they are missing or hang. `unknown` if the leader's release does not report replicas.
         replicas: Numbers of the replicas that answer.
-        down_s: Seconds since the service has stopped answering; None while it is up. An election restarts the count.
-        why: Cause of the trouble, as a sentence; empty if there is none.
-        remedies: Commands that repair the service, by the case in which they help.
+        down_s: Seconds since the service stopped answering; None if it is up, or if the time is unknown. An election
+            restarts the count.
+        why: The problem, as a sentence; empty if there is none.
+        remedies: Commands that repair the service. Each key says when its command helps.
+        standbys: Numbers of the connected replicas that are not active, by their version.
+        pending: The switch that is in the log and has not taken effect, as a sentence; empty for none.
+        last_void: Why the newest switch did not happen, as a sentence; empty if it did, or if there is none.
     """
 
     name: str
@@ -34,16 +55,19 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     down_s: float | None
     why: str
     remedies: dict[str, str]
+    standbys: dict[int, list[int]] = {}
+    pending: str = ""
+    last_void: str = ""
 
     def lines(self) -> list[str]:
-        """Describe the trouble and its remedies; return no line if there is none."""
+        """Return the problem and its remedies as lines of text; none if there is no problem."""
         since = "" if self.down_s is None else f" has been down for {timedelta(seconds=round(self.down_s))}"
         remedies = [f"  {case}: {command}" for case, command in self.remedies.items()]
         return [f"Service {self.name}{since}: {self.why}", *remedies] if remedies else []
 
 
 class _Trouble(NamedTuple):
-    """What is wrong with a service. `state` applies only if too few replicas work."""
+    """The problem of a service. The service is in `state` only if too few replicas work; otherwise it is up."""
 
     state: State
     why: str
@@ -51,7 +75,7 @@ class _Trouble(NamedTuple):
 
 
 def judge_services(leader: NodeStatus | None, options: str = "") -> list[ServiceHealth]:
-    """Return the health of all services that are not deleted.
+    """Return the health of all services that are not deleted, from the leader's status alone.
 
     Args:
         leader: Status of the leader; without one, the result is empty.
@@ -62,15 +86,20 @@ def judge_services(leader: NodeStatus | None, options: str = "") -> list[Service
 
 
 def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
-    """Return the health of one service in the leader's status."""
+    """Return the health of one service, from its part of the leader's status or from its `ServiceView`."""
+    hanging = _hanging(service)
     active = [one for one in service.connected or () if one.is_active and one.replica not in service.diverged]
-    working = sorted(one.replica for one in active if one.halted_at is None and not service.is_taken_over)
+    is_paused = service.is_taken_over or service.switch is not None
+    working = sorted(
+        one.replica
+        for one in active
+        if one.halted_at is None and one.replica not in hanging and not is_paused
+    )
     is_up = len(working) >= service.agree
-    if service.id != service_id(service.name):
-        options = f" --service-id {service.id}{options}"
-    state, why, remedies = _find_trouble(service, active, len(working))
+    state, why, remedies = _find_trouble(service, active, len(working), hanging)
     if remedies and not is_up and _is_followed(service) and not service.is_taken_over:
         remedies["Or let the promoted version answer"] = f"take-over {shlex.quote(service.name)}"
+    options = id_option(service) + options
     return ServiceHealth(
         name=service.name,
         version=service.version,
@@ -79,20 +108,38 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         down_s=None if is_up else service.down_s,
         why=why,
         remedies={case: f"sequencer service {words}{options}" for case, words in remedies.items()},
+        standbys=_standbys(service),
+        pending=_describe_pending(service),
+        last_void=_describe_last_void(service),
     )
 
 
-def _find_trouble(service: ServiceStatus, active: list[ConnectedReplica], working: int) -> _Trouble:
-    # This module loads the SDK, which is slow; most users of `sequencer.admin` do not need it.
+def describe_void(entry: SwitchEntry) -> str:
+    """Return why a switch did not happen, as a clause without a full stop."""
+    why = {
+        VoidReason.FAILED: "the state could not be handed over",
+        VoidReason.DEADLINE: "it was not finished in time",
+        VoidReason.CANCELLED: "it was cancelled",
+        VoidReason.DIFFERS: "the replicas have converted the state differently",
+    }[entry.reason or VoidReason.CANCELLED]
+    return f"{why}: {entry.text.rstrip('.')}" if entry.text else why
 
+
+def _find_trouble(
+    service: ServiceStatus, active: list[ConnectedReplica], working: int, hanging: set[int]
+) -> _Trouble:
     if service.connected is None:
         return _Trouble("unknown", "the leader's release does not report replicas.", {})
+    name = shlex.quote(service.name)
+    if service.switch is not None:
+        why = f"nobody answers until version {service.switch.version} has converted the state."
+        return _Trouble("switching", why, {"If you cannot wait, cancel the switch": f"cancel {name}"})
     # After a take-over, only the replicas of the next version matter.
     deciding = [one for one in service.connected if not one.is_active] if service.is_taken_over else active
     if (halted := next((one for one in deciding if one.halted_at is not None), None)) is not None:
         remedies = _remedies_for_halt(service, halted, is_up=working >= service.agree)
         return _Trouble("halted", f"replica {halted.replica} reports: {halted.reason}", remedies)
-    runner, free = _runner(service), max((one.replica + 1 for one in service.connected), default=0)
+    runner, free = runner_of(service), free_number(service)
     if service.is_taken_over:
         version = service.next_run_by or runner
         why = f"replicas of version {version} must end epoch {service.epoch}, and have not done so yet."
@@ -104,38 +151,99 @@ def _find_trouble(service: ServiceStatus, active: list[ConnectedReplica], workin
         )
     if service.diverged:
         why = f"these replicas differ from the log: {', '.join(map(str, service.diverged))}. Their logs show how."
-        command = f"force-promote {shlex.quote(service.name)} --version {service.version}"
+        command = f"force-promote {name} --version {service.version}"
         # After a rollback, a promotion of the replicas' own version would bring back the withdrawn code.
         command += f" --run-by {runner}" if service.run_by else ""
         return _Trouble("diverged", why, {"If a replay confirms the log, restart them after": command})
     if working < service.agree:
         why = f"{working} replicas of version {runner} are connected and have caught up; it needs {service.agree}."
+        if silent := ", ".join(str(one.replica) for one in active if one.replica in hanging):
+            why = f"these replicas are connected, but have not reported for {_HANGS_S:.0f} s, so they hang: {silent}."
         return _Trouble("down", why, {"Start one": _run(service, runner, free)})
     return _Trouble("up", "", {})
 
 
 def _remedies_for_halt(service: ServiceStatus, halted: ConnectedReplica, *, is_up: bool) -> dict[str, str]:
+    # The import takes long, and only a halted service needs it.
     from sequencer._bodies import NO_SKIP
 
     name = shlex.quote(service.name)
     if not halted.reason.startswith(NO_SKIP):
-        return {"If the message is wrong": f"skip {name} {halted.halted_at}"}
-    version = (service.next_run_by if service.is_taken_over else None) or _runner(service)
+        remedies = {"If the message is wrong": f"skip {name} {halted.halted_at}"}
+        return remedies if is_up else remedies | _other_versions(service)
+    version = (service.next_run_by if service.is_taken_over else None) or runner_of(service)
     remedies = {"Correct its code or options, and restart it": _run(service, version, halted.replica)}
-    if not is_up and service.epoch > 1 and (service.k, service.until, service.run_by) == (0, None, None):
+    has_not_run = service.epoch > 1 and (service.k, service.until, service.run_by) == (0, None, None)
+    if not is_up and has_not_run and (service.base is None or service.base.epoch != service.epoch):
         remedies["Or, if the promotion has failed, return"] = f"rewind {name} --wait 0"
         remedies["and then"] = f"take-over {name}"
     return remedies
 
 
-def _runner(service: ServiceStatus) -> int:
-    """Return the version whose replicas answer."""
-    return service.run_by or service.version
+def _other_versions(service: ServiceStatus) -> dict[str, str]:
+    """Return the commands with which corrected or older code continues in front of the halting message."""
+    if not isinstance(service, ServiceView) or service.cluster_version < SWITCH_CLUSTER_VERSION:
+        return {}
+    replicas = read_replicas(service)
+    if service.until is not None or any(one.report is None for one in replicas):
+        return {}
+    name, withdrawn = shlex.quote(service.name), {one.version for one in service.withdrawn}
+    ready = {one.version for one in replicas if one.report and SwitchMethod.TRANSFER in one.report.methods}
+    higher = max((one for one in ready - withdrawn if one > runner_of(service)), default=0)
+    version = higher or next_version(service)
+    promote = f"canary promote {name} --version {version}"
+    if higher:
+        remedies = {f"If version {version} corrects the code": promote}
+    else:
+        remedies = {"If the code is wrong, start a corrected version": start_words(service, version)}
+        remedies["and promote it"] = promote
+    if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
+        rollback = f"canary rollback {name} --to {before}"
+        if before in ready:
+            remedies[f"Or return to version {before}"] = rollback
+        else:
+            remedies[f"Or start the code of version {before}"] = start_words(service, before)
+            remedies["and return to it"] = rollback
+    return remedies
+
+
+def _hanging(service: ServiceStatus) -> set[int]:
+    """Return the active replicas that have stopped reporting, although they are connected."""
+    replicas = read_replicas(service) if isinstance(service, ServiceView) else ()
+    return {one.number for one in replicas if one.is_active and one.age_s > _HANGS_S}
+
+
+def _standbys(service: ServiceStatus) -> dict[int, list[int]]:
+    found: dict[int, list[int]] = {}
+    for one in service.connected or ():
+        if not one.is_active and one.version is not None:
+            found.setdefault(decode_version(one.version)[1], []).append(one.replica)
+    return {version: sorted(found[version]) for version in sorted(found)}
+
+
+def _describe_pending(service: ServiceStatus) -> str:
+    if (switch := service.switch) is not None:
+        step = (
+            f"version {service.version} exports the state"
+            if switch.exported_at is None
+            else "it converts the state"
+        )
+        return f"A {switch.kind} to version {switch.version} is pending, for epoch {switch.epoch}: {step}."
+    if service.until is not None:
+        return f"A switch is pending, for epoch {service.newest_epoch}: it takes effect at position {service.until}."
+    return ""
+
+
+def _describe_last_void(service: ServiceStatus) -> str:
+    history = service.history if isinstance(service, ServiceView) else ()
+    if not history or (last := history[-1]).outcome is not SwitchOutcome.VOID:
+        return ""
+    return f"The last switch, to version {last.version}, did not happen, because {describe_void(last)}."
 
 
 def _is_followed(service: ServiceStatus) -> bool:
     """Return whether the replicas of another version wait for the end of this epoch."""
-    return service.until is not None and service.next_run_by != _runner(service)
+    return service.until is not None and service.next_run_by != runner_of(service)
 
 
 def _run(service: ServiceStatus, version: int, replica: int) -> str:

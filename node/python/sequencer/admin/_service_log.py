@@ -105,6 +105,11 @@ class ServiceLog:
     def _explain(self, error: RejectedError) -> str:
         if error.kind == "unknown_service":
             return self.unknown()
+        if error.kind == "switch_pending":
+            return (
+                f"Another switch of {self.name} is pending. Wait for it, or cancel it with `sequencer service cancel "
+                f"{self.name}`."
+            )
         if error.kind == "reserved_kind":
             return "These credentials cannot change services. Use credentials with the role `operator`."
         return with_service_name(str(error), self.id, self.name)

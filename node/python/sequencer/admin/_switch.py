@@ -1,4 +1,4 @@
-"""Follows a switch of versions through the log, and counts it as done only when the service answers again.
+"""Follows a switch by a frame through the log, and counts it as done only when the service answers again.
 
 1. The frame of the switch is in the log. It names the new epoch, and the position at which that begins.
 2. The previous version sends its remaining outputs, and then the frame that ends its epoch.
@@ -55,9 +55,12 @@ class Switch:
         request: The leader's reply.
         version: Version whose code answers from `start` on; None after a rewind, whose frame does not name it.
         epoch: Epoch that the switch begins. `Service.cancel` takes this number.
-        start: First position that the next version answers.
-        end: End of the previous epoch; None until it is in the log.
+        start: First position that the next version answers. After a halt, it moves back to the halting message once
+            the state is converted.
+        end: Frame that ends the previous epoch; None until it is in the log. A switch that converts the state has none.
+        is_converted: Whether the log has confirmed that the next version has converted the state.
         is_answering: Whether a replica of the next version has replied to a query since.
+        lost: What the switch drops with the caller's consent, according to its rehearsal.
     """
 
     request: Appended
@@ -65,7 +68,9 @@ class Switch:
     epoch: int
     start: Position
     end: EpochEnd | None = None
+    is_converted: bool = False
     is_answering: bool = False
+    lost: tuple[str, ...] = ()
 
 
 _Change = TypeVar("_Change", bound=Switch | TakeOver)

@@ -95,7 +95,7 @@ def print_difference(difference: "Difference", title: str) -> None:
         f"{difference.cause}{ordinal}"
     )
     if difference.input is not None:
-        print_text(f"  input: {_line(difference.input)}")
+        print_text(f"  input: {describe_answer(difference.input)}")
     if difference.detail:
         print_text(f"  {difference.detail}")
     if difference.computed_digest is not None and difference.logged_digest is not None:
@@ -123,7 +123,8 @@ def _rows(answer: "Answer | None") -> dict[str, str]:
     return rows | (answer.fields if answer.fields is not None else {"payload": f"0x{answer.payload.hex()}"})
 
 
-def _line(answer: "Answer") -> str:
+def describe_answer(answer: "Answer") -> str:
+    """Return a decoded message as one line."""
     name = answer.name or f"schema {answer.schema_id} version {answer.schema_version}"
     if answer.fields is None:
         return f"{name} 0x{answer.payload.hex()}"

@@ -20,8 +20,8 @@ import msgspec
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer._printable import printable
-from sequencer.admin import judge_services
-from sequencer.errors import ConfigError, FailedError, RefusedError, RetryableError
+from sequencer.admin import judge_services, wait_for
+from sequencer.errors import ConfigError, FailedError, RefusedError, RetryableError, SequencerError
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import RunningCluster
 from sequencer.local.code import CodeRecord, read_code_record, record_path
@@ -32,6 +32,8 @@ from sequencer.node.status import NodeStatus, ServiceStatus
 
 _LOOK_EVERY_S: Final = 0.2
 _REPLICAS_MAX: Final = 9
+_ANSWERS_S_MAX: Final = 5.0
+"""Longest wait for the answers to the newest message. After it, the replay compares the earlier ones."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,6 +124,7 @@ class ServiceSupervisor:
             # Python takes bytecode for current if size and second of the source are unchanged.
             with contextlib.suppress(OSError):
                 Path(cache_from_source(file)).unlink()
+        self._complete_answers(leader)
         printed, error = _check_code(
             self._cluster.data_directory(leader.node), self._service.machines, stopping
         )
@@ -131,6 +134,23 @@ class ServiceSupervisor:
             self._notify("rejected", f"{error}\nThis code does not run. Waiting for the next change.")
         elif printed:
             self._record(printed.splitlines()[-1], leader)
+
+    def _complete_answers(self, leader: NodeStatus) -> None:
+        """Have the log prove that the newest message has all its answers, because the replay compares only such ones.
+
+        The digest of a snapshot proves that. A service that does not answer has nothing to add.
+        """
+        admin, name = self._cluster.admin, self._code.name
+        if not any(one.name == name and one.state == "up" for one in judge_services(leader)):
+            return
+
+        def is_on_disk() -> bool:
+            return admin.leader().positions.durable >= end
+
+        with contextlib.suppress(SequencerError):
+            admin.service(name).snapshot(wait_s=_ANSWERS_S_MAX)
+            end = admin.leader().positions.commit
+            wait_for(is_on_disk, clock=admin.environment.clock, timeout_s=_ANSWERS_S_MAX, every_s=0.01)
 
     def _record(self, result: bytes, leader: NodeStatus) -> None:
         """Make checked code the next version."""

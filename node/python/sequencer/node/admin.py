@@ -18,14 +18,8 @@ from sequencer.errors import UnavailableError
 from sequencer.node.access import Access, Permissions
 from sequencer.node.admin_bodies import Lease
 from sequencer.node.admin_openapi import describe_admin
-from sequencer.node.admin_routes import (
-    ROUTES,
-    Answer,
-    RefusedError,
-    Route,
-    Surface,
-    http_status,
-)
+from sequencer.node.admin_routes import ROUTES
+from sequencer.node.admin_surface import Answer, RefusedError, Route, Surface, http_status, is_query
 from sequencer.node.native import Refusal
 
 logger = logging.getLogger(__name__)
@@ -63,7 +57,7 @@ def make_admin(
     """
 
     async def get_description(request: Request) -> Response:
-        await _identify(request, token, access)
+        await _identify(request, token, access, is_for_monitors=True)
         return Response(describe_admin(), media_type=_JSON)
 
     return Starlette(
@@ -98,7 +92,9 @@ def _serve(
     }
 
     async def serve(request: Request) -> Response:
-        identity = "" if route.is_open else await _identify(request, token, access)
+        identity = ""
+        if not route.is_open:
+            identity = await _identify(request, token, access, is_for_monitors=route.is_for_monitors)
         arguments = await _decode(request, hints)
         if route.method != "GET":
             facts = {"identity": identity, "action": f"{route.method} {request.scope['path']}", **arguments}
@@ -112,7 +108,9 @@ def _serve(
     return serve
 
 
-async def _identify(request: Request, token: str | None, access: Access | None) -> str:
+async def _identify(
+    request: Request, token: str | None, access: Access | None, *, is_for_monitors: bool
+) -> str:
     """Return who sends a request, after checking its certificate or token.
 
     Raises:
@@ -126,9 +124,7 @@ async def _identify(request: Request, token: str | None, access: Access | None) 
         text = "This node requires TLS. Name a directory with certificates in SEQUENCER_TLS_DIR."
         raise HTTPException(HTTPStatus.UNAUTHORIZED, text)
     may = access.rules.identities.get(identity, Permissions())
-    needed = (
-        "monitor" if request.scope["path"] in ("/metrics", "/v1/status", "/openapi/v1.json") else "administer"
-    )
+    needed = "monitor" if is_for_monitors else "administer"
     if not (may.administer or (may.monitor and needed == "monitor")):
         facts = {
             "identity": identity,
@@ -174,6 +170,8 @@ async def _decode(request: Request, hints: Mapping[str, Any]) -> dict[str, objec
                 found[name] = msgspec.json.decode(await _read_body(request), type=hint)
             elif name == "lease":
                 found[name] = _read_lease(request)
+            elif is_query(hint):
+                found[name] = _read_query(request, hint, hints)
             else:
                 found[name] = msgspec.convert(request.path_params[name], hint, strict=False)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -203,6 +201,20 @@ def _read_lease(request: Request) -> Lease | None:
         message = "A lease consists of session, epoch and operation. Send all three, or none."
         raise HTTPException(HTTPStatus.BAD_REQUEST, message)
     return msgspec.convert(given, Lease, strict=False)
+
+
+def _read_query(request: Request, struct: type[msgspec.Struct], hints: Mapping[str, Any]) -> object:
+    """Read a struct from query parameters. A tuple is a parameter that may be repeated."""
+    known = {name for hint in hints.values() if is_query(hint) for name in hint.__struct_fields__}
+    # A misspelled condition must not pass as no condition.
+    if unknown := sorted(request.query_params.keys() - known):
+        raise HTTPException(HTTPStatus.BAD_REQUEST, f"The request has an unknown parameter: {unknown[0]!r}.")
+    given = {
+        field.name: values if isinstance(field.default, tuple) else values[-1]
+        for field in msgspec.structs.fields(struct)
+        if (values := request.query_params.getlist(field.name))
+    }
+    return msgspec.convert(given, struct, strict=False)
 
 
 def _refusal(refusal: Refusal, status: int, headers: Mapping[str, str] | None = None) -> Response:

@@ -5,8 +5,11 @@ from uuid import UUID
 
 from msgspec import Meta, Struct
 
+from sequencer._switch_records import TEXT_BYTES_MAX
+from sequencer.canary._report import Gates
 from sequencer.node.config import NODE_ID_MAX
 from sequencer.node.logs import LogLevel
+from sequencer.verdict import Terms
 
 EXACT_MAX = 2**53 - 1
 """Largest integer that every JSON parser represents exactly. No log becomes that long."""
@@ -126,6 +129,79 @@ class ServicePromote(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
         ),
     ]
     at: Annotated[int, Meta(ge=0, le=EXACT_MAX, description="First position; 0 for the next one.")] = 0
+    lease: Lease | None = None
+
+
+Version = Annotated[int, Meta(ge=1, le=VERSION_MAX, description="Version of the code.")]
+Image = Annotated[
+    str,
+    Meta(max_length=TEXT_BYTES_MAX, description="Any description of an image. The history only records it."),
+]
+
+
+class StrictGates(Gates, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Conditions for the promotion of a canary; the parameters of the verdict describe them."""
+
+
+class ServiceSwitch(Terms, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Switch to a version if the verdict allows it. Fields without a description are parameters of the verdict."""
+
+    version: Version
+    epoch: Annotated[
+        int,
+        Meta(ge=1, le=U32_MAX, description="`epoch` of the verdict. Refused if there is a newer one now."),
+    ]
+    code: Annotated[
+        str, Meta(description="`code` of the verdict. Refused if the replicas have another; empty for any.")
+    ] = ""
+    gates: StrictGates = StrictGates()
+    image: Image = ""
+    previous_image: Image = ""
+    timeout_s: Annotated[
+        float,
+        Meta(
+            ge=0, le=86_400, description="Time until the switch is void; 0 to derive it from the rehearsal."
+        ),
+    ] = 0.0
+    lease: Lease | None = None
+
+
+class ServiceRehearse(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Have the replicas of a version rehearse their switch on the current state."""
+
+    version: Version
+    lease: Lease | None = None
+
+
+class ServiceVoid(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Cancel the pending switch. The old version goes on."""
+
+    epoch: Annotated[int, Meta(ge=1, le=U32_MAX, description="Epoch that the switch would begin.")]
+    text: Annotated[str, Meta(description="Reason, for the history.")] = ""
+    lease: Lease | None = None
+
+
+class ServiceWithdraw(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Abort a version, so that it is not promoted; or allow it again."""
+
+    version: Version
+    image: Image = ""
+    is_withdrawn: bool = True
+    lease: Lease | None = None
+
+
+class ServiceImage(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Record the image in which the active version runs."""
+
+    epoch: Annotated[int, Meta(ge=1, le=U32_MAX, description="Current epoch. Refused if it is over.")]
+    image: Image
+    lease: Lease | None = None
+
+
+class ServiceSkip(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Skip the message at which the service has halted."""
+
+    position: Annotated[int, Meta(ge=0, le=EXACT_MAX, description="`halted_at` of a replica.")]
     lease: Lease | None = None
 
 

@@ -1,5 +1,6 @@
 """Renders the OpenAPI document of the admin endpoint from its routes."""
 
+import re
 from functools import cache
 from http import HTTPStatus
 from importlib.metadata import version
@@ -9,7 +10,8 @@ from typing import Any, get_type_hints
 import msgspec
 
 from sequencer.node.admin_bodies import Lease
-from sequencer.node.admin_routes import ROUTES, Route, Surface
+from sequencer.node.admin_routes import ROUTES
+from sequencer.node.admin_surface import Route, Surface, is_query
 
 _REFERENCE = "#/components/schemas/{name}"
 
@@ -94,6 +96,18 @@ def _described(name: str, hint: Any) -> list[dict[str, object]]:  # noqa: ANN401
                 "schema": msgspec.json.schema(field.type),
             }
             for field in msgspec.structs.fields(Lease)
+        ]
+    if is_query(hint):
+        described = dict(re.findall(r"^ {4}(\w+): (.+)$", cleandoc(hint.__doc__), re.MULTILINE))
+        return [
+            {
+                "name": field.encode_name,
+                "in": "query",
+                "required": False,
+                "description": described[field.name],
+                "schema": msgspec.json.schema(field.type) | {"default": field.default},
+            }
+            for field in msgspec.structs.fields(hint)
         ]
     schema = msgspec.json.schema(hint)
     description = schema.pop("description")

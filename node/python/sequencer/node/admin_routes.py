@@ -1,23 +1,19 @@
 """The routes of the admin endpoint: each handler sends one request to the native node and returns the result.
 
 `ROUTES` lists them in the order of the OpenAPI document. `sequencer.node.admin` decodes the arguments of the handlers:
-`data` is the JSON body, `lease` comes from three query parameters, and other arguments come from the path.
+`data` is the JSON body, `lease` comes from three query parameters, the fields of any other struct are query parameters
+too, and the remaining arguments come from the path.
 """
 
-from collections.abc import Callable
-from dataclasses import dataclass
 from http import HTTPStatus
-from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta
-from prometheus_client import CollectorRegistry
 
-from sequencer.errors import RejectedError, UnavailableError
+from sequencer.errors import UnavailableError
 from sequencer.node import logs, metrics
 from sequencer.node.admin_bodies import (
-    U32_MAX,
     CheckpointTake,
     ClaimGiveUp,
     Finalize,
@@ -33,84 +29,25 @@ from sequencer.node.admin_bodies import (
     Transfer,
     Trim,
 )
+from sequencer.node.admin_surface import (
+    NOT_YET,
+    REFUSALS,
+    Answer,
+    Route,
+    ServiceId,
+    Surface,
+    change_route,
+    run_command,
+)
+from sequencer.node.admin_switch_routes import SWITCH_ROUTES
 from sequencer.node.config import NODE_ID_MAX
-from sequencer.node.health_log import Watch
-from sequencer.node.native import Done, NativeNode, Refusal, decode_answer, read_status
+from sequencer.node.native import Done, Refusal, read_status
 from sequencer.node.peer_endpoints import cluster_digest
-from sequencer.node.saved_state import read_saved_state
-from sequencer.node.status import NodeStatus, ProcessStatus, is_ready
+from sequencer.node.status import NodeStatus, is_ready
 
-COMMAND_TIMEOUT_S = 10.0
 TEXT: Final = "text/plain; charset=utf-8"
 
-# Requests that are wrong in every state of the cluster.
-_BAD_REQUESTS = {"malformed", "out_of_range", "reserved_kind", "too_large"}
-# Temporary refusals; all others conflict with the state of the cluster.
-_NOT_NOW = {"backpressure", "handing_over", "log_full", "not_ready", "unavailable"}
-
-
-@dataclass(frozen=True)
-class Surface:
-    """Objects that the handlers use."""
-
-    node: NativeNode
-    watch: Watch
-    registry: CollectorRegistry
-    saved_state: Callable[[], SavedState] = lambda: read_saved_state(Path())
-    """Returns the newest snapshot of the core."""
-    describe: Callable[[], ProcessStatus | None] = lambda: None
-    """Returns the part of the status that the native node does not know."""
-    admin_endpoint_of: Callable[[int, str | None], str | None] = lambda *_: None
-    """Returns the admin endpoint of a member, given its id and its address."""
-
-
-@dataclass(frozen=True)
-class Answer:
-    """Response with another status than 200, or with a text as its body."""
-
-    body: object
-    status: int = HTTPStatus.OK
-
-
-@dataclass(frozen=True)
-class Route:
-    """One method of one path.
-
-    Attributes:
-        handler: Gets the `Surface` and the decoded request; runs in a thread.
-        answers: Type of the body of a successful response; None for text.
-        refusals: Description of each other status, with the type of its body.
-        is_open: Whether the route needs no token.
-        media_type: Of a successful response.
-    """
-
-    method: str
-    path: str
-    summary: str
-    handler: Callable[..., Any]
-    answers: type | None
-    refusals: dict[int, tuple[str, type | None]]
-    is_open: bool = False
-    media_type: str = "application/json"
-
-
-class RefusedError(Exception):
-    """The cluster refused the request; the response contains the refusal."""
-
-    def __init__(self, refusal: Refusal) -> None:
-        super().__init__(refusal.message)
-        self.refusal = refusal
-
-
-def http_status(refusal: Refusal) -> int:
-    """Return 400 for an invalid request, 503 for a temporary refusal, 409 for a conflict with the cluster's state."""
-    if refusal.kind in _BAD_REQUESTS:
-        return HTTPStatus.BAD_REQUEST
-    return HTTPStatus.SERVICE_UNAVAILABLE if refusal.kind in _NOT_NOW else HTTPStatus.CONFLICT
-
-
 MemberId = Annotated[int, Meta(ge=1, le=NODE_ID_MAX, description="Id of the member.")]
-ServiceId = Annotated[int, Meta(ge=1, le=U32_MAX, description="Id of the service.")]
 
 
 def get_health(surface: Surface) -> Answer:
@@ -229,28 +166,6 @@ def set_log_level(_: Surface, data: LogLevelSet) -> LogLevelSet:
     return LogLevelSet(level=logs.current_level())
 
 
-_NOT_YET = (
-    "The node cannot process the request now. After a timeout the command may still be executed; repeat it with the "
-    "same lease and operation.",
-    Refusal,
-)
-_REFUSALS: dict[int, tuple[str, type | None]] = {
-    400: ("The request is invalid.", Refusal),
-    409: (
-        "The request conflicts with the state of the cluster. For example, this node is not the leader, the epoch of "
-        "the lease is stale, or another change is pending.",
-        Refusal,
-    ),
-    503: _NOT_YET,
-}
-
-
-def _change(
-    method: str, path: str, summary: str, handler: Callable[..., Any], answers: type | None = Done
-) -> Route:
-    return Route(method, path, summary, handler, answers, _REFUSALS)
-
-
 ROUTES: Final = (
     Route(
         "GET",
@@ -278,9 +193,18 @@ ROUTES: Final = (
         get_metrics,
         None,
         {},
+        is_for_monitors=True,
         media_type=metrics.CONTENT_TYPE,
     ),
-    Route("GET", "/v1/status", "Status of this node.", get_status, NodeStatus, {503: _NOT_YET}),
+    Route(
+        "GET",
+        "/v1/status",
+        "Status of this node.",
+        get_status,
+        NodeStatus,
+        {503: NOT_YET},
+        is_for_monitors=True,
+    ),
     Route(
         "GET",
         "/v1/saved-state",
@@ -289,46 +213,37 @@ ROUTES: Final = (
         SavedState,
         {503: ("The node has not saved a snapshot yet.", Refusal)},
     ),
-    _change("POST", "/v1/leader/transfer", "Transfer the leadership.", transfer_leadership),
-    _change("POST", "/v1/members", "Add a learner.", add_member),
-    _change("POST", "/v1/members/{member_id}/promote", "Make a learner a voter.", promote_member),
-    _change("DELETE", "/v1/members/{member_id}", "Remove a member.", remove_member),
-    _change("POST", "/v1/trim", "Trim the log below a position.", trim_log),
-    _change("POST", "/v1/finalize", "Finalize an upgrade.", finalize_upgrade),
-    _change("POST", "/v1/checkpoint", "Compute the digests of all members at one position.", take_checkpoint),
-    _change(
+    change_route("POST", "/v1/leader/transfer", "Transfer the leadership.", transfer_leadership),
+    change_route("POST", "/v1/members", "Add a learner.", add_member),
+    change_route("POST", "/v1/members/{member_id}/promote", "Make a learner a voter.", promote_member),
+    change_route("DELETE", "/v1/members/{member_id}", "Remove a member.", remove_member),
+    change_route("POST", "/v1/trim", "Trim the log below a position.", trim_log),
+    change_route("POST", "/v1/finalize", "Finalize an upgrade.", finalize_upgrade),
+    change_route(
+        "POST", "/v1/checkpoint", "Compute the digests of all members at one position.", take_checkpoint
+    ),
+    change_route(
         "DELETE", "/v1/services/{service_id}", "Release a deleted service's hold on the log.", delete_service
     ),
-    _change(
+    change_route(
         "POST",
         "/v1/services/{service_id}/promote",
         "Promote a version that continues the state of the active one.",
         promote_service,
     ),
-    _change("POST", "/v1/claim/give-up", "Give up a claim.", give_up_claim),
-    _change("POST", "/v1/lease", "Take the lease for changes.", take_lease, LeaseTaken),
+    *SWITCH_ROUTES,
+    change_route("POST", "/v1/claim/give-up", "Give up a claim.", give_up_claim),
+    change_route("POST", "/v1/lease", "Take the lease for changes.", take_lease, LeaseTaken),
     Route(
         "PUT",
         "/v1/log-level",
         "Change the log level of the process.",
         set_log_level,
         LogLevelSet,
-        {400: _REFUSALS[400]},
+        {400: REFUSALS[400]},
     ),
 )
 
 
 def _command(surface: Surface, do: str, body: msgspec.Struct, **more: object) -> Done:
-    """Execute one command.
-
-    Raises:
-        RefusedError: The command was refused and changed nothing. After a timeout it may still be executed.
-    """
-    command: dict[str, Any] = {"do": do, **msgspec.to_builtins(body), **more}
-    try:
-        answer = decode_answer(surface.node.command(msgspec.json.encode(command), COMMAND_TIMEOUT_S))
-    except RejectedError as error:
-        raise RefusedError(Refusal(kind="malformed", message=str(error), is_retryable=False)) from error
-    if isinstance(answer, Refusal):
-        raise RefusedError(answer)
-    return answer
+    return run_command(surface, {"do": do, **msgspec.to_builtins(body), **more})

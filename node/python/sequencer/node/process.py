@@ -31,7 +31,7 @@ from sequencer.errors import NotFormattedError, StartError, UnavailableError
 from sequencer.node.access import Access
 from sequencer.node.admin import audit, make_admin
 from sequencer.node.admin_listener import Caller, accept_forever
-from sequencer.node.admin_routes import Surface
+from sequencer.node.admin_surface import Surface
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_check import split_address
 from sequencer.node.config_file import config_to_json, read_admin_token

@@ -3,15 +3,15 @@
 Readers ignore unknown fields, and treat modes and methods as texts. So a node can read the reports of a later release.
 """
 
-from typing import Literal
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
+from msgspec import Meta
 
+from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.canary._report import CanaryReport
 
-Method = Literal["transfer", "in_process", "frame_continued", "frame_recomputed"]
-"""How the next version gets its state; docs/internals/switches.md describes each method."""
-SwitchKind = Literal["promotion", "rollback"]
+_VERSION_MAX: Final = 2**31 - 1
 
 
 class HandledSchema(msgspec.Struct, frozen=True, kw_only=True):
@@ -21,15 +21,11 @@ class HandledSchema(msgspec.Struct, frozen=True, kw_only=True):
         id: Id of the schema.
         name: Name of the message class; empty if it is unknown.
         version: Highest schema version that the code reads.
-        admitted: Highest schema version that the log admits; 0 if the replica has read no registration of the schema.
-        emitter: Id of the service that emits it; 0 if clients send it, or if the replica has read no registration.
     """
 
     id: int
     name: str = ""
     version: int
-    admitted: int = 0
-    emitter: int = 0
 
 
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,6 +46,7 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
         environment: Digest of its interpreter and its other packages.
         previous: Previous versions whose code it has.
         schemas: Types of messages that it handles: with the code that answers if it is active, otherwise with its own.
+        p99_us: 99th percentile of its time for one message while it is active, in microseconds; None without samples.
         halted_at: Position of an input that it cannot process; None for none.
         problem: Error at that input, or why it can take part in no switch; empty for none.
         canary: Results of its comparisons and rehearsals; None if it makes none.
@@ -68,16 +65,34 @@ class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
     environment: str = ""
     previous: tuple[int, ...] = ()
     schemas: tuple[HandledSchema, ...] = ()
+    p99_us: float | None = None
     halted_at: int | None = None
     problem: str = ""
     canary: CanaryReport | None = None
 
 
-class ReceivedReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A report, with the time since it has arrived at the leader."""
+class Terms(msgspec.Struct, frozen=True, kw_only=True):
+    """The switch that a caller asks about, and what the caller demands or accepts besides the `Gates`.
 
-    report: ReplicaReport
-    age_s: float
+    Attributes:
+        version: Version whose code is to answer; 0 for the highest new version that runs.
+        rollback: With version 0, ask about the version that the active one has continued instead.
+        replicas: Least number of replicas of the version that must report.
+        allow_unseen: Whether to accept fewer reports than the replicas' own settings announce.
+        may_lose: Names of the losses that the caller accepts; `*` accepts all.
+        reinstate: Whether to accept a version that was withdrawn.
+        force: Whether a transfer ignores the gates and all comparisons. Its rehearsal must still succeed.
+        rehearsed_since: Only a rehearsal that was requested at this position or later counts.
+    """
+
+    version: Annotated[int, Meta(ge=0, le=_VERSION_MAX)] = 0
+    rollback: bool = False
+    replicas: Annotated[int, Meta(ge=0)] = 0
+    allow_unseen: bool = False
+    may_lose: tuple[str, ...] = ()
+    reinstate: bool = False
+    force: bool = False
+    rehearsed_since: Annotated[int, Meta(ge=0)] = 0
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,11 +103,15 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         run_by: Version whose replicas would run that code, after a return inside their process; None for its own.
         continues: Version whose code answers now.
         kind: `rollback` if the code is older than that of `continues`; otherwise `promotion`.
-        method: How the version would get its state; None if the replicas have no method in common.
-        epoch: Newest epoch of the service. An approval names it, so it is void after any other switch.
+        method: How the version would get its state; None if its replicas have no method in common.
+        epoch: Newest epoch of the service. An approval names it, so any other switch ends the approval.
         code: Digest of the code of the version's replicas; empty if they differ, or if there are none.
         is_ready: Whether the switch is allowed, that is, whether `unmet` is empty.
         unmet: What prevents the switch, as sentences without a full stop.
+        advice: Next steps for a user of the command line, as sentences.
+        is_blocked: Whether `unmet` contains an obstacle that does not go away by waiting, such as a failed conversion.
+        may_rehearse: Whether only a new rehearsal is needed to know if the switch is allowed on the current state.
+        lacks_reports: Whether replicas that would answer send no reports, like those of releases before 0.3.0.
         is_halted: Whether the active version has halted. The next one then continues in front of that message.
         is_withdrawn: Whether the version was aborted, or left by a rollback.
         lost: What the switch would drop, whether or not the caller accepts it.
@@ -105,14 +124,32 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     run_by: int | None = None
     continues: int
     kind: SwitchKind
-    method: Method | None
+    method: SwitchMethod | None
     epoch: int
     code: str
     is_ready: bool
     unmet: tuple[str, ...]
+    advice: tuple[str, ...] = ()
+    is_blocked: bool = False
+    may_rehearse: bool = False
+    lacks_reports: bool = False
     is_halted: bool = False
     is_withdrawn: bool = False
     lost: tuple[str, ...] = ()
     rehearsed_at: int | None = None
     pause_s: float | None = None
     reports: tuple[ReplicaReport, ...] = ()
+
+
+class Obstacle(NamedTuple):
+    """One reason against a switch.
+
+    Attributes:
+        text: The reason, as a sentence without a full stop.
+        advice: The next step on the command line, as a sentence; empty for none.
+        is_lasting: Whether somebody has to act; otherwise the reason may go away by waiting.
+    """
+
+    text: str
+    advice: str = ""
+    is_lasting: bool = False

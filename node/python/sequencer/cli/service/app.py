@@ -6,14 +6,16 @@ from typer.core import TyperGroup
 
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.service import canary, change, run, status
+from sequencer.cli.service import canary, change, history, run, status
 
 _RUN = "run"
-_START_HELP = """Run one replica of a new version beside the active one. This is the same command as `service run`.
+_START_HELP = """Run one replica of a new version beside the active one.
 
-With --previous or --recompute, the replica compares its answers with those in the log until it is promoted.
+It gets a copy of the state from the active version, and compares its answers with those in the log until it is
+promoted. Start an older version in the same way to roll back to it. Without --previous and --recompute, this is
+`service run --standby`.
 
-Example: sequencer service canary start ledger:Ledger --version 2 --replica 2 --previous 1=version-1
+Example: sequencer service canary start ledger:Ledger --version 2 --replica 2
 """
 
 
@@ -35,6 +37,7 @@ app = Commands(
 
 app.command(_RUN, epilog=EPILOG)(run.run)
 app.command(epilog=EPILOG)(status.status)
+app.command(epilog=EPILOG)(history.history)
 app.command(epilog=EPILOG)(change.snapshot)
 app.command(epilog=EPILOG)(change.skip)
 app.command(epilog=EPILOG)(change.force_promote)

@@ -1,9 +1,9 @@
-"""`sequencer service canary status|diff|promote|rollback`: a new version that runs beside the active one."""
+"""`sequencer service canary status|diff|promote|rollback|abort`: a new version that runs beside the active one."""
 
 import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -12,15 +12,26 @@ import typer
 
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
-from sequencer.cli.service.options import AtOption, NameArgument, ReplicaOptions, WaitOption
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+    printing_refusal,
+)
+from sequencer.cli.service.options import AtOption, LoseOption, NameArgument, ReplicaOptions, WaitOption
 from sequencer.cli.service.progress import describe_end, printing_progress, switch_as_json
 
 if TYPE_CHECKING:
     from sequencer.admin import Canary, Switch
     from sequencer.canary import CanaryReport, Gates
+    from sequencer.canary.differences import Mismatch
+    from sequencer.verdict import Verdict
 
-_COLUMNS = ("replica", "state", "compared", "different", "expected", "p99 new/active", "switch", "lag")
+_COLUMNS = ("replica", "state", "compared", "different", "expected", "p99 new/active", "pause", "lag")
+_METHODS = {"transfer": ", to export, transfer and convert the state", "in_process": ", to convert the state"}
 _COUNTS = ("replica", "message", "compared", "different", "expected")
 
 app = Commands(
@@ -30,7 +41,21 @@ app = Commands(
 )
 
 UnseenOption = Annotated[
-    bool, typer.Option("--allow-unseen", help="Accept that the reports of some replicas cannot be read.")
+    bool, typer.Option("--allow-unseen", help="Accept that some replicas send no report.")
+]
+ReinstateOption = Annotated[
+    bool, typer.Option("--reinstate", help="Accept a version that was aborted or rolled back.")
+]
+TimeoutOption = Annotated[
+    float,
+    typer.Option(
+        "--timeout",
+        metavar="SECONDS",
+        help="Longest pause, after which the switch is void and the active version goes on; 0 for 10 s plus five "
+        "times the rehearsed pause.",
+        min=0,
+        max=86_400,
+    ),
 ]
 
 
@@ -41,7 +66,11 @@ class CanaryOptions(ReplicaOptions):
     version: Annotated[
         int | None,
         typer.Option(
-            "--version", metavar="VERSION", help="New version; default: the newest one that runs.", min=1
+            "--version",
+            metavar="VERSION",
+            help="New version; default: the newest one that runs.",
+            min=1,
+            max=2**31 - 1,
         ),
     ] = None
     state: Annotated[
@@ -49,7 +78,8 @@ class CanaryOptions(ReplicaOptions):
         typer.Option(
             "--state",
             metavar="DIRECTORY",
-            help="State directory of a replica of the new version on this host; may be repeated.",
+            help="State directory of a replica of the new version on this host; may be repeated. Used only if the "
+            "leader has no reports, as in a cluster below version 3.",
             show_default="all below --dir",
         ),
     ] = None
@@ -142,17 +172,28 @@ class GateOptions:
 
 @app.command(epilog=EPILOG)
 def status(
-    *, name: NameArgument, options: CanaryOptions, conditions: GateOptions, output: OutputOption = Output.TEXT
+    *,
+    name: NameArgument,
+    may_lose: LoseOption = False,
+    reinstate: ReinstateOption = False,
+    options: CanaryOptions,
+    conditions: GateOptions,
+    output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show what the replicas of a new version have found, and what still prevents its promotion.
+    """Show what the replicas of a new version have found, how long its promotion would pause, and what prevents it.
 
     Example: sequencer service canary status ledger --min-messages 1000
     """
-    found = options.canary(name, changes=False).status(conditions.gates())
+    found = options.canary(name, changes=False).status(
+        conditions.gates(), may_lose=may_lose, reinstate=reinstate
+    )
+    verdict = found.verdict
     if output is Output.JSON:
-        print_json({"replicas": found.replicas, "unmet": found.unmet})
+        summary = {} if verdict is None else msgspec.structs.asdict(verdict)
+        summary.pop("reports", None)
+        print_json(summary | {"replicas": found.replicas, "unmet": found.unmet})
         return
-    continues = found.replicas[0].continues
+    continues = next((one.continues for one in found.replicas), 0)
     how = f" It continues the state of version {continues}." if continues else ""
     print_text(f"{name}: version {found.version}.{how}")
     print_table(make_table(_COLUMNS, map(_row, found.replicas), right=_COLUMNS[2:]))
@@ -165,11 +206,24 @@ def status(
         print_text("")
         print_table(make_table(_COUNTS, counts, right=_COUNTS[2:]))
     print_text("")
+    for line in () if verdict is None else _describe_switch(verdict):
+        print_text(line)
     for reason in found.unmet:
         print_text(f"Not ready: {reason}.")
-    if not found.unmet:
-        flags = options.flags() + options.replica_flags() + conditions.flags()
-        print_text(f"Ready: promote it with `sequencer service canary promote {name}{flags}`.")
+    for advice in () if verdict is None else verdict.advice:
+        print_text(options.with_flags(advice))
+    if found.unmet:
+        return
+    flags = " --may-lose" * may_lose + " --reinstate" * reinstate + options.flags()
+    if verdict is not None and verdict.kind == "rollback":
+        flags += replace(options, version=None).replica_flags()
+        print_text(
+            f"Ready: return to it with `sequencer service canary rollback {name} --to {found.version}{flags}`."
+        )
+        return
+    flags += options.replica_flags() + conditions.flags()
+    flags += f" --code {verdict.code}" if verdict is not None and verdict.code else ""
+    print_text(f"Ready: promote it with `sequencer service canary promote {name}{flags}`.")
 
 
 @app.command(epilog=EPILOG)
@@ -185,7 +239,7 @@ def diff(
     options: CanaryOptions,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show inputs that the new version answers differently, with both answers.
+    """Show inputs that the new version answers differently, with both answers, and where its state differs.
 
     Example: sequencer service canary diff ledger --count 10
     """
@@ -195,19 +249,39 @@ def diff(
         if output is Output.JSON:
             for difference in report.differences:
                 print_json({"replica": report.replica, **msgspec.to_builtins(difference)})
+            for mismatch in report.mismatches:
+                print_json({"replica": report.replica, "mismatch": mismatch})
+            for violation in report.violations:
+                print_json({"replica": report.replica, "violation": violation})
             continue
         print_text(f"Replica {report.replica}: {report.differing} of {report.compared} messages.")
         for difference in report.differences[:count]:
             print_text("")
             print_difference(difference, "difference")
+        for mismatch in report.mismatches[:count]:
+            print_text("", *_describe_mismatch(mismatch))
+        for violation in report.violations:
+            print_text("", f"violation: {violation}")
 
 
 @app.command(epilog=EPILOG)
 def promote(
     *,
     name: NameArgument,
+    may_lose: LoseOption = False,
+    reinstate: ReinstateOption = False,
+    code: Annotated[
+        str,
+        typer.Option(
+            "--code",
+            metavar="DIGEST",
+            help="Promote only replicas with this code, as `canary status` has printed it.",
+            show_default=False,
+        ),
+    ] = "",
     at: AtOption = 0,
     allow_unseen: UnseenOption = False,
+    timeout: TimeoutOption = 0.0,
     wait: WaitOption = 30.0,
     options: CanaryOptions,
     conditions: GateOptions,
@@ -215,13 +289,22 @@ def promote(
 ) -> None:
     """Promote a new version that has proved itself: it continues the state, and answers from one position on.
 
-    Each replica of the version must meet the conditions, on whichever host it runs.
+    Each replica of the version must meet the conditions, on whichever host it runs. If the active version has halted,
+    the new one continues in front of that message. If the state cannot be converted, the active version goes on.
 
     Example: sequencer service canary promote ledger --min-messages 1000 --min-seconds 600
     """
     with _printing_switch(name, output, is_waiting=wait > 0) as on_progress:
         options.canary(name, changes=True).promote(
-            conditions.gates(), at=at, allow_unseen=allow_unseen, wait_s=wait, on_progress=on_progress
+            conditions.gates(),
+            may_lose=may_lose,
+            reinstate=reinstate,
+            code=code,
+            timeout_s=timeout,
+            at=at,
+            allow_unseen=allow_unseen,
+            wait_s=wait,
+            on_progress=on_progress,
         )
 
 
@@ -229,29 +312,57 @@ def promote(
 def rollback(
     *,
     name: NameArgument,
-    may_lose: Annotated[
-        bool,
+    to: Annotated[
+        int | None,
         typer.Option(
-            "--may-lose",
-            help="Accept that the previous version drops attributes, timers or types of messages.",
+            "--to",
+            metavar="VERSION",
+            help="Older version; default: the one that the active version has continued.",
+            min=1,
+            max=2**31 - 1,
         ),
-    ] = False,
+    ] = None,
+    may_lose: LoseOption = False,
+    reinstate: ReinstateOption = False,
     at: AtOption = 0,
     allow_unseen: UnseenOption = False,
+    timeout: TimeoutOption = 0.0,
     wait: WaitOption = 30.0,
     options: CanaryOptions,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Return to the code of the previous version, which continues the state. The replicas of the new one run it.
+    """Return to the code of the previous version, which continues the present state; also after a halt.
 
-    Each replica first tries this on a copy of its current state. If one of them objects, nothing changes.
+    Replicas of that version must run, unless the active ones have its code through --previous. Each of them first tries
+    the rollback on a copy of the current state. If one of them objects, nothing changes.
 
     Example: sequencer service canary rollback ledger
     """
     with _printing_switch(name, output, is_waiting=wait > 0) as on_progress:
         options.canary(name, changes=True).rollback(
-            may_lose=may_lose, at=at, allow_unseen=allow_unseen, wait_s=wait, on_progress=on_progress
+            to=to,
+            may_lose=may_lose,
+            reinstate=reinstate,
+            timeout_s=timeout,
+            at=at,
+            allow_unseen=allow_unseen,
+            wait_s=wait,
+            on_progress=on_progress,
         )
+
+
+@app.command(epilog=EPILOG)
+def abort(*, name: NameArgument, options: CanaryOptions, output: OutputOption = Output.TEXT) -> None:
+    """Withdraw a new version, so that nobody promotes it, and cancel a pending switch to it.
+
+    Example: sequencer service canary abort ledger --version 2
+    """
+    with printing_refusal(output):
+        version = options.canary(name, changes=True).abort()
+    if output is Output.JSON:
+        print_json({"version": version, "is_withdrawn": True})
+    else:
+        print_text(f"{name}: version {version} is withdrawn. You can stop its replicas.")
 
 
 @contextmanager
@@ -261,15 +372,15 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
 
     def as_text(switch: "Switch") -> list[str]:
         where = f"from position {switch.start} on, in epoch {switch.epoch}"
-        if switch.is_answering and switch.end is not None:
-            return [
-                f"{name}: version {switch.version} answers all messages {where}.",
-                describe_end(switch.end),
-            ]
+        if switch.is_answering:
+            ended = [] if switch.end is None else [describe_end(switch.end)]
+            lost = [f"It has dropped {', '.join(switch.lost)}."] if switch.lost else []
+            return [f"{name}: version {switch.version} answers all messages {where}.", *ended, *lost]
         if is_waiting:
             return []
         return [
-            f"{name}: the log switches to version {switch.version} {where}. The command has not waited for it."
+            f"{name}: a switch to version {switch.version} is in the log, for epoch {switch.epoch}. The command has "
+            "not waited for its result; `sequencer service history` shows it."
         ]
 
     try:
@@ -281,9 +392,33 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
         raise
 
 
+def _describe_switch(verdict: "Verdict") -> Iterator[str]:
+    if verdict.is_halted:
+        yield f"Version {verdict.continues} has halted. This version would continue in front of that message."
+    if verdict.pause_s is not None:
+        how = _METHODS.get(verdict.method or "", "")
+        yield f"The switch would pause the service for about {_duration(verdict.pause_s)}{how}."
+    if verdict.lost:
+        yield f"It would drop {', '.join(verdict.lost)}."
+
+
+def _describe_mismatch(mismatch: "Mismatch") -> Iterator[str]:
+    from sequencer.cli.replay_report import describe_answer
+
+    yield f"mismatch: {mismatch}"
+    if mismatch.query is not None:
+        yield f"  query: {describe_answer(mismatch.query)}"
+        for label, answer in (("this code", mismatch.computed), ("active version", mismatch.active)):
+            yield f"  {label}: {'refused' if answer is None else describe_answer(answer)}"
+
+
+def _duration(seconds: float) -> str:
+    return f"{seconds:.1f} s" if seconds >= 1 else f"{seconds * 1000:.1f} ms"
+
+
 def _row(report: "CanaryReport") -> tuple[object, ...]:
     p99 = "" if report.p99_us is None else "{:.0f}/{:.0f} µs".format(*report.p99_us)
-    switch = "" if report.rehearsal is None else f"{report.rehearsal.seconds * 1000:.1f} ms"
+    switch = "" if report.rehearsal is None else _duration(report.rehearsal.seconds)
     return (
         report.replica,
         report.state.value,

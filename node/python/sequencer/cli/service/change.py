@@ -7,7 +7,14 @@ import typer
 
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
-from sequencer.cli.service.options import AtOption, NameArgument, ReplicaOptions, ServiceOptions, WaitOption
+from sequencer.cli.service.options import (
+    AtOption,
+    LoseOption,
+    NameArgument,
+    ReplicaOptions,
+    ServiceOptions,
+    WaitOption,
+)
 from sequencer.cli.service.progress import describe_end, printing_progress, switch_as_json
 
 if TYPE_CHECKING:
@@ -38,21 +45,28 @@ def force_promote(
     at: AtOption = 0,
     wait: WaitOption = 30.0,
     discard_state: DiscardOption = False,
+    may_lose: LoseOption = False,
     options: ReplicaOptions,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Promote a version without the checks of `canary promote`: it answers all messages from one position on.
 
-    Use it for state machines in Rust, and for a service that has halted or diverged. Start the replicas of the version
-    first; they process the log without sending outputs. The previous version answers all messages before that position,
-    so keep its replicas running until then. If it has halted, run `take-over` afterwards. A lower version is refused if
-    a higher one has continued the state, or has taken over.
+    Start the replicas of the version first. Those of `canary start` get the present state, if they can convert it.
+    Others answer with the state that they have computed, which repairs a service that has diverged. The previous
+    version then answers all messages before that position; if it cannot, run `take-over` afterwards. A lower version is
+    refused if a higher one has continued the state, or has taken over.
 
     Example: sequencer service force-promote ledger --version 2
     """
     with printing_progress(output, switch_as_json, partial(_describe_switch, name)) as on_progress:
         options.service(name).force_promote(
-            version, run_by=run_by, at=at, discard_state=discard_state, wait_s=wait, on_progress=on_progress
+            version,
+            run_by=run_by,
+            at=at,
+            discard_state=discard_state,
+            may_lose=may_lose,
+            wait_s=wait,
+            on_progress=on_progress,
         )
 
 
@@ -77,27 +91,29 @@ def rewind(
 
 
 def cancel(
+    *,
     name: NameArgument,
     epoch: Annotated[
-        int,
+        int | None,
         typer.Option(
             "--epoch",
             metavar="NUMBER",
-            help="Planned epoch, as the switch has printed it.",
+            help="Epoch of the switch, as it was printed; default: the switch that is pending.",
             min=1,
             max=2**32 - 1,
         ),
-    ],
+    ] = None,
     options: ServiceOptions,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Cancel a promotion, rollback or rewind that has not taken effect yet.
+    """Cancel a promotion, rollback or rewind that has not taken effect yet. The active version goes on.
 
-    Example: sequencer service cancel ledger --epoch 2
+    Example: sequencer service cancel ledger
     """
     with printing_refusal(output):
         done = options.service(name).cancel(epoch)
-    _print(done, f"The switch of {name} to epoch {epoch} is cancelled.", output)
+    what = f"pending switch of {name}" if epoch is None else f"switch of {name} to epoch {epoch}"
+    _print(done, f"The {what} is cancelled.", output)
 
 
 def take_over(
@@ -109,9 +125,9 @@ def take_over(
 ) -> None:
     """Have the promoted version send the remaining outputs of the previous one.
 
-    Use it after a promotion when the replicas of the previous version are gone or halted at a message. The cluster then
-    refuses all outputs of the previous version, even if it comes back. If its replicas have reported a divergence, the
-    promoted version takes over without this command.
+    Use it after `force-promote` or `rewind`, when the replicas of the previous version are gone or have halted. The
+    cluster then refuses all outputs of the previous version, even if it comes back. If its replicas have reported a
+    divergence, the promoted version takes over without this command.
 
     Example: sequencer service take-over ledger
     """
@@ -224,6 +240,10 @@ def _print(done: "Appended", text: str, output: Output) -> None:
 
 
 def _describe_switch(name: str, switch: "Switch") -> list[str]:
+    if switch.is_converted and not switch.is_answering:
+        return [
+            f"Version {switch.version} has converted the state, and is active from position {switch.start} on."
+        ]
     who = "the previous version" if switch.version is None else f"version {switch.version}"
     first = f"{name}: the log switches to {who} at position {switch.start}, in epoch {switch.epoch}."
     return _describe_wait(name, switch) or [first]

@@ -36,7 +36,7 @@ AtOption = Annotated[
     typer.Option(
         "--at",
         metavar="POSITION",
-        help="Position at which the switch takes effect; 0 for the next one.",
+        help="Position at which the switch takes effect; 0 for the next one. Not for standbys.",
         min=0,
     ),
 ]
@@ -45,9 +45,14 @@ WaitOption = Annotated[
     typer.Option(
         "--wait",
         metavar="SECONDS",
-        help="Longest wait for each step, such as the end of the previous epoch and the first answer; 0 returns at "
-        "once.",
+        help="Longest wait for each step, such as the switch and the first answer; 0 returns at once.",
         min=0,
+    ),
+]
+LoseOption = Annotated[
+    bool,
+    typer.Option(
+        "--may-lose", help="Accept that the next version drops attributes, timers or types of messages."
     ),
 ]
 PreviousOption = Annotated[
@@ -55,8 +60,8 @@ PreviousOption = Annotated[
     typer.Option(
         "--previous",
         metavar="VERSION=CODE",
-        help="Previous version whose state this one continues; may be repeated. CODE is the directory with its "
-        "code, or its classes as module:Class.",
+        help="Previous version whose code runs in this process and computes the state that this one continues; may be "
+        "repeated. CODE is the directory with its code, or its classes as module:Class.",
         rich_help_panel="Versions",
     ),
 ]
@@ -75,7 +80,17 @@ class ServiceOptions(ConnectionOptions):
 
     def with_advice(self, error: SequencerError) -> str:
         """Also add the flags to each advised command, which would otherwise reach another cluster."""
-        return _ADVISED_COMMAND.sub(lambda found: f"`{found[1]}{self.flags()}`", super().with_advice(error))
+        return self.with_flags(super().with_advice(error))
+
+    def with_flags(self, text: str) -> str:
+        """Return a text in which each advised command selects the same cluster and service as this one."""
+
+        def complete(found: re.Match[str]) -> str:
+            lacks_id = self.service_id is not None and " --service-id " not in found[1]
+            takes_id = not found[1].startswith("sequencer service status ")
+            return f"`{found[1]}{f' --service-id {self.service_id}' if lacks_id and takes_id else ''}{self.flags()}`"
+
+        return _ADVISED_COMMAND.sub(complete, text)
 
 
 @dataclass(frozen=True)
@@ -87,8 +102,8 @@ class ReplicaOptions(ServiceOptions):
         typer.Option(
             "--replica-address",
             metavar="ADDRESS",
-            help="Metrics address of a replica, as host:port; repeat it or use commas to name all of them. Default: "
-            "ask the leader.",
+            help="Metrics address of a replica, as host:port; repeat it or use commas to name all of them. Used only "
+            "if the leader has no reports, as in a cluster below version 3.",
             envvar="SEQUENCER_REPLICA_ADDRESSES",
             callback=without_variable,
             rich_help_panel="Connection",

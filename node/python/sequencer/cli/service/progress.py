@@ -41,7 +41,9 @@ def printing_progress(
 def switch_as_json(switch: "Switch") -> dict[str, object]:
     """Return the JSON output of the commands that switch versions."""
     end = None if switch.end is None else switch.end.position
-    return {**switch.request.as_json(), "epoch": switch.epoch, "start": switch.start, "end": end}
+    facts = {"epoch": switch.epoch, "start": switch.start, "end": end, "version": switch.version}
+    steps = {"is_converted": switch.is_converted, "is_answering": switch.is_answering}
+    return {**switch.request.as_json(), **facts, **steps, "lost": switch.lost}
 
 
 def describe_end(end: "EpochEnd") -> str:

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.admin import ServiceHealth, judge_services
+from sequencer.admin import ServiceHealth
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.errors import FailedError
@@ -16,13 +16,17 @@ def status(
     name: Annotated[str | None, typer.Argument(metavar="[NAME]", help="Service name; default: all.")] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Print which services are down, since when and why, with the commands that repair them.
+    """Print which version of each service answers. For one that is down, print why, and the commands that repair it.
 
     Example: sequencer service status ledger
     """
-    leader = options.admin().leader()
-    known = judge_services(leader, advice_flags(options, leader))
-    found = [one for one in known if name in (None, one.name)]
+    admin = options.admin()
+    leader = admin.leader()
+    known = [one for one in leader.services if not one.is_deleted]
+    flags = advice_flags(options, leader)
+    found = [
+        admin.service(one.name, service_id=one.id).health(flags) for one in known if name in (None, one.name)
+    ]
     if name is not None and not found:
         raise FailedError(
             f"There is no service {name}. Services: {', '.join(one.name for one in known) or 'none'}."
@@ -43,9 +47,24 @@ def advice_flags(options: ConnectionOptions, leader: NodeStatus) -> str:
 
 def print_health(services: list[ServiceHealth]) -> None:
     """Print a table of the services, and then their troubles."""
+    columns = ("service", "version", "state", "working replicas", "standbys")
     rows = [
-        (one.name, one.version, one.state, ", ".join(map(str, one.replicas)) or "none") for one in services
+        (one.name, one.version, one.state, _numbers(one.replicas) or "none", _standbys(one))
+        for one in services
     ]
-    print_table(make_table(("service", "version", "state", "working replicas"), rows))
-    for line in (line for one in services for line in one.lines()):
-        print_text(line)
+    shown = len(columns) if any(one.standbys for one in services) else -1
+    print_table(make_table(columns[:shown], [row[:shown] for row in rows]))
+    for one in services:
+        for line in (
+            *one.lines(),
+            *(f"Service {one.name}: {news}" for news in (one.pending, one.last_void) if news),
+        ):
+            print_text(line)
+
+
+def _standbys(service: ServiceHealth) -> str:
+    return "; ".join(f"version {version}: {_numbers(found)}" for version, found in service.standbys.items())
+
+
+def _numbers(replicas: list[int]) -> str:
+    return ", ".join(map(str, replicas))

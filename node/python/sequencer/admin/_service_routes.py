@@ -1,0 +1,118 @@
+"""Asks the leader's admin endpoint for the view of a service and for verdicts, and sends it changes of versions."""
+
+from typing import Any, TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from sequencer._switch_records import SWITCH_CLUSTER_VERSION
+from sequencer.admin._admin import LEADER_WAIT_S
+from sequencer.admin._log import Appended
+from sequencer.admin._service_log import ServiceLog
+from sequencer.admin._waiting import wait_for
+from sequencer.admin.endpoint import AdminClient
+from sequencer.canary._report import Gates
+from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.node.service_view import ServiceView
+from sequencer.verdict import Terms, Verdict
+
+_T = TypeVar("_T", ServiceView, Verdict)
+
+
+class ServiceRoutes:
+    """The routes `/v1/services/{id}/...` of the leader, whichever node that is."""
+
+    def __init__(self, log: ServiceLog) -> None:
+        self._log, self._admin = log, log.admin
+        self._path = f"/v1/services/{log.id}"
+        self._leader: AdminClient | None = None
+
+    def why_unusable(self) -> str:
+        """Return what these routes need and do not have, with the next step; empty if they can be used.
+
+        Raises:
+            UnavailableError: There is no leader.
+        """
+        if not self._admin.connection.admin_endpoints:
+            return "the admin endpoint of a node: add one with --node"
+        if (version := self._admin.leader().cluster_version) < SWITCH_CLUSTER_VERSION:
+            return (
+                f"cluster version {SWITCH_CLUSTER_VERSION}, and this cluster has version {version}: upgrade all "
+                "nodes, and run `sequencer finalize`"
+            )
+        return ""
+
+    def require(self, what: str) -> None:
+        """Raise `FailedError` if the routes cannot be used. `what` is the subject of its message."""
+        if why := self.why_unusable():
+            raise FailedError(f"{what} needs {why}.")
+
+    def view(self) -> ServiceView:
+        """Return the leader's view of the service, all of which is committed.
+
+        Raises:
+            FailedError: The service is not registered.
+            UnavailableError: There is no leader.
+        """
+        return self._get("", ServiceView)
+
+    def verdict(self, terms: Terms, gates: Gates) -> Verdict:
+        """Return the leader's verdict on a switch; the errors are those of `view`."""
+        query = {name: _as_text(value) for one in (terms, gates) for name, value in as_fields(one).items()}
+        return self._get(f"/verdict?{urlencode(query, doseq=True)}", Verdict)
+
+    def post(self, action: str, **body: object) -> tuple[Appended, dict[str, Any]]:
+        """Send a change, and return the leader's reply with all its facts.
+
+        Raises:
+            RefusedError: The leader refuses the change.
+            UnavailableError: The change may or may not be in the log.
+        """
+        try:
+            done = self._admin.change("POST", f"{self._path}/{action}", msgspec.to_builtins(body))
+        except RefusedError as error:
+            if error.kind == "unknown_service":
+                raise RefusedError(self._log.unknown(), body=error.body) from error
+            raise
+        return msgspec.convert(done.facts | {"outcome": done.outcome}, Appended), done.facts
+
+    def _get(self, path: str, type_: type[_T]) -> _T:
+        """Ask the leader, and find it again if another node has taken its place."""
+        failure: Exception | None = None
+
+        def ask() -> _T | None:
+            nonlocal failure
+            leader, self._leader = self._leader or self._admin.leader_endpoint(), None
+            try:
+                found = msgspec.convert(leader.send("GET", self._path + path, None), type_, str_keys=True)
+            except UnavailableError as error:
+                failure = error
+                return None
+            except RefusedError as error:
+                if error.kind == "unknown_service":
+                    raise FailedError(self._log.unknown()) from error
+                if error.kind != "not_leader" and not error.body.get("is_retryable"):
+                    raise
+                failure = error
+                return None
+            if isinstance(found, ServiceView) and found.reports is None:
+                return None
+            self._leader = leader
+            return found
+
+        found = wait_for(ask, clock=self._admin.environment.clock, timeout_s=LEADER_WAIT_S)
+        if found is None:
+            why = failure or "The leader has changed."
+            raise UnavailableError(f"No leader has described {self._log.name}. {why}", retry_after_s=1.0)
+        return found
+
+
+def as_fields(value: Terms | Gates) -> dict[str, object]:
+    """Return the fields that differ from their defaults, so that a node need not know the others."""
+    default = type(value)()
+    fields = msgspec.structs.asdict(value)
+    return {name: one for name, one in fields.items() if one != getattr(default, name)}
+
+
+def _as_text(value: object) -> object:
+    return str(value).lower() if isinstance(value, bool) else value

@@ -1,0 +1,118 @@
+"""Determines the switch that a caller asks about, and whether the log allows it."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod
+from sequencer.node.service_view import ServiceView
+from sequencer.verdict._values import Obstacle, ReplicaReport, Terms
+from sequencer.verdict.service_facts import (
+    Replica,
+    command,
+    continued_version,
+    halt_of,
+    last_change,
+    read_replicas,
+    runner_of,
+    start_words,
+)
+
+
+@dataclass(frozen=True)
+class Case:
+    """The switch that is judged.
+
+    Attributes:
+        old: Replicas that have the state of the current epoch.
+        new: Replicas that would answer; for a return inside their process, these are the old ones.
+        reports: The reports of `new`, as far as they have sent any.
+    """
+
+    view: ServiceView
+    version: int
+    run_by: int | None
+    replicas: list[Replica]
+    old: list[Replica]
+    new: list[Replica]
+    reports: list[ReplicaReport]
+    is_halted: bool
+
+    @property
+    def is_rollback(self) -> bool:
+        """Whether the version is older than the replicas that answer, and not newer than their code."""
+        return 0 < self.version < runner_of(self.view) and self.version <= self.view.version
+
+    @property
+    def start_advice(self) -> str:
+        """The sentence that says how to start a replica of the version."""
+        start = command(self.view, start_words(self.view, self.version))
+        return f"Start a replica with the code of version {self.version}: {start}."
+
+
+def read_case(view: ServiceView, terms: Terms) -> Case:
+    """Choose the version, if the caller has left it open, and the replicas that would run it."""
+    replicas = read_replicas(view)
+    old = [one for one in replicas if one.is_active and one.number not in view.diverged]
+    version = terms.version or (
+        continued_version(view) if terms.rollback else _newest_version(view, replicas)
+    )
+    new, run_by = [one for one in replicas if one.version == version], None
+    is_halted = halt_of(view) is not None
+    # Replicas of the older version bring back its dependencies too, so they are preferred to a copy of its code.
+    has_standby = any(one.report is not None and SwitchMethod.TRANSFER in one.report.methods for one in new)
+    has_copy = any(one.report is not None and version in one.report.previous for one in old)
+    if version < view.version and has_copy and not (has_standby or is_halted):
+        new, run_by = old, runner_of(view)
+    elif version < view.version and has_standby:
+        # A replica that computes its own state since a frame switch takes no part, and does not need to.
+        new = [one for one in new if one.report is None or one.report.methods or one.report.problem]
+    reports = [one.report for one in new if one.report is not None]
+    return Case(view, version, run_by, replicas, old, new, reports, is_halted)
+
+
+def _newest_version(view: ServiceView, replicas: Sequence[Replica]) -> int:
+    """Return the highest version above the active one that runs, preferably not withdrawn; else the active one."""
+    withdrawn = {one.version for one in view.withdrawn}
+    higher = {one.version for one in replicas if one.version > runner_of(view)}
+    active = runner_of(view) if view.epoch > 1 else 0
+    return max(higher - withdrawn or higher, default=active)
+
+
+def judge_log(case: Case, terms: Terms) -> Iterator[Obstacle]:
+    """Yield the reason why the log does not allow the switch, whatever the replicas report."""
+    view, version = case.view, case.version
+    cancel = f"Wait for it, or cancel it with {command(view, 'cancel NAME')}."
+    start = f"Start a new version with {command(view, start_words(view, runner_of(view) + 1))}."
+    if view.cluster_version < SWITCH_CLUSTER_VERSION:
+        text = (
+            f"the cluster has version {view.cluster_version}, and this switch needs {SWITCH_CLUSTER_VERSION}"
+        )
+        yield Obstacle(text, "Upgrade all nodes, and run `sequencer finalize`.", is_lasting=True)
+    elif view.switch is not None:
+        yield Obstacle(f"the switch to version {view.switch.version} is pending", cancel)
+    elif view.until is not None:
+        status = command(view, "status NAME")
+        yield Obstacle(
+            f"version {view.version} has not ended its epoch for the switch at position {view.until} yet",
+            f"{cancel} {status} names the next step if that version does not run.",
+        )
+    elif terms.rollback and not terms.version and version > view.version:
+        further = command(view, "canary rollback NAME --to VERSION")
+        yield Obstacle(
+            f"the service has returned to version {view.version} already",
+            f"To go back further, name the version: {further}.",
+            is_lasting=True,
+        )
+    elif terms.rollback and not version:
+        advice = "" if view.epoch == 1 else "Name the version with --to."
+        yield Obstacle(f"the log names no version before version {view.version}", advice, is_lasting=True)
+    elif not version:
+        yield Obstacle("no replica of a new version is connected to the leader", start)
+    elif version == view.version and view.run_by is None:
+        entry = last_change(view)
+        since = "" if entry is None else f", since position {entry.start}"
+        yield Obstacle(f"version {version} is active already{since}", is_lasting=True)
+    elif terms.rollback and not case.is_rollback:
+        yield Obstacle(f"version {version} is not below the active version {view.version}", is_lasting=True)
+    elif version == view.run_by:
+        yield Obstacle(f"the service has returned from version {version} to {view.version}", start, True)

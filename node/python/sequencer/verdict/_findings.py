@@ -1,0 +1,120 @@
+"""Judges what the replicas of the next version have found: differences, losses, and messages that they cannot read."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from sequencer.canary._report import CanaryReport, CanaryState, Gates, unmet
+from sequencer.verdict._case import Case
+from sequencer.verdict._values import Obstacle, Terms
+
+_CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
+_UNACCEPTABLE: Final = 2**32 - 1
+"""Count of an objection that no gate accepts, such as a violated invariant."""
+
+
+def has_compared_enough(case: Case, gates: Gates) -> bool:
+    """Return False if the findings so far fail the gates, so that another rehearsal would be wasted."""
+    return all(
+        one.canary is not None
+        and one.canary.compared >= gates.min_messages
+        and one.canary.seconds >= gates.min_seconds
+        and one.canary.differing <= gates.max_differences
+        and not (one.canary.control or one.canary.mismatches or one.canary.violations)
+        for one in case.reports
+    )
+
+
+def judge_schemas(case: Case) -> tuple[list[Obstacle], list[str]]:
+    """Return the messages that the next version would skip although the cluster admits them: obstacles, and losses."""
+    obstacles: list[Obstacle] = []
+    lost: list[str] = []
+    if case.run_by is not None:
+        # The trial of a return has compared the schemas.
+        return obstacles, lost
+    view, reads = case.view, {one.id: one.version for one in case.reports[0].schemas}
+    registered = {one.id: one for one in view.schemas}
+    handled = {schema.id: schema for one in case.old if one.report for schema in one.report.schemas}
+    for schema in handled.values():
+        if (owner := registered.get(schema.id)) is None:
+            continue
+        name, newest = schema.name or f"schema {schema.id}", min(schema.version, owner.version)
+        if schema.id not in reads:
+            lost += [f"future messages of type {name}"] if case.is_rollback else []
+        elif reads[schema.id] >= newest or (case.is_rollback and not owner.emitter):
+            # A rollback lowers the schemas of clients.
+            continue
+        elif owner.emitter == view.id:
+            lost.append(f"future messages of type {name} in schema version {newest}")
+        else:
+            text = (
+                f"the cluster admits {name} in schema version {newest}, but version {case.version} reads it only up "
+                f"to {reads[schema.id]}, so it would skip acknowledged messages"
+            )
+            advice = f"Deploy code that reads {name} in schema version {newest}, as a higher version."
+            obstacles.append(Obstacle(text, advice, is_lasting=True))
+    return obstacles, lost
+
+
+def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obstacle]:
+    if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
+        advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
+        yield Obstacle(f"version {case.version} would lose {names}", advice, is_lasting=True)
+
+
+def judge_comparison(case: Case, gates: Gates, *, known: set[str]) -> Iterator[Obstacle]:
+    """Yield the gates that a replica does not pass, and findings that only the log remembers.
+
+    Args:
+        known: Reasons that the caller has already; they are not repeated for each replica.
+    """
+    for report in case.reports:
+        canary = report.canary
+        reasons = ["it has compared nothing yet"] if canary is None else _unmet(case, canary, gates)
+        is_failed = canary is not None and _has_failed(canary)
+        is_failed |= canary is not None and canary.differing > gates.max_differences
+        for why in reasons:
+            if why not in known:
+                yield Obstacle(f"replica {report.replica}: {why}", _CORRECT if is_failed else "", is_failed)
+    codes, canaries = {one.code for one in case.reports}, [one.canary for one in case.reports if one.canary]
+    if any(one.differing > gates.max_differences or _has_failed(one) for one in canaries):
+        # The replicas still know their findings.
+        return
+    for found in case.view.objections:
+        is_current = (found.version, found.epoch) == (case.version, case.view.epoch) and found.code in codes
+        if is_current and (found.count == _UNACCEPTABLE or found.count > gates.max_differences):
+            count = "a fault" if found.count == _UNACCEPTABLE else f"{found.count} differences"
+            yield Obstacle(
+                f"a replica with this code has found {count}, first at position {found.cause}: {found.text}",
+                _CORRECT,
+                is_lasting=True,
+            )
+
+
+def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[str]:
+    """Yield the gates that one replica does not pass. A standby needs the active replicas' time for a message."""
+    if gates.max_p99_ratio and canary.p99_us is None and canary.own_p99_us is not None:
+        times = [one.report.p99_us for one in case.old if one.report and one.report.p99_us is not None]
+        if not times:
+            yield f"no replica of version {case.view.version} has reported its time for a message yet"
+        canary = msgspec.structs.replace(canary, p99_us=(canary.own_p99_us, max(times)) if times else None)
+    yield from unmet(canary, gates)
+
+
+def _has_failed(canary: CanaryReport) -> bool:
+    return canary.state is CanaryState.FAILED or bool(
+        canary.control or canary.violations or canary.mismatches
+    )
+
+
+def judge_successor(case: Case, gates: Gates) -> Iterator[Obstacle]:
+    """Yield the conditions for a promotion that need no comparison, and so hold after a halt too."""
+    for report in case.reports:
+        if (canary := report.canary) is None:
+            continue
+        for why in canary.violations:
+            yield Obstacle(f"replica {report.replica}: {why}", is_lasting=True)
+        for schema in () if gates.readers_know else canary.newer:
+            text = f"version {case.version} emits {schema.name} in schema version {schema.version}"
+            yield Obstacle(text, "If all services and gateways read that version, pass --readers-know.")

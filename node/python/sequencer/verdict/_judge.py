@@ -1,0 +1,91 @@
+"""Decides whether a service may switch to a version.
+
+1. The log must allow the switch: no other one is pending, and the version is neither active nor withdrawn.
+2. Every replica of the version must have sent a recent report from the current epoch, all with the same code.
+3. The replicas of both versions must have a method in common.
+4. The rehearsal must have succeeded on all replicas, with equal digests, and lose only what the caller accepts.
+5. The version must read all messages that the cluster admits.
+6. A promotion must pass the gates. A rollback does not, and neither does the successor of a halted version: their
+   purpose is to answer differently.
+
+Invariant: a check that could not run has failed. No report, a stale one or a missing replica never gives `is_ready`.
+"""
+
+from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer.canary._report import Gates
+from sequencer.node.service_view import ServiceView
+from sequencer.verdict._case import Case, judge_log, read_case
+from sequencer.verdict._findings import (
+    has_compared_enough,
+    judge_comparison,
+    judge_losses,
+    judge_schemas,
+    judge_successor,
+)
+from sequencer.verdict._rehearsals import Rehearsed, judge_return, judge_rounds
+from sequencer.verdict._replicas import choose_method, judge_method, judge_replicas
+from sequencer.verdict._values import Obstacle, Terms, Verdict
+
+
+def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
+    """Return the verdict on a switch, from the leader's view of a service, which contains the replicas' reports."""
+    case = read_case(view, terms)
+    method = choose_method(case)
+    is_withdrawn = any(one.version == case.version for one in view.withdrawn)
+    obstacles = list(judge_log(case, terms))
+    is_possible, rehearsed, may_rehearse = not obstacles, Rehearsed(), False
+    if is_possible:
+        if is_withdrawn and not terms.reinstate:
+            advice = (
+                "Give corrected code a higher version. To use this version nevertheless, pass --reinstate."
+            )
+            obstacles.append(Obstacle(f"version {case.version} was withdrawn", advice, is_lasting=True))
+        obstacles += judge_replicas(case, terms)
+        obstacles += judge_method(case, method)
+    if is_possible and method is not None:
+        # Only the comparison shows that a replica with the old code has computed the right state.
+        is_forced = terms.force and method is SwitchMethod.TRANSFER
+        is_compared = not (case.is_rollback or is_forced or case.is_halted)
+        has_rounds = method is not SwitchMethod.FRAME_RECOMPUTED
+        may_rehearse = has_rounds and not obstacles and (not is_compared or has_compared_enough(case, gates))
+        rehearsed = _judge_rehearsal(case, method, terms)
+        schema_obstacles, lost_messages = judge_schemas(case)
+        rehearsed = rehearsed._replace(lost=[*rehearsed.lost, *lost_messages])
+        obstacles += [*rehearsed.obstacles, *schema_obstacles, *judge_losses(case, rehearsed.lost, terms)]
+        if is_compared or not has_rounds:
+            obstacles += judge_comparison(case, gates, known={one.text for one in obstacles})
+        elif not (case.is_rollback or is_forced):
+            obstacles += judge_successor(case, gates)
+    codes = {one.code for one in case.reports}
+    return Verdict(
+        version=case.version,
+        run_by=case.run_by,
+        continues=view.version,
+        kind=SwitchKind.ROLLBACK if case.is_rollback or terms.rollback else SwitchKind.PROMOTION,
+        method=method,
+        epoch=view.newest_epoch,
+        code=codes.pop() if len(codes) == 1 else "",
+        is_ready=not obstacles,
+        unmet=tuple(dict.fromkeys(one.text for one in obstacles)),
+        advice=tuple(dict.fromkeys(one.advice for one in obstacles if one.advice)),
+        is_blocked=any(one.is_lasting for one in obstacles),
+        may_rehearse=may_rehearse,
+        lacks_reports=any(one.report is None for one in case.new or (case.old if terms.rollback else ())),
+        is_halted=case.is_halted,
+        is_withdrawn=is_withdrawn,
+        lost=tuple(rehearsed.lost),
+        rehearsed_at=rehearsed.at,
+        pause_s=rehearsed.pause_s,
+        reports=tuple(case.reports),
+    )
+
+
+def _judge_rehearsal(case: Case, method: SwitchMethod, terms: Terms) -> Rehearsed:
+    if case.run_by is not None:
+        return judge_return(case.reports, version=case.version, since=terms.rehearsed_since)
+    if method is SwitchMethod.FRAME_RECOMPUTED:
+        # Nothing is converted.
+        return Rehearsed(pause_s=0.0)
+    # Both methods of a replica with the old code convert the state in the same way.
+    rehearsed = method if method is SwitchMethod.TRANSFER else SwitchMethod.IN_PROCESS
+    return judge_rounds(case.reports, method=rehearsed, epoch=case.view.epoch, since=terms.rehearsed_since)

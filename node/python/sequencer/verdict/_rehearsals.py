@@ -1,0 +1,93 @@
+"""Finds the rehearsal of a switch that counts, and what it says about conversion, losses and the pause.
+
+Invariant: a rehearsal counts only if it is recent, belongs to the current epoch, and every replica has made it. So the
+replicas have converted the same state, and their digests must be equal.
+"""
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from sequencer.canary._report import NOT_TRIED, CanaryReport, Round, unmet_for_rollback
+from sequencer.verdict._values import Obstacle, ReplicaReport
+from sequencer.verdict.service_facts import REPORT_AGE_S_MAX
+
+_ROUND_AGE_S_MAX: Final = 120.0
+"""Age up to which a round counts, unless the size of the state makes rounds rarer."""
+
+
+class Rehearsed(NamedTuple):
+    """Result of a rehearsal; see the fields of `Verdict`."""
+
+    obstacles: Sequence[Obstacle] = ()
+    lost: Sequence[str] = ()
+    at: int | None = None
+    pause_s: float | None = None
+
+
+def judge_rounds(reports: Sequence[ReplicaReport], *, method: str, epoch: int, since: int) -> Rehearsed:
+    """Judge the newest round that all replicas of the next version have made.
+
+    Args:
+        method: Method that the round must have rehearsed.
+        since: Lowest position of a request that counts.
+    """
+    recent = [_recent_rounds(one.canary, method, epoch, since) for one in reports]
+    shared = set(recent[0]).intersection(*recent[1:])
+    if not shared:
+        return Rehearsed([Obstacle("the switch was not rehearsed on the current state by all replicas yet")])
+    request = max(shared)
+    rounds = [found[request] for found in recent]
+    # A failure of one replica in a later round must not hide behind the success of this one.
+    problems = dict.fromkeys(
+        one.problem for found in recent for one in (found[request], found[max(found)]) if one.problem
+    )
+    obstacles = [Obstacle(problem, is_lasting=True) for problem in problems]
+    if not obstacles and len({one.digest for one in rounds}) > 1:
+        digests = ", ".join(
+            f"replica {report.replica} has {one.digest:#018x}"
+            for report, one in zip(reports, rounds, strict=True)
+        )
+        obstacles.append(
+            Obstacle(
+                f"the replicas convert the same state differently: {digests}",
+                "Make the methods with `@migrates` and `__init__` deterministic, and restart the replicas.",
+                is_lasting=True,
+            )
+        )
+    lost = sorted({name for one in rounds for name in one.lost})
+    pause_s = max(one.pause_s for one in rounds)
+    return Rehearsed(obstacles, lost, request, None if problems else pause_s)
+
+
+def judge_return(reports: Sequence[ReplicaReport], *, version: int, since: int) -> Rehearsed:
+    """Judge the trials in which the active replicas have returned to previous code in their own process."""
+    obstacles, trials = [], []
+    for report in reports:
+        canary = report.canary
+        trial = None if canary is None else canary.way_back
+        if canary is None or (trial is not None and trial.position < since):
+            reasons = [NOT_TRIED]
+        elif trial is not None and trial.version != version:
+            reasons = [f"inside its process, it can return only to version {trial.version}"]
+        else:
+            # While trials follow each other, the newest finished one began up to two durations ago.
+            age_s_max = REPORT_AGE_S_MAX + (0.0 if trial is None else 2 * trial.seconds)
+            reasons = list(unmet_for_rollback(canary, since=report.time_s - age_s_max))
+        obstacles += [Obstacle(f"replica {report.replica}: {why}", "", why != NOT_TRIED) for why in reasons]
+        if trial is not None and NOT_TRIED not in reasons:
+            trials.append(trial)
+    if len(trials) < len(reports):
+        return Rehearsed(obstacles)
+    lost = sorted({name for one in trials for name in one.lost})
+    return Rehearsed(obstacles, lost, min(one.position for one in trials))
+
+
+def _recent_rounds(canary: CanaryReport | None, method: str, epoch: int, since: int) -> dict[int, Round]:
+    if canary is None:
+        return {}
+    age_s_max = max(_ROUND_AGE_S_MAX, 2 * canary.round_every_s)
+    return {
+        one.request: one
+        for one in canary.rounds
+        if (one.method, one.epoch) == (method, epoch) and one.request >= since and one.age_s <= age_s_max
+    }

@@ -1,0 +1,121 @@
+"""Checks that all replicas have reported, and chooses the method by which they switch."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from sequencer._switch_records import SwitchMethod
+from sequencer.verdict._case import Case
+from sequencer.verdict._values import Obstacle, Terms
+from sequencer.verdict.service_facts import (
+    RECORD_METHODS,
+    Replica,
+    command,
+    runner_of,
+)
+
+_PREFERENCE: Final = (
+    SwitchMethod.IN_PROCESS,
+    SwitchMethod.FRAME_CONTINUED,
+    SwitchMethod.TRANSFER,
+    SwitchMethod.FRAME_RECOMPUTED,
+)
+"""Replicas that have the old code rehearse with it, so they use a transfer only if that code cannot be used."""
+
+
+def judge_replicas(case: Case, terms: Terms) -> Iterator[Obstacle]:
+    """Yield each sign that a replica which would answer has no current report, or has other code than the rest."""
+    view, version = case.view, case.run_by or case.version
+    if not case.new:
+        yield Obstacle(f"no replica of version {version} is connected to the leader", case.start_advice)
+        return
+    for one in case.new:
+        if one.report is None:
+            yield _silent(one)
+        elif one.is_stale:
+            yield Obstacle(f"replica {one.number} has sent its last report {one.age_s:.0f} s ago")
+        elif one.report.problem and not (case.is_halted and one.report.methods):
+            yield Obstacle(f"replica {one.number}: {one.report.problem}", is_lasting=True)
+        elif one.report.epoch != view.epoch:
+            yield Obstacle(f"replica {one.number} has not read the log up to epoch {view.epoch} yet")
+    count = len({one.number for one in case.new})
+    declared = 0 if terms.allow_unseen else max((one.replicas for one in case.reports), default=0)
+    if count < (needed := max(terms.replicas, view.agree)):
+        text = f"there are reports of only {count} replicas of version {version}, and {needed} are needed"
+        yield Obstacle(text, case.start_advice)
+    elif count < declared:
+        text = f"there are reports of only {count} of {declared} replicas of version {version}"
+        yield Obstacle(text, f"{case.start_advice} Or accept fewer than --replicas with --allow-unseen.")
+    if count < len(case.new):
+        yield Obstacle(f"several replicas of version {version} have the same number", "Stop one of them.")
+    if len({one.code for one in case.reports}) > 1:
+        yield Obstacle(
+            f"the replicas of version {version} differ in their code, packages or expectations",
+            "Restart them with the same code and options.",
+        )
+
+
+def _silent(replica: Replica) -> Obstacle:
+    return Obstacle(
+        f"replica {replica.number} of version {replica.version} sends no reports",
+        "Replicas of releases before 0.3.0 send none: restart them with this release.",
+    )
+
+
+def choose_method(case: Case) -> SwitchMethod | None:
+    """Return the best method that all replicas of the next version list; `judge_method` checks the old ones."""
+    if not case.reports:
+        return None
+    methods = set(case.reports[0].methods).intersection(*(one.methods for one in case.reports))
+    if case.run_by is not None:
+        methods = (methods & {SwitchMethod.IN_PROCESS}) | {SwitchMethod.FRAME_CONTINUED}
+    if SwitchMethod.TRANSFER in methods and (case.is_halted or _have_other_environments(case)):
+        return SwitchMethod.TRANSFER
+    if any(_judge_old_replicas(case, SwitchMethod.IN_PROCESS)):
+        methods.discard(SwitchMethod.IN_PROCESS)
+    return next((one for one in _PREFERENCE if one in methods), None)
+
+
+def judge_method(case: Case, method: SwitchMethod | None) -> Iterator[Obstacle]:
+    """Yield why the replicas cannot switch with this method."""
+    restart = f"Stop them, and use neither --previous nor --recompute. {case.start_advice}"
+    if method is None:
+        if case.reports:
+            text = f"the replicas of version {case.version} are not all canaries of the same kind"
+            yield Obstacle(text, restart, is_lasting=True)
+    elif case.is_halted and method is not SwitchMethod.TRANSFER:
+        text = f"version {case.view.version} has halted, so only a canary with no state of its own can continue it"
+        yield Obstacle(text, restart, is_lasting=True)
+    elif case.is_rollback and method is SwitchMethod.FRAME_RECOMPUTED:
+        text = f"the replicas of version {case.version} have a state of their own, and a rollback keeps the present one"
+        yield Obstacle(text, restart, is_lasting=True)
+    elif method in RECORD_METHODS:
+        yield from _judge_old_replicas(case, method)
+    if method in (SwitchMethod.IN_PROCESS, SwitchMethod.FRAME_CONTINUED) and _have_other_environments(case):
+        text = (
+            f"version {case.version} has another interpreter or other packages than version {case.view.version}, so "
+            "it cannot run that version's code"
+        )
+        yield Obstacle(text, restart, is_lasting=True)
+
+
+def _have_other_environments(case: Case) -> bool:
+    """Return whether the old code would run with another interpreter or other packages in the new replicas."""
+    reports = [one.report for one in (*case.old, *case.new) if one.report is not None]
+    return case.run_by is None and len({one.environment for one in reports if one.environment}) > 1
+
+
+def _judge_old_replicas(case: Case, method: SwitchMethod) -> Iterator[Obstacle]:
+    """Yield why the active version cannot hand over its state with the records of a switch."""
+    view = case.view
+    # A replica that does not know these records would go on as if nothing had happened.
+    yield from (_silent(one) for one in case.replicas if one.report is None)
+    reports = [one.report for one in case.old if one.report is not None and not one.is_stale]
+    if len(case.old) < view.agree or not reports:
+        yield Obstacle(
+            f"too few replicas of version {runner_of(view)} run, and only they can hand over the state",
+            f"{command(view, 'status NAME')} names the next step.",
+        )
+    for one in reports:
+        if method not in one.methods:
+            why = one.problem or f"it is in mode {one.mode}"
+            yield Obstacle(f"replica {one.replica} cannot hand over the state: {why}")

@@ -1,0 +1,126 @@
+"""Reads from the leader's view of a service who runs, what has halted, and where a rollback leads."""
+
+import shlex
+from typing import Final, NamedTuple
+
+import msgspec
+
+from sequencer._native import decode_version
+from sequencer._switch_records import SwitchMethod
+from sequencer.node.service_view import OfferReport, ServiceView, SwitchEntry, SwitchOutcome
+from sequencer.node.status import ServiceStatus
+from sequencer.types import service_id
+from sequencer.verdict._values import ReplicaReport
+
+REPORT_AGE_S_MAX: Final = 5.0
+"""Age from which on a report is stale; a running replica sends one each second."""
+RECORD_METHODS: Final = (SwitchMethod.TRANSFER, SwitchMethod.IN_PROCESS)
+"""Methods whose switch the log decides with `converted` or `void`. The others use a `promote` frame."""
+
+
+class Replica(NamedTuple):
+    """A replica that is connected to the leader.
+
+    Attributes:
+        version: Version with which it was started.
+        is_active: Whether it has the state of the current epoch.
+        report: Its newest report; None if it has sent none that this release can read.
+        age_s: Time since that report has arrived.
+    """
+
+    number: int
+    version: int
+    is_active: bool
+    report: ReplicaReport | None
+    age_s: float
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether it has stopped reporting."""
+        return self.report is not None and self.age_s > REPORT_AGE_S_MAX
+
+
+def read_report(offer: OfferReport) -> ReplicaReport | None:
+    """Decode the report of a replica; None if it has sent none that this release can read."""
+    try:
+        return msgspec.json.decode(offer.data or b"", type=ReplicaReport)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+
+
+def read_replicas(view: ServiceView) -> list[Replica]:
+    """Return the connected replicas of all versions, by number."""
+    active = {(one.replica, one.version) for one in view.connected or () if one.is_active}
+    replicas = []
+    for offer in sorted(view.reports or (), key=lambda one: one.replica):
+        is_active = (offer.replica, offer.version) in active
+        version = decode_version(offer.version)[1]
+        replicas.append(Replica(offer.replica, version, is_active, read_report(offer), offer.age_s or 0.0))
+    return replicas
+
+
+def runner_of(service: ServiceStatus) -> int:
+    """Return the version whose replicas answer."""
+    return service.run_by or service.version
+
+
+def halt_of(service: ServiceStatus) -> int | None:
+    """Return the position at which the active version has halted; None if enough of its replicas continue."""
+    active = [one for one in service.connected or () if one.is_active and one.replica not in service.diverged]
+    halts = [one.halted_at for one in active if one.halted_at is not None]
+    return max(halts) if halts and len(active) - len(halts) < service.agree else None
+
+
+def last_change(view: ServiceView) -> SwitchEntry | None:
+    """Return the switch that has made the present code active; None if the history does not contain it."""
+    for entry in reversed(view.history):
+        # A promotion of the active version only begins a new epoch, for example after a divergence.
+        if entry.outcome is SwitchOutcome.CONVERTED and entry.version != entry.continues:
+            return entry if entry.version == view.version else None
+    return None
+
+
+def continued_version(view: ServiceView) -> int:
+    """Return the version that answered before the active one; 0 if there is none, or if it is unknown.
+
+    Invariant: the log names this version. Replicas are asked only about a promotion from before cluster version 3,
+    which the history lacks, and they have read it in the log as well.
+    """
+    if (entry := last_change(view)) is not None:
+        return entry.continues
+    if view.run_by is not None:
+        return view.run_by
+    reports = [one.report for one in read_replicas(view) if one.is_active and one.report is not None]
+    named = {one.canary.continues for one in reports if one.canary is not None and one.previous}
+    return named.pop() if len(named) == 1 else 0
+
+
+def free_number(service: ServiceStatus) -> int:
+    """Return a replica number above those of all replicas that the leader knows."""
+    numbers = [one.replica for one in (*(service.connected or ()), *service.replicas)]
+    return max((number + 1 for number in numbers if number < 2**31), default=0)
+
+
+def next_version(view: ServiceView) -> int:
+    """Return a version number that the service has not used."""
+    used = [entry.version for entry in (*view.history, *view.withdrawn)]
+    return max(runner_of(view), *used, *(one.version for one in read_replicas(view)), 0) + 1
+
+
+def id_option(service: ServiceStatus) -> str:
+    """Return the option that a command needs, behind a space, if the service's name does not determine its id."""
+    return "" if service.id == service_id(service.name) else f" --service-id {service.id}"
+
+
+def start_words(service: ServiceStatus, version: int, *, verb: str = "canary start") -> str:
+    """Return the words behind `sequencer service` that start a replica of a version."""
+    name = shlex.quote(service.name)
+    return f"{verb} MODULE:CLASS --name {name} --version {version} --replica {free_number(service)}"
+
+
+def command(service: ServiceStatus, words: str) -> str:
+    """Return a whole command in backticks, given the words behind `sequencer service`. NAME stands for the service."""
+    verb, is_named, rest = words.partition(" NAME")
+    words = f"{verb} {shlex.quote(service.name)}{rest}" if is_named and "MODULE:CLASS" not in verb else words
+    # `service status` selects by the name alone.
+    return f"`sequencer service {words}{'' if verb == 'status' else id_option(service)}`"

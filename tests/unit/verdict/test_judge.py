@@ -1,0 +1,208 @@
+"""The verdict on a switch. Input: the leader's view of a service, with one fault at a time. No process runs."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+from sequencer.canary import CanaryReport, CanaryState, Gates, MessageCount, Rehearsal
+from sequencer.canary._report import Round
+from sequencer.node.service_view import ServiceView
+from sequencer.types import service_id
+from sequencer.verdict import HandledSchema, ReplicaReport, Terms, judge
+from sequencer.verdict.switch_record import plan_switch
+
+ROUND = Round(request=800, epoch=5, position=800, digest=7, export_s=1, transfer_s=2, convert_s=3)
+DEPOSIT = HandledSchema(id=401, name="Deposit", version=2)
+
+
+def active(number=1, version=2, **changes):
+    fields = {"mode": "running", "epoch": 5, "methods": ("transfer",), "schemas": (DEPOSIT,)}
+    return ReplicaReport(version=version, replica=number, **fields | changes)
+
+
+def standby(number, version=3, *, rounds=(ROUND,), found=None, **changes):
+    canary = CanaryReport(
+        **dict.fromkeys(("position", "lag_bytes", "since", "seconds", "starts"), 1),
+        service="till",
+        version=version,
+        replica=number,
+        state=CanaryState.COMPARING,
+        continues=2,
+        epoch=5,
+        messages={401: MessageCount(name="Deposit", compared=1)},
+        rehearsal=Rehearsal(seconds=6),
+        rounds=list(rounds),
+    )
+    fields = {"mode": "standby", "code": "abc", "canary": replace(canary, **found or {})}
+    return active(number, version, **fields | changes)
+
+
+def switch(version, continues, outcome="converted"):
+    kind = "promotion" if version >= continues else "rollback"
+    numbers = {"at": 8, "time_ns": 0, "epoch": 2, "version": version, "continues": continues, "start": 8}
+    return numbers | {"kind": kind, "method": "transfer", "outcome": outcome}
+
+
+def view(*reports, silent=(), stale=(), **changes):
+    """Return a service whose version 2 has continued version 1."""
+    connected = [
+        {
+            "replica": one.replica,
+            "version": one.version,
+            "is_active": one.mode != "standby",
+            "halted_at": one.halted_at,
+        }
+        for one in reports
+    ]
+    offers = [
+        {"replica": one.replica, "version": one.version, "age_s": 60 if one.replica in stale else 1}
+        | ({} if one.replica in silent else {"data": msgspec.json.encode(one)})
+        for one in reports
+    ]
+    fields = {"id": service_id("till"), "name": "till", "epoch": 5, "newest_epoch": 6, "version": 2, "k": 0}
+    fields |= {"cluster_version": 3, "history": [switch(2, 1)], "schemas": [{"id": 401, "version": 2}]}
+    return msgspec.convert(fields | {"connected": connected, "reports": offers} | changes, ServiceView)
+
+
+def verdict(found, gates=Gates(), **terms):  # noqa: B008
+    return judge(found, Terms(**terms), gates)
+
+
+def objection(**changes):
+    return [{"version": 3, "epoch": 5, "code": "abc", "count": 4, "cause": 80} | changes]
+
+
+DIFFERING = {"messages": {401: MessageCount(name="Deposit", compared=9, differing=1)}}
+PENDING = {"at": 8, "epoch": 6, "version": 3, "kind": "promotion", "method": "transfer"}
+OLD_READER = (replace(DEPOSIT, version=1),)
+
+
+def test_a_ready_version_has_its_pause_and_a_record_that_is_bound_to_epoch_and_code():
+    found = verdict(view(active(), standby(2), standby(3), standby(4)))
+    assert (found.is_ready, found.unmet, found.version, found.pause_s) == (True, (), 3, 6)
+    record = plan_switch(found, Terms(), agree=1, image="i", previous_image="p")
+    assert (record.seen, record.code, record.continues, record.method) == (6, "abc", 2, "transfer")
+    assert (record.votes, record.timeout_ns, record.schemas) == (2, 40 * 10**9, ())
+
+
+@pytest.mark.parametrize(
+    ("service", "words"),
+    [
+        (view(active()), "active already"),
+        (view(active(), standby(2), reports=None), "active already"),
+        (view(active(), standby(2), standby(3), silent=[3]), "replica 3 of version 3 sends no reports"),
+        (view(active(), standby(2), silent=[1]), "replica 1 of version 2 sends no reports"),
+        (view(active(), standby(2), standby(9, 1), silent=[9]), "replica 9 of version 1 sends no reports"),
+        (view(active(), standby(2), stale=[2]), "last report 60 s ago"),
+        (view(active(), standby(2), stale=[1]), "too few replicas of version 2"),
+        (view(standby(2)), "too few replicas of version 2"),
+        (view(active(), standby(2), diverged=[1]), "too few replicas of version 2"),
+        (view(active(methods=()), standby(2)), "replica 1 cannot hand over"),
+        (view(active(), standby(2, replicas=2)), "only 1 of 2 replicas"),
+        (view(active(), active(5), standby(2), agree=2), "2 are needed"),
+        (view(active(), standby(2), standby(2)), "the same number"),
+        (view(active(), standby(2), standby(3, code="other")), "differ in their code"),
+        (view(active(), standby(2), standby(3, methods=())), "not all canaries"),
+        (view(active(), standby(2, epoch=4)), "up to epoch 5"),
+        (view(active(), standby(2, canary=None)), "compared nothing"),
+        (view(active(), standby(2, rounds=[])), "not rehearsed"),
+        (view(active(), standby(2, rounds=[replace(ROUND, age_s=121)])), "not rehearsed"),
+        (view(active(), standby(2, rounds=[replace(ROUND, epoch=4)])), "not rehearsed"),
+        (view(active(), standby(2, rounds=[replace(ROUND, method="in_process")])), "not rehearsed"),
+        (view(active(), standby(2), standby(3, rounds=[replace(ROUND, request=900)])), "not rehearsed"),
+        (view(active(), standby(2), standby(3, rounds=[replace(ROUND, digest=8)])), "state differently"),
+        (
+            view(active(), standby(2), standby(3, rounds=[ROUND, replace(ROUND, request=900, problem="no")])),
+            "no",
+        ),
+        (view(active(), standby(2, rounds=[replace(ROUND, lost=["Till.held"])])), "would lose Till.held"),
+        (view(active(), standby(2, found=DIFFERING)), "1 messages get other answers"),
+        (view(active(), standby(2), objections=objection()), "has found 4 differences"),
+        (view(active(), standby(2), withdrawn=[{"version": 3}]), "was withdrawn"),
+        (view(active(), standby(2, schemas=OLD_READER)), "would skip acknowledged messages"),
+        (view(active(), standby(2), switch=PENDING), "is pending"),
+        (view(active(), standby(2), until=96), "has not ended its epoch"),
+        (view(active(), standby(2), cluster_version=2), "the cluster has version 2"),
+        (
+            view(active(environment="a"), standby(2, environment="b", methods=("frame_continued",))),
+            "other packages",
+        ),
+    ],
+)
+def test_one_fault_prevents_the_promotion(service, words):
+    found = verdict(service)
+    assert not found.is_ready
+    assert words in "; ".join(found.unmet)
+
+
+@pytest.mark.parametrize(
+    ("service", "arguments"),
+    [
+        (view(active(), standby(2), objections=objection(code="other")), {}),
+        (view(active(), standby(2), objections=objection(epoch=4)), {}),
+        (view(active(), standby(2), objections=objection()), {"gates": Gates(max_differences=4)}),
+        (view(active(), standby(2, found=DIFFERING), objections=objection()), {"force": True}),
+        (view(active(), standby(2, replicas=2)), {"allow_unseen": True}),
+        (view(active(), standby(2), withdrawn=[{"version": 3}]), {"reinstate": True}),
+        (view(active(), standby(2), standby(4, 4), withdrawn=[{"version": 4}]), {}),
+        (
+            view(active(), standby(2, rounds=[replace(ROUND, lost=["Till.held"])])),
+            {"may_lose": ("Till.held",)},
+        ),
+        (view(active(), standby(2, rounds=[replace(ROUND, age_s=500)], found={"round_every_s": 300})), {}),
+        (view(active(halted_at=80), standby(2, found=DIFFERING)), {"gates": Gates(min_messages=99)}),
+    ],
+)
+def test_what_the_caller_accepts_and_findings_of_other_code_do_not_prevent_it(service, arguments):
+    found = verdict(service, **arguments)
+    assert (found.unmet, found.version) == ((), 3)
+
+
+@pytest.mark.parametrize(
+    ("service", "arguments"),
+    [
+        (
+            view(active(), standby(2), objections=objection(count=2**32 - 1)),
+            {"gates": Gates(max_differences=2**32)},
+        ),
+        (view(active(), standby(2, rounds=[replace(ROUND, problem="no")])), {"force": True}),
+        (
+            view(active(), standby(2, rounds=[replace(ROUND, lost=["a", "b"])])),
+            {"force": True, "may_lose": ("a",)},
+        ),
+        (view(active(), standby(2), stale=[2]), {"allow_unseen": True}),
+        (view(active(), standby(2)), {"replicas": 2}),
+        (view(active(), standby(2)), {"rehearsed_since": 801}),
+        (view(active(halted_at=80), standby(2, found={"violations": ["the books do not add up"]})), {}),
+    ],
+)
+def test_no_option_waives_more_than_it_names(service, arguments):
+    assert not verdict(service, **arguments).is_ready
+
+
+@pytest.mark.parametrize(
+    ("history", "version", "words"),
+    [
+        ([switch(2, 1)], 1, None),
+        ([switch(2, 1), switch(2, 2), switch(3, 2, "void")], 1, None),
+        ([switch(3, 1), switch(1, 3), switch(2, 1)], 1, None),
+        ([switch(2, 1), switch(3, 2), switch(2, 3)], 3, "has returned to version 2 already"),
+        ([], 0, "names no version before version 2"),
+    ],
+)
+def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answers(history, version, words):
+    old = standby(2, 1, found=DIFFERING, schemas=OLD_READER)
+    found = verdict(view(active(), old, standby(3), history=history), rollback=True)
+    assert (found.version, found.kind) == (version, "rollback")
+    assert words in found.unmet[0] if words else found.is_ready
+    if found.is_ready:
+        assert plan_switch(found, Terms(), agree=1, image="", previous_image="").schemas == ((401, 1),)
+
+
+def test_a_rollback_names_the_messages_that_the_older_code_would_skip():
+    emitted = [{"id": 401, "version": 2, "emitter": 77}]
+    found = verdict(
+        view(active(), standby(2, 1, schemas=OLD_READER), schemas=emitted), rollback=True, may_lose=("*",)
+    )
+    assert "would skip acknowledged messages" in found.unmet[0]
+    found = verdict(view(active(), standby(2, 1, schemas=())), rollback=True)
+    assert found.unmet == ("version 1 would lose future messages of type Deposit",)
