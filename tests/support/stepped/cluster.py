@@ -79,7 +79,7 @@ class SteppedCluster:
         fields |= {"listen": ADDRESS, "insecure": True, "founders": (Founder(id=1, data=data),)}
         self.config = NodeConfig(**{**fields, "limits": SMALL_LIMITS, **settings})
         self.node = _native.SteppedNode(config_to_json(self.config), seed)
-        self._scheduler = Scheduler(self.node, seed)
+        self.scheduler = Scheduler(self.node, seed)
         self._servers: dict[str, Server] = {}
         self.environment = self.program().environment
         self.connection = Connection(
@@ -91,9 +91,9 @@ class SteppedCluster:
         self.log = CommittedLog(self.node)
         self.start_node()
 
-    def program(self) -> Program:
+    def program(self, name: str = "") -> Program:
         """Return a new process, with an environment of its own."""
-        return Program(self._scheduler, self._servers)
+        return Program(self.scheduler, self._servers, name)
 
     def connect(self, role: str = "operator") -> _native.Client:
         """Return a new client of the test."""
@@ -112,11 +112,11 @@ class SteppedCluster:
 
     def run(self, seconds: float) -> None:
         """Run the node and all programs for a time."""
-        self._scheduler.wait(seconds)
+        self.scheduler.wait(seconds)
 
     def run_until(self, condition: Callable[[], object], timeout_s: float = 60.0) -> None:
         """Run the node and all programs until a condition holds; fail the test if it does not in time."""
-        assert self._scheduler.wait(timeout_s, condition), f"the condition is false after {timeout_s} s"
+        assert self.scheduler.wait(timeout_s, condition), f"the condition is false after {timeout_s} s"
 
     def jump(self, seconds: float) -> None:
         """Advance all clocks while nothing runs, at the same cost for days as for a second."""
@@ -138,7 +138,7 @@ class SteppedCluster:
 
     def pause_node(self, *, is_paused: bool = True) -> None:
         """Stop or continue the node. While it is paused, requests wait in its connections."""
-        self._scheduler.is_node_paused = is_paused
+        self.scheduler.is_node_paused = is_paused
 
     def cut_connections(self) -> None:
         """Cut the connections of all clients. Requests and answers that were not read yet are lost."""
@@ -181,7 +181,7 @@ class SteppedCluster:
     def _serve_admin(
         self, method: str, target: str, body: bytes, headers: Mapping[str, str]
     ) -> Response | None:
-        if self._scheduler.is_node_paused:
+        if self.scheduler.is_node_paused:
             return None
         self.surface.watch.hear()
         return admin_endpoint.call(self.application, method, target, body, headers)

@@ -3,6 +3,7 @@
 import gc
 import weakref
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, cast
 from urllib.parse import urlsplit
 
@@ -28,8 +29,8 @@ class Program(Runner):
             client, the garbage collector would decide when, and the seed would not determine the run.
     """
 
-    def __init__(self, scheduler: Scheduler, servers: dict[str, Server]) -> None:
-        super().__init__(scheduler)
+    def __init__(self, scheduler: Scheduler, servers: dict[str, Server], name: str) -> None:
+        super().__init__(scheduler, name)
         self.servers = servers
         self.clients: dict[int, _native.Client] = {}
         self._users: list[weakref.ref[_Client]] = []
@@ -138,6 +139,8 @@ class _Client:
     def __init__(self, program: Program, number: int) -> None:
         self._program = program
         self._number = number
+        self._early: list[Any] = []
+        """Events that have ended a sleep."""
 
     def __getattr__(self, name: str) -> Any:
         assert self._number in self._program.clients, "a killed program uses its client"
@@ -147,18 +150,31 @@ class _Client:
         # No variable refers to the native client: a traceback could keep it, and so its connection, beyond `kill`.
         scheduler = self._program.scheduler
         limit_s = FOREVER_S if timeout_s is None else timeout_s
-        events: list[Any] = self.__getattr__("poll")(0)
+        events, self._early = self._early + self.__getattr__("poll")(0), []
 
         def has_events() -> bool:
             events.extend(self.__getattr__("poll")(0))
             return bool(events)
 
         due_s = 0 if events else self.due_s()
-        if not scheduler.yield_turn(limit_s if due_s is None else min(limit_s, due_s)) and not events:
+        has_yielded = scheduler.yield_turn(limit_s if due_s is None else min(limit_s, due_s))
+        if has_yielded and not events and self._program.may_sleep:
+            self._program.is_asleep = partial(self._is_asleep, scheduler.node.monotonic_ns + limit_s * 1e9)
+        elif not has_yielded and not events:
             scheduler.wait(limit_s, has_events, lambda: self.due_s())
             assert events or timeout_s is not None, "a poll without a timeout would wait for ever"
         count = self._program.frames_per_event
         return events if count is None else _regroup(events, count)
+
+    def _is_asleep(self, until_ns: float) -> bool:
+        scheduler = self._program.scheduler
+        self._early += self._program.clients[self._number].poll(0)
+        left_s = (until_ns - scheduler.node.monotonic_ns) / 1e9
+        if self._early or left_s <= 0:
+            return False
+        due_s = self._program.clients[self._number].due_s()
+        scheduler.wake_in(left_s if due_s is None else min(left_s, due_s))
+        return True
 
 
 def _regroup(events: list[Any], count: int) -> list[Any]:

@@ -6,6 +6,8 @@
    not enough, because a client sends a request only in the poll after it.
 3. Whoever waits, in a poll, a sleep or `run_until`, runs rounds meanwhile. If a program waits, these rounds leave it
    out. The first poll of a turn returns at once instead, as a poll may, so that waits seldom nest.
+4. A program that `may_sleep` gets no further turn after a poll without events, until it has events or the timeout of
+   that poll is over. Only its client runs meanwhile. This saves most of the turns in a long test.
 """
 
 import random
@@ -34,10 +36,14 @@ class Runner:
     Attributes:
         is_paused: Whether the scheduler leaves the program out, as if it had received SIGSTOP.
         error: The exception with which its turn has ended the program.
+        is_asleep: Returns whether its turn has nothing to do yet.
     """
 
-    def __init__(self, scheduler: "Scheduler") -> None:
+    def __init__(self, scheduler: "Scheduler", name: str) -> None:
         self.scheduler = scheduler
+        self.name = name
+        self.may_sleep = False
+        self.is_asleep: Callable[[], bool] | None = None
         self.turn: Callable[[], object] | None = None
         self.may_fail = False
         self.executors: list[SteppedExecutor] = []
@@ -57,6 +63,7 @@ class Scheduler:
 
     Attributes:
         is_node_paused: Whether the node stands still. Requests then wait in its connections.
+        running_name: Name of the program whose turn or task is running.
     """
 
     def __init__(self, node: _native.SteppedNode, seed: int) -> None:
@@ -64,6 +71,7 @@ class Scheduler:
         self.random = random.Random(seed)  # noqa: S311  # a test must be repeatable
         self.runners: list[Runner] = []
         self.is_node_paused = False
+        self.running_name = ""
         self._wake_ns = 0
         self._may_yield = False
         self._failure: ProgramFailedError | None = None
@@ -86,7 +94,7 @@ class Scheduler:
             self._round()
             if is_done():
                 return True
-            self._wake_in(due_s())
+            self.wake_in(due_s())
             if node.monotonic_ns >= deadline_ns:
                 return False
             quiet_rounds = quiet_rounds + 1 if node.traffic == traffic else 0
@@ -99,10 +107,11 @@ class Scheduler:
     def yield_turn(self, wait_s: float) -> bool:
         """Note when the running turn wants to continue; return False if it has to wait in place instead."""
         may_yield, self._may_yield = self._may_yield, False
-        self._wake_in(wait_s)
+        self.wake_in(wait_s)
         return may_yield
 
-    def _wake_in(self, wait_s: float | None) -> None:
+    def wake_in(self, wait_s: float | None) -> None:
+        """Run the next round after this time at the latest."""
         if wait_s is not None:
             self._wake_ns = min(self._wake_ns, self.node.monotonic_ns + round(wait_s * 1e9))
 
@@ -124,14 +133,15 @@ class Scheduler:
     def _run(self, runner: Runner) -> None:
         # While a task waits, the turn of its program must not run: it might wait for that task.
         runner.is_running = True
+        outer, self.running_name = self.running_name, runner.name
         try:
             for executor in runner.executors:
                 if executor.pending and not executor.is_running:
-                    self._wake_in(0)
+                    self.wake_in(0)
                     if self.random.getrandbits(1):
                         executor.run_next()
-            if runner.turn is not None:
-                self._may_yield = True
+            if runner.turn is not None and not (runner.is_asleep and runner.is_asleep()):
+                self._may_yield, runner.is_asleep = True, None
                 runner.turn()
         except Exception as error:  # noqa: BLE001  # it ends this program, and not the one that waits
             runner.error = error
@@ -141,6 +151,7 @@ class Scheduler:
                 self._failure.__cause__ = error
         finally:
             runner.is_running = self._may_yield = False
+            self.running_name = outer
 
 
 class SteppedExecutor(Executor):
