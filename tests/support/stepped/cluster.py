@@ -3,6 +3,7 @@
 docs/internals/simulation.md describes what is real and what is not.
 """
 
+import json
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any
@@ -65,6 +66,7 @@ class SteppedCluster:
 
     Args:
         token: Token of the admin endpoint; None for no authentication.
+        cluster_version: Version to which the cluster is finalized; 1 is that of a cluster that never was.
         settings: Fields of `NodeConfig` that differ, such as `limits` or `credentials`.
 
     Attributes:
@@ -73,7 +75,9 @@ class SteppedCluster:
         log: The committed log.
     """
 
-    def __init__(self, seed: int = 0, *, token: str | None = None, **settings: Any) -> None:
+    def __init__(
+        self, seed: int = 0, *, token: str | None = None, cluster_version: int = 3, **settings: Any
+    ) -> None:
         data = UUID(int=1)
         fields = {"cluster": UUID(int=2), "node": 1, "data": data, "directory": "/stepped"}
         fields |= {"listen": ADDRESS, "insecure": True, "founders": (Founder(id=1, data=data),)}
@@ -90,6 +94,11 @@ class SteppedCluster:
         )
         self.log = CommittedLog(self.node)
         self.start_node()
+        if cluster_version > 1:
+            answer = self.node.command(
+                json.dumps({"do": "finalize", "version": cluster_version}).encode(), 1.0
+            )
+            assert self.status().cluster_version == cluster_version, answer
 
     def program(self, name: str = "") -> Program:
         """Return a new process, with an environment of its own."""

@@ -74,7 +74,6 @@ def frame_of(body):
 @pytest.fixture
 def cluster():
     cluster = SteppedCluster()
-    local(cluster, {"do": "finalize"})
     body = service_body(name="bank", version=1, hold_bytes=1, tick_ns=0, agree=1)
     cluster.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=BANK)
     return cluster
@@ -161,7 +160,7 @@ def test_each_leader_gets_the_newest_report_and_does_not_count_a_standby(cluster
 
 
 def test_the_finalization_waits_until_the_archiver_has_told_this_leader_its_release():
-    cluster = SteppedCluster()
+    cluster = SteppedCluster(cluster_version=1)
     reports = ArchiveReports(cluster.connect())
     while cluster.status().retention.archived is None:
         reports.turn(Position(8), 0.1)
