@@ -303,7 +303,7 @@ class Canary:
         except RefusedError as error:
             if error.kind != "not_ready_to_switch":
                 raise
-            refused = msgspec.structs.replace(verdict, unmet=tuple(error.facts["unmet"]))
+            refused = msgspec.structs.replace(verdict, unmet=tuple(error.body["facts"]["unmet"]))
             raise self._unmet(refused, request.terms) from error
         except UnavailableError as error:
             raise UnavailableError(

@@ -191,14 +191,16 @@ def _read_epochs(parts: Iterable[tuple[Position, bytes]], service: int) -> list[
     epochs = [_Epoch()]
     for at, frames in parts:
         records = read_records(frames, at, service=service)
-        conversions = [(start, one) for start, _, one in records if isinstance(one, Converted)]
+        conversions = {int(start): one for start, _, one in records if isinstance(one, Converted)}
         # Decoding all outputs would be slow, and the first one of an epoch is enough.
         if not conversions and (epochs[-1].has_run or len(epochs) == 1):
             kinds = (frames_of_service(frames, at, service=service, kind=kind) for kind in _SWITCHES)
             if not any(kinds):
                 continue
-        items = [(item[AT], item) for item in frames_of_service(frames, at, service=service)]
-        for _, one in sorted([*items, *conversions], key=lambda pair: pair[0]):
+        items: dict[int, Input | Converted] = {
+            one[AT]: one for one in frames_of_service(frames, at, service=service)
+        }
+        for _, one in sorted((items | conversions).items()):
             if isinstance(one, Converted):
                 epochs.append(
                     _Epoch(one.epoch, LogVersion.read(one.version), is_continued=True, has_run=True)

@@ -16,7 +16,7 @@ from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.service_view import ServiceView
 from sequencer.verdict import Terms, Verdict
 
-_T = TypeVar("_T", ServiceView, Verdict)
+_T = TypeVar("_T", bound=ServiceView | Verdict)
 
 
 class ServiceRoutes:

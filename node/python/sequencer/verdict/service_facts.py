@@ -97,14 +97,14 @@ def continued_version(view: ServiceView) -> int:
 
 def free_number(service: ServiceStatus) -> int:
     """Return a replica number above those of all replicas that the leader knows."""
-    numbers = [one.replica for one in (*(service.connected or ()), *service.replicas)]
+    numbers = [one.replica for one in service.connected or ()] + [one.replica for one in service.replicas]
     return max((number + 1 for number in numbers if number < 2**31), default=0)
 
 
 def next_version(view: ServiceView) -> int:
     """Return a version number that the service has not used."""
-    used = [entry.version for entry in (*view.history, *view.withdrawn)]
-    return max(runner_of(view), *used, *(one.version for one in read_replicas(view)), 0) + 1
+    used = [one.version for one in view.history] + [one.version for one in view.withdrawn]
+    return max([runner_of(view), *used, *(one.version for one in read_replicas(view))]) + 1
 
 
 def id_option(service: ServiceStatus) -> str:
