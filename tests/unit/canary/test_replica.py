@@ -148,15 +148,13 @@ def test_the_target_of_a_rollback_comes_from_the_log_also_after_a_start_from_a_s
             assert (host.canary.report.state, host.canary.report.continues) == (CanaryState.ACTIVE, target)
 
 
-def test_after_two_promotions_of_one_version_the_target_is_unknown_and_a_rollback_is_refused(stage):
-    """A replica keeps only the epoch before the current one, and that has the same version."""
+def test_after_two_promotions_of_one_version_the_target_is_the_version_before_both(stage):
     stage.switch(2, 4, 4)
     with stage.canary(Till, {1: [Till], 2: [Till]}, version=4) as host:
         host.canary.way_back.ask()
         stage.run(host, seconds=1.2)
         rollback = json.loads(canary_page(host.canary, "rollback=true"))["rollback"]
-    assert rollback["to"] == 0
-    assert rollback["unmet"] == ["the epoch before the current one does not belong to a version below 4"]
+    assert (rollback["to"], rollback["unmet"]) == (2, [])
 
 
 def test_the_page_refuses_without_a_recent_report_or_trial(stage, monkeypatch):

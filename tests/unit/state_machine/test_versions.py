@@ -4,6 +4,8 @@ Input: deposits, versions with changed state and rules, and mistakes of their au
 after each switch, and that each mistake is an error that says what to do before anything is answered wrongly.
 """
 
+import itertools
+
 import msgspec
 import pytest
 from sequencer.errors import RejectedError, UnsupportedError
@@ -12,13 +14,16 @@ from sequencer.state_machine import (
     HandoverError,
     Kernel,
     MisuseError,
+    PoisonError,
     StateMachine,
     handles,
     message,
     migrates,
+    on_start,
     on_timer,
 )
-from sequencer.testing import MemoryLog
+from sequencer.state_machine.versions import LogVersion
+from sequencer.testing import MemoryLog, ReplayMismatchError
 
 
 @message(schema=101)
@@ -83,7 +88,7 @@ class TellerWithFee(StateMachine, name="Teller"):
         self.accounts[name].cents += 1
 
 
-def test_a_new_fee_is_not_charged_on_past_deposits_and_the_way_back_loses_nothing() -> None:
+def test_a_new_fee_is_not_charged_on_past_deposits_and_the_way_back_keeps_the_balances() -> None:
     log = MemoryLog()
     teller = log.start(Teller)
     log.publish(Deposit("ann", 100))
@@ -95,6 +100,7 @@ def test_a_new_fee_is_not_charged_on_past_deposits_and_the_way_back_loses_nothin
     log.publish(Deposit("ann", 100))
     assert new.outputs == [Balance("ann", cents) for cents in (100, 195, 296)]
     assert new.machine(Teller).accounts == {"ann": Account(296)}
+    assert new.lost == ["Teller.accounts.fees"]
     log.check()
 
 
@@ -226,11 +232,126 @@ class Forgetful(StateMachine, name="Teller"):
     def deposit(self, deposit: Deposit, ctx: Context) -> None: ...
 
 
-def test_a_missing_timer_is_an_error_before_anything_is_promoted() -> None:
+def test_a_timer_without_a_method_is_a_loss_only_while_it_is_pending() -> None:
+    for seconds, lost in [(0, ["pending timers Teller.interest"]), (1, [])]:
+        log = MemoryLog()
+        teller = log.start(Teller)
+        log.publish(Deposit("ann", 100))
+        log.advance(seconds)
+        assert [name for name in log.upgrade(teller, Forgetful).lost if "timers" in name] == lost
+        log.advance(1)
+
+
+def test_a_promote_frame_also_minds_only_pending_timers() -> None:
+    log = MemoryLog()
+    log.start(Teller)
+    new = log.start(Forgetful, version=2, previous={1: [Teller]})
+    log.publish(Deposit("ann", 100))
+    with pytest.raises(HandoverError, match="timer 'interest', but no method"):
+        new._replicas.kernels[0].copy().switch(LogVersion.of(2))
+    log.advance(1)
+    log.promote(new)
+
+
+class OtherPayload(Teller, name="Teller"):
+    @on_timer("interest")
+    def interest(self, number: int, ctx: Context) -> None: ...
+
+
+def test_a_pending_timer_with_another_payload_refuses_the_switch_and_the_old_version_goes_on() -> None:
     log = MemoryLog()
     teller = log.start(Teller)
-    with pytest.raises(MisuseError, match="version 1 may have set a timer 'interest'"):
-        log.upgrade(teller, Forgetful)
+    log.publish(Deposit("ann", 100))
+    with pytest.raises(HandoverError, match="pending timer 'interest' has a payload of another type"):
+        log.upgrade(teller, OtherPayload)
+    log.advance(1)
+    assert log.upgrade(teller, OtherPayload).machine(OtherPayload).accounts == {"ann": Account(101)}
+
+
+class Starting(Teller, name="Teller"):
+    @on_start
+    def begin(self, ctx: Context) -> None:
+        self.total += 1000
+
+
+@pytest.mark.parametrize(("old", "new"), [(Teller, Starting), (Starting, Teller)])
+def test_on_start_neither_forbids_a_rollback_nor_runs_again_at_one(old, new) -> None:
+    log = MemoryLog()
+    service = log.upgrade(log.start(old), new)
+    log.return_from(service)
+    log.advance(1)
+    assert (service.machine(old).total, service.lost) == (1000, [])
+
+
+class Fragile(Teller, name="Teller"):
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        super().deposit(deposit, ctx)
+        assert deposit.cents != 13
+
+
+def test_another_version_continues_in_front_of_the_input_at_which_one_has_stopped() -> None:
+    log = MemoryLog()
+    service = log.upgrade(log.start(Teller), Fragile)
+    log.publish(Deposit("ann", 100))
+    with pytest.raises(PoisonError):
+        log.publish(Deposit("ann", 13))
+    log.publish(Deposit("ann", 1))
+    log.return_from(service)
+    assert service.outputs == [Balance("ann", cents) for cents in (100, 113, 114)]
+    log.check()
+
+
+def test_a_rollback_returns_to_the_version_that_was_continued_and_not_to_a_withdrawn_one() -> None:
+    log = MemoryLog()
+    second = log.upgrade(first := log.start(Teller), TellerWithFee)
+    log.return_from(second)
+    third = log.upgrade(second, TellerWithFee)
+    log.return_from(third)
+    log.publish(Deposit("ann", 100))
+    assert (third.version, third.outputs) == (3, [Balance("ann", 100)])
+    with pytest.raises(MisuseError, match="version 1 has been replaced"):
+        log.promote(first)
+
+
+def test_a_version_that_was_promoted_twice_knows_the_one_that_it_continues() -> None:
+    log = MemoryLog()
+    log.start(Teller)
+    new = log.start(TellerWithFee, version=2, previous={1: [Teller]})
+    for _ in range(3):
+        log.promote(new)
+    new.snapshot()
+    new.restart()
+    assert new._replicas.kernels[0].continued_version() == 1
+
+
+OUTSIDE = itertools.count()
+
+
+class Wavering(Teller, name="Teller"):
+    @migrates(from_version=1)
+    def up(self, before: Teller) -> None:
+        self.total = next(OUTSIDE)
+
+
+def test_replicas_must_convert_alike() -> None:
+    log = MemoryLog()
+    with pytest.raises(ReplayMismatchError, match=r"converted the same state differently: Teller\.total"):
+        log.upgrade(log.start(Teller), Wavering)
+
+
+class Unannotated(Number, name="Teller"):
+    @migrates(from_version=1)
+    def from_accounts(self, before) -> None:
+        self.accounts = {name: account.cents for name, account in before.accounts.items()}
+
+
+def test_a_method_that_needs_the_old_code_still_works_with_a_warning() -> None:
+    log = MemoryLog()
+    teller = log.start(Teller)
+    log.publish(Deposit("ann", 100))
+    with pytest.warns(UserWarning, match="only with --previous.* annotation of `before`"):
+        assert log.upgrade(teller, Unannotated).machine(Unannotated).accounts == {"ann": 100}
 
 
 class Careless(Teller, name="Teller"):
@@ -239,7 +360,7 @@ class Careless(Teller, name="Teller"):
         raise KeyError("limits")
 
 
-def test_a_conversion_that_fails_stops_the_new_version_in_front_of_its_first_input() -> None:
+def test_a_conversion_that_fails_refuses_the_upgrade() -> None:
     log = MemoryLog()
     teller = log.start(Teller)
     with pytest.raises(HandoverError, match="KeyError: 'limits'"):

@@ -220,6 +220,18 @@ impl<P: Program> Engine<P> {
         self.state.epochs.current().map_or(0, |epoch| epoch.number)
     }
 
+    /// Returns the version that answers in that epoch; 0 before the registration, and behind a `converted` record that this engine has read.
+    #[must_use]
+    pub fn epoch_version(&self) -> u64 {
+        self.state.epochs.current().map_or(0, |epoch| epoch.version)
+    }
+
+    /// Returns the output sequence of the last output computed in that epoch; 0 for none.
+    #[must_use]
+    pub fn k(&self) -> u64 {
+        self.state.epochs.current().map_or(0, Epoch::outputs)
+    }
+
     /// Returns whether this replica's version is active in that epoch.
     #[must_use]
     pub fn is_in_charge(&self) -> bool {

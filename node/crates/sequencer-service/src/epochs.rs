@@ -5,6 +5,8 @@
 //! 2. A cancellation removes an epoch that has not begun. The log assigns the numbers, and never uses one twice.
 //! 3. An epoch ends when everything before the start of the next one has been applied. It emits no outputs after that.
 //! 4. Outputs are counted in every epoch. In epochs of this replica's version, they are also kept until they are read back from the log.
+//! 5. A `converted` record begins an epoch whose state comes from an export. The replicas of its version start new engines there. For every other engine,
+//!    all known epochs are closed, and the new one belongs to no version that the engine can run.
 
 use sequencer_wire::LogVersion;
 
@@ -12,6 +14,9 @@ use crate::outbox::Outbox;
 
 /// Greater than the position of any frame.
 pub(crate) const NOWHERE: u64 = u64::MAX;
+
+/// Version of an epoch whose state this engine does not have. No replica runs it.
+pub(crate) const NOBODY: u64 = 0;
 
 /// Returns the version whose replicas answer in epochs of `version`.
 pub(crate) fn runner_of(version: u64) -> u64 {
@@ -236,6 +241,21 @@ impl Epochs {
         self.known.push(Epoch { number, version, start, is_own, ..Epoch::default() });
     }
 
+    /// Returns whether an epoch is newer than all known ones. An engine that continues an export may meet the announcements of others behind its start.
+    pub(crate) fn is_news(&self, number: u32) -> bool {
+        self.known.last().is_some_and(|newest| newest.number < number)
+    }
+
+    /// Closes all epochs without sending their outputs, and begins one of no version at a `converted` record.
+    pub(crate) fn pass_to(&mut self, number: u32, start: u64) {
+        self.known.truncate(self.index + 1);
+        self.begin(number, NOBODY, start);
+        self.end_current();
+        for epoch in &mut self.known[..self.index] {
+            (epoch.head, epoch.sent, epoch.is_closed) = (epoch.records.len(), epoch.records.len(), true);
+        }
+    }
+
     /// Returns the version to which a rollback returns: that of the epoch before the newest one.
     pub(crate) fn version_before(&self) -> Option<u64> {
         let [.., before, _] = self.known.as_slice() else { return None };
@@ -254,16 +274,24 @@ impl Epochs {
         self.index += 1;
     }
 
-    /// Removes epochs whose outputs are all in the log, except the one before the current, which a rollback returns to. An epoch that has not begun does not
-    /// count as current: it may be cancelled, and a later rollback returns to the one before the current.
+    /// Removes epochs whose outputs are all in the log, except two: the one before the current, which a `rollback` frame returns to, and the last one with
+    /// other code than the current, whose state that code continues. An epoch that has not begun does not count as current, because it may be cancelled.
     pub(crate) fn prune(&mut self) {
-        while self.index > 1 {
-            let first = &self.known[0];
-            if !first.is_closed || first.waiting() > 0 {
-                return;
+        if self.index < 2 {
+            return;
+        }
+        let code = |epoch: &Epoch| LogVersion::read(epoch.version).code;
+        let present = code(&self.known[self.index]);
+        let continued = self.known[..self.index].iter().rev().find(|epoch| code(epoch) != present);
+        let kept = continued.map(|epoch| epoch.number);
+        let mut first = 0;
+        while first + 1 < self.index && self.known[first].is_closed && self.known[first].waiting() == 0 {
+            if Some(self.known[first].number) == kept {
+                first += 1;
+            } else {
+                self.known.remove(first);
+                self.index -= 1;
             }
-            self.known.remove(0);
-            self.index -= 1;
         }
     }
 }
@@ -309,5 +337,19 @@ mod tests {
         epochs.prune();
         epochs.cancel(3, 200);
         assert_eq!(epochs.version_before(), Some(1));
+    }
+
+    #[test]
+    fn a_version_that_is_promoted_again_and_again_remembers_only_the_one_that_it_continues() {
+        let mut epochs = Epochs::new(3);
+        epochs.begin(1, 1, 0);
+        for number in 2..50 {
+            epochs.begin(number, u64::from(number.min(3)), u64::from(number) * 100);
+            epochs.known[epochs.index].is_closed = true;
+            epochs.end_current();
+            epochs.prune();
+        }
+        let known: Vec<_> = epochs.known.iter().map(|epoch| (epoch.number, epoch.version)).collect();
+        assert_eq!((known, epochs.index), (vec![(2, 2), (48, 3), (49, 3)], 2));
     }
 }

@@ -1,5 +1,6 @@
 //! Kernel of a state machine in Rust: adds its errors and snapshots to the engine.
 
+mod exports;
 mod queries;
 mod snapshots;
 
@@ -14,6 +15,7 @@ use crate::native::{Fault, Native};
 use crate::program::{Stop, Trouble};
 use crate::replica_state::Progress;
 
+pub use exports::{Continued, Export, StateFacts, TransferError};
 pub use queries::Unanswered;
 
 /// Reason why frames were not applied.
@@ -35,9 +37,11 @@ pub enum ApplyError {
     Frame(#[from] WireError),
 }
 
-/// State machine of one replica, with its engine. [`Engine`] has all methods except those for applying, progress, queries and snapshots.
+/// State machine of one replica, with its engine. [`Engine`] has all methods except those for applying, progress, queries, snapshots and exports.
 pub struct Kernel<M: StateMachine> {
     engine: Engine<Native<M>>,
+    /// Version of the state machine. The engine of a silent kernel has another one.
+    version: u64,
     stopped: Option<Box<Poison>>,
 }
 
@@ -46,8 +50,9 @@ impl<M: StateMachine> Kernel<M> {
     #[must_use]
     pub fn new(settings: KernelSettings) -> Self {
         let ids = |all: &[crate::Handled]| all.iter().map(|one| one.schema.id).collect::<Vec<_>>();
-        let program = Native::new(settings.service);
-        Self { engine: Engine::new(settings, program, &ids(M::HANDLES), &ids(M::ANSWERS)), stopped: None }
+        let (program, version) = (Native::new(settings.service), settings.version);
+        let engine = Engine::new(settings, program, &ids(M::HANDLES), &ids(M::ANSWERS));
+        Self { engine, version, stopped: None }
     }
 
     /// Returns the reason for the stop; `None` while the kernel runs.
@@ -124,7 +129,7 @@ impl<M: StateMachine> DerefMut for Kernel<M> {
     }
 }
 
-const CONTINUES: &str = "this version was promoted with the state of the version before, which a state machine in Rust cannot continue: run it beside the old version from the start of the log, and promote it with `sequencer service force-promote`";
+const CONTINUES: &str = "this version was promoted with the state of the version before by a `promote` frame, at which a state machine in Rust cannot continue it: run it beside the old version from the start of the log, and promote it with `sequencer service force-promote`";
 
 /// Returns the stop at a return to older code.
 fn lacking(version: u64, position: u64) -> Stop<Fault> {

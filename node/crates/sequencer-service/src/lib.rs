@@ -30,8 +30,8 @@ pub use engine::{Change, Copying, Engine, Halt, InputCounts, KernelSettings, Pla
 pub use epochs::{Awaited, Epoch};
 pub use failure::{BadInput, BadInputPolicy, BadInputReason, Failure, Poison, Rejection, Undecodable};
 pub use frame_header::Head;
-pub use kernel::{ApplyError, Kernel, Unanswered};
-pub use machine::{BadState, Handled, Message, Schema, StateMachine};
+pub use kernel::{ApplyError, Continued, Export, Kernel, StateFacts, TransferError, Unanswered};
+pub use machine::{BadState, Handled, Invariant, Message, Schema, StateMachine};
 pub use native::{Fault, Native};
 pub use outbox::{Outbox, OutputBatch};
 pub use program::{Program, Stop, Trouble};

@@ -46,6 +46,9 @@ pub struct Message<'a> {
 #[error("{0}")]
 pub struct BadState(pub String);
 
+/// Rule of the state, such as "the balances add up": its name, and a function that returns whether it holds.
+pub type Invariant<M> = (&'static str, fn(&M) -> bool);
+
 /// State machine that follows the log. Its state must depend only on its messages: take time, random numbers and ids from the [`Context`].
 ///
 /// Each input is first decoded without access to the state, then validated without changing the state, and finally handled. So a rejected message has changed
@@ -57,6 +60,11 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     const HANDLES: &'static [Handled];
     /// Queries that the state machine answers.
     const ANSWERS: &'static [Handled] = &[];
+    /// Rules of the state. Canaries check them regularly, and a violation blocks the promotion. An active replica never checks them.
+    const INVARIANTS: &'static [Invariant<Self>] = &[];
+    /// Number of the layout that `save` writes; raise it when the layout changes. A canary compares its state with that of the active version only if both
+    /// have the same number.
+    const STATE_FORMAT: u32 = 1;
     /// Decoded message or query; it may borrow from the payload.
     type Input<'a>;
 
@@ -116,4 +124,32 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// # Errors
     /// [`BadState`]: the bytes are not such a state.
     fn load(state: &[u8]) -> Result<Self, BadState>;
+
+    /// Creates a state machine from the state that a lower `version` has saved, at a promotion. Equal states must give equal results on every host.
+    ///
+    /// # Errors
+    /// [`BadState`]: this version cannot continue the state, and is not promoted.
+    fn load_from(version: u64, state: &[u8]) -> Result<Self, BadState> {
+        let _ = version;
+        Self::load(state)
+    }
+
+    /// Writes the state as `load` of a lower `version` reads it, at a rollback.
+    ///
+    /// # Errors
+    /// [`BadState`]: that version cannot continue the state, and the rollback is refused.
+    fn save_for(&self, version: u64, into: &mut Vec<u8>) -> Result<(), BadState> {
+        let _ = version;
+        self.save(into);
+        Ok(())
+    }
+
+    /// Checks that `on_timer` can run a pending timer that another version has set. By default all timers are accepted.
+    ///
+    /// # Errors
+    /// [`Undecodable`]: its kind is unknown, or its payload has another layout. The switch to this version is refused.
+    fn check_timer(timer: &Timer) -> Result<(), Undecodable> {
+        let _ = timer;
+        Ok(())
+    }
 }

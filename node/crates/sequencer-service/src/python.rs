@@ -3,6 +3,8 @@
 //! [`host!`](crate::host) creates the class around a [`Hosted`]. `sequencer.service._native_kernel` is the caller. The class may be part of an extension
 //! module built for another release, so `NATIVE_ABI` identifies the interface, which uses only plain values.
 
+mod host;
+
 use std::collections::BTreeSet;
 
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
@@ -11,10 +13,11 @@ use pyo3::types::{PyBytes, PyDict};
 
 use crate::{
     ApplyError, BadInputPolicy, BadInputReason, Copying, Divergence, Engine, Handled, Kernel, KernelSettings,
-    Poison, Program, Progress, Schema, Side, SnapshotError, StateMachine, Unanswered,
+    Poison, Program, Progress, Schema, Side, SnapshotError, StateFacts, StateMachine, TransferError,
+    Unanswered,
 };
 
-/// Version of the interface, raised with each change of it.
+/// Version of the interface, raised with each change of it. An added method is no change: the caller checks whether a class has it.
 pub const NATIVE_ABI: u32 = 2;
 
 /// Numbers of an engine, in groups. Position and time; inputs, and those that are not progress; whether the service is registered, the epoch, and whether
@@ -37,6 +40,11 @@ pub type BadInputs = (Vec<Bad>, Vec<(&'static str, u64)>);
 
 /// Schema id, schema version and payload.
 pub type Answer<'py> = (u16, u16, Bound<'py, PyBytes>);
+
+/// Name of the state machine, and the fields of [`StateFacts`].
+pub type Facts = (&'static str, Option<u32>, u64, bool, u64, u64, u64);
+/// Fields of [`Export`](crate::Export).
+pub type Exported<'py> = (Bound<'py, PyBytes>, Facts, bool);
 
 /// Id and newest version of each schema.
 pub type Schemas = Vec<(u16, u16)>;
@@ -167,9 +175,9 @@ impl<M: StateMachine> Hosted<M> {
         self.kernel.awaited().map(|it| (it.epoch, it.start, it.end))
     }
 
-    /// Keeps the outputs for an epoch of another version; see [`Kernel::keep_outputs_of`].
-    pub fn keep_outputs_of(&mut self, epoch: u32) {
-        self.kernel.keep_outputs_of(epoch);
+    /// Keeps the outputs for an epoch of another version, or for all of them; see [`Engine::keep_outputs_of`].
+    pub fn keep_outputs_of(&mut self, epoch: Option<u32>) {
+        Engine::keep_outputs_of(&mut self.kernel, epoch);
     }
 
     /// Returns the kept outputs; see [`Kernel::take_kept`].
@@ -247,6 +255,68 @@ impl<M: StateMachine> Hosted<M> {
     pub fn snapshot<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyBytes>> {
         let kernel = &self.kernel;
         py.detach(|| kernel.snapshot()).ok().map(|bytes| PyBytes::new(py, &bytes))
+    }
+
+    /// Returns [`Engine::epoch_version`] and [`Engine::k`].
+    #[must_use]
+    pub fn current(&self) -> (u64, u64) {
+        (self.kernel.epoch_version(), self.kernel.k())
+    }
+
+    /// Returns the violated invariants; see [`Kernel::violations`].
+    pub fn violations(&self, py: Python<'_>) -> Vec<String> {
+        let kernel = &self.kernel;
+        py.detach(|| kernel.violations())
+    }
+
+    /// Describes the state; see [`Kernel::facts`].
+    ///
+    /// # Errors
+    /// `ValueError`: the state cannot be saved.
+    pub fn facts(&self, py: Python<'_>) -> PyResult<Facts> {
+        let kernel = &self.kernel;
+        py.detach(|| kernel.facts()).map(facts::<M>).map_err(|error| refused(py, &error))
+    }
+
+    /// Encodes the state for another version; see [`Kernel::export`].
+    ///
+    /// # Errors
+    /// `ValueError`: the state cannot be converted.
+    pub fn export<'py>(&self, py: Python<'py>, for_version: u64) -> PyResult<Exported<'py>> {
+        let kernel = &self.kernel;
+        let it = py.detach(|| kernel.export(for_version)).map_err(|error| refused(py, &error))?;
+        Ok((PyBytes::new(py, &it.bytes), facts::<M>(it.facts), it.is_lossy))
+    }
+
+    /// Replaces a new kernel by one that continues an export; see [`Kernel::continue_from`]. Returns the facts, and whether a part of the state is lost.
+    ///
+    /// # Errors
+    /// `ValueError`: the state cannot be converted. `CorruptionError` or `UnsupportedError` of `sequencer.errors`: the bytes cannot be read.
+    pub fn continue_from(
+        &mut self,
+        py: Python<'_>,
+        export: &[u8],
+        epoch: Option<u32>,
+    ) -> PyResult<(Facts, bool)> {
+        let settings = self.kernel.settings().clone();
+        let it = py
+            .detach(|| Kernel::continue_from(export, settings, epoch))
+            .map_err(|error| refused(py, &error))?;
+        self.kernel = it.kernel;
+        Ok((facts::<M>(it.facts), it.is_lossy))
+    }
+}
+
+fn facts<M: StateMachine>(it: StateFacts) -> Facts {
+    (M::NAME, it.format, it.state_hash, it.is_initial, it.timers_hash, it.timer_due_ns, it.digest)
+}
+
+fn refused(py: Python<'_>, error: &TransferError) -> PyErr {
+    match error {
+        TransferError::Snapshot(it @ (SnapshotError::Damaged { .. } | SnapshotError::Format { .. })) => {
+            unusable(py, it)
+        }
+        _ => PyValueError::new_err(error.to_string()),
     }
 }
 
@@ -329,157 +399,4 @@ fn make_error(
         PyResult::Ok(PyErr::from_value(class.call((sentence,), Some(&facts))?))
     };
     make().unwrap_or_else(|failure| failure)
-}
-
-/// Creates a Python class `$class` for the state machine `$machine`. Export it from a `#[pymodule]`, and run it with `sequencer service module:Class`. The
-/// crate needs the same version of `pyo3` as this one.
-#[macro_export]
-macro_rules! host {
-    ($class:ident, $machine:ty) => {
-        /// State machine written in Rust; `sequencer service` runs it.
-        #[::pyo3::pyclass]
-        pub struct $class($crate::python::Hosted<$machine>);
-
-        #[::pyo3::pymethods]
-        impl $class {
-            #[classattr]
-            const NATIVE_ABI: u32 = $crate::python::NATIVE_ABI;
-
-            #[allow(clippy::too_many_arguments, reason = "one keyword for each setting")]
-            #[new]
-            #[pyo3(signature = (*, service, version, replica, bad_input, progress_bytes, skips, snapshot))]
-            fn new(
-                py: ::pyo3::Python<'_>,
-                service: u32,
-                version: u64,
-                replica: u32,
-                bad_input: &str,
-                progress_bytes: u64,
-                skips: ::std::collections::BTreeSet<u64>,
-                snapshot: ::std::option::Option<&[u8]>,
-            ) -> ::pyo3::PyResult<Self> {
-                let who = (service, version, replica);
-                $crate::python::Hosted::new(py, who, bad_input, progress_bytes, skips, snapshot).map(Self)
-            }
-
-            #[staticmethod]
-            fn handled() -> ($crate::python::Schemas, $crate::python::Schemas) {
-                $crate::python::Hosted::<$machine>::handled()
-            }
-
-            fn apply(
-                &mut self,
-                py: ::pyo3::Python<'_>,
-                frames: &[u8],
-                at: u64,
-            ) -> ::pyo3::PyResult<::std::option::Option<$crate::python::Stop>> {
-                self.0.apply(py, frames, at)
-            }
-
-            fn look_ahead(&mut self, frames: &[u8], at: u64) -> ::pyo3::PyResult<bool> {
-                self.0.look_ahead(frames, at)
-            }
-
-            fn skips(&self) -> ::std::vec::Vec<u64> {
-                self.0.skips()
-            }
-
-            fn figures(&self) -> $crate::python::Figures {
-                self.0.figures()
-            }
-
-            fn outputs<'py>(
-                &mut self,
-                py: ::pyo3::Python<'py>,
-                limit_bytes: usize,
-            ) -> ::std::option::Option<$crate::python::Batch<'py>> {
-                self.0.outputs(py, limit_bytes)
-            }
-
-            fn rewind(&mut self) {
-                self.0.rewind();
-            }
-
-            fn rewind_to(&mut self, epoch: u32, k: u64) {
-                self.0.rewind_to(epoch, k);
-            }
-
-            fn awaited(&self) -> ::std::option::Option<(u32, u64, u64)> {
-                self.0.awaited()
-            }
-
-            fn keep_outputs_of(&mut self, epoch: u32) {
-                self.0.keep_outputs_of(epoch);
-            }
-
-            fn take_kept<'py>(
-                &mut self,
-                py: ::pyo3::Python<'py>,
-            ) -> ::pyo3::Bound<'py, ::pyo3::types::PyBytes> {
-                self.0.take_kept(py)
-            }
-
-            fn progress(&mut self, now: bool) -> ::std::option::Option<$crate::python::Told> {
-                self.0.progress(now)
-            }
-
-            fn measure(&mut self) -> ::std::option::Option<$crate::python::Told> {
-                self.0.measure()
-            }
-
-            fn copy_with(&mut self, copies: ::pyo3::Py<::pyo3::PyAny>) {
-                self.0.copy_with(copies);
-            }
-
-            fn expect_mark(&mut self) -> ::std::option::Option<$crate::python::Told> {
-                self.0.expect_mark()
-            }
-
-            fn arrived(
-                &mut self,
-                applied: u64,
-                digest: ::std::option::Option<u64>,
-            ) -> ::std::option::Option<$crate::python::Told> {
-                self.0.arrived(applied, digest)
-            }
-
-            fn divergence(&self) -> ::std::option::Option<$crate::python::Differs> {
-                self.0.divergence()
-            }
-
-            fn reported(&self) -> ::std::vec::Vec<$crate::python::Differs> {
-                self.0.reported()
-            }
-
-            fn bad_inputs(
-                &self,
-            ) -> (::std::vec::Vec<$crate::python::Bad>, ::std::vec::Vec<(&'static str, u64)>) {
-                self.0.bad_inputs()
-            }
-
-            fn take_registrations<'py>(
-                &mut self,
-                py: ::pyo3::Python<'py>,
-            ) -> ::std::vec::Vec<::pyo3::Bound<'py, ::pyo3::types::PyBytes>> {
-                self.0.take_registrations(py)
-            }
-
-            fn answer<'py>(
-                &self,
-                py: ::pyo3::Python<'py>,
-                schema_id: u16,
-                schema_version: u16,
-                payload: &[u8],
-            ) -> ::pyo3::PyResult<$crate::python::Answer<'py>> {
-                self.0.answer(py, (schema_id, schema_version), payload)
-            }
-
-            fn snapshot<'py>(
-                &self,
-                py: ::pyo3::Python<'py>,
-            ) -> ::std::option::Option<::pyo3::Bound<'py, ::pyo3::types::PyBytes>> {
-                self.0.snapshot(py)
-            }
-        }
-    };
 }

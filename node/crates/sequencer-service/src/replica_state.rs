@@ -122,11 +122,28 @@ impl ReplicaState {
     pub(crate) fn announced(&self, head: &Head<'_>) -> Option<Switch> {
         let (version, at) = match Body::decode_known(head.kind, head.payload).ok()? {
             Body::Service(service) if self.epochs.known.is_empty() => (service.version, 0),
+            Body::Promote(_) | Body::Rollback(_) if self.is_stale(head) => return None,
             Body::Promote(promote) => (promote.version, promote.at.0),
             Body::Rollback(rollback) => (self.epochs.version_before()?, rollback.at.0),
             _ => return None,
         };
         Some(Switch { version, start: head.at.max(at) })
+    }
+
+    fn is_stale(&self, head: &Head<'_>) -> bool {
+        !self.epochs.known.is_empty() && !self.epochs.is_news(head.epoch)
+    }
+
+    /// Processes a typed record of this service. Returns whether it has begun an epoch.
+    pub(crate) fn see_record(&mut self, head: &Head<'_>) -> bool {
+        let Ok(body) = Body::decode_known(head.kind, head.payload) else { return false };
+        match sequencer_wire::Record::of(&body, head.epoch, head.sequence) {
+            Some(sequencer_wire::Record::Converted(it)) if self.epochs.is_news(it.epoch) => {
+                self.epochs.pass_to(it.epoch, head.at);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Processes a frame of this service that is not an output.

@@ -4,12 +4,22 @@ The class of the state machine comes from an extension module and was created by
 whole frames and returns encoded outputs, so that no message becomes a Python object.
 """
 
-from collections.abc import Collection, Sequence
-from typing import Any, Final, Protocol, TypeGuard
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any, Final, NamedTuple, Protocol, TypeGuard
 
 from sequencer.errors import ConfigError, RejectedError
 from sequencer.state_machine import BadInputPolicy, HandoverError, PoisonError, Progress, Record, StoppedError
 from sequencer.state_machine.engine_view import EngineView
+from sequencer.state_machine.exports import (
+    AttributeFacts,
+    Continued,
+    Export,
+    ExportedAttribute,
+    Query,
+    read_export,
+    sample_queries,
+    write_export,
+)
 from sequencer.types import Position
 
 ABI: Final = 2
@@ -56,6 +66,34 @@ def is_native(machine: object) -> TypeGuard[NativeMachine]:
     return True
 
 
+def can_transfer(machine: NativeMachine) -> bool:
+    """Return whether a state machine in Rust can export and continue a state; those built for release 0.2.0 cannot."""
+    return hasattr(machine, "continue_from")
+
+
+class _Facts(NamedTuple):
+    """`StateFacts` of the crate."""
+
+    name: str
+    format: int | None
+    state_hash: int
+    is_initial: bool
+    timers_hash: int
+    timer_due_ns: int
+    digest: int
+
+    def attributes(self) -> dict[str, ExportedAttribute]:
+        kind = "" if self.format is None else f"format {self.format}"
+        return {
+            f"{self.name}.state": ExportedAttribute(
+                type=kind, hash=self.state_hash, is_initial=self.is_initial
+            ),
+            f"{self.name}.timers()": ExportedAttribute(
+                type=kind, hash=self.timers_hash, is_initial=not self.timer_due_ns
+            ),
+        }
+
+
 class NativeKernel(EngineView):
     """Kernel of a state machine in Rust; `Kernel` documents the methods that both have."""
 
@@ -75,6 +113,7 @@ class NativeKernel(EngineView):
         self.version = version
         self.replica = replica
         self.stopped: StoppedError | None = None
+        self._class = machines[0]
         super().__init__(
             machines[0](
                 service=service,
@@ -170,3 +209,98 @@ class NativeKernel(EngineView):
             raise self.stopped
         snapshot: bytes = self._native.snapshot()
         return snapshot
+
+    def _current(self) -> tuple[int, int]:
+        if can_transfer(self._class):
+            version, k = self._native.current()
+            return version, k
+        # A class of release 0.2.0 takes part in no transfer, and reports neither number.
+        return self.version if self.is_in_charge else 0, 0
+
+    @property
+    def has_invariants(self) -> bool:
+        """Whether the state machine lists `INVARIANTS`."""
+        return bool(getattr(self._class, "HAS_INVARIANTS", False))
+
+    def violations(self) -> list[str]:
+        """Check the invariants; see `Kernel.violations`."""
+        if self.stopped is not None:
+            raise self.stopped
+        return list(self._native.violations()) if self.has_invariants else []
+
+    def attribute_facts(self) -> dict[str, AttributeFacts]:
+        """Describe the state and the pending timers; see `Kernel.attribute_facts`."""
+        self._check_can_transfer()
+        return {**_Facts(*self._native.facts()).attributes()}
+
+    def export(self, for_version: int, queries: Iterable[Query] = ()) -> bytes:
+        """Encode the state for a version to continue; see `Kernel.export`. `save_for` converts it for a lower one."""
+        self._check_can_transfer()
+        try:
+            state, found, is_lossy = self._native.export(for_version)
+        except ValueError as error:
+            raise HandoverError(
+                f"version {self.version} cannot export its state at position {self.position} for version "
+                f"{for_version}: {error}",
+                position=self.position,
+            ) from error
+        facts = _Facts(*found)
+        export = Export(
+            service=self.service,
+            language="Rust",
+            version=self.version,
+            number=self.version,
+            for_version=for_version,
+            epoch=self.epoch,
+            position=self.position,
+            k=self.k,
+            digest=facts.digest,
+            attributes=facts.attributes(),
+            timer_due_ns=facts.timer_due_ns,
+            dropped=(f"{facts.name}.state",) if is_lossy else (),
+            schemas=dict(self._class.handled()[0]),
+            queries=sample_queries(self.answer, queries),
+            state=memoryview(state),
+        )
+        return write_export(export)
+
+    @classmethod
+    def continue_from(
+        cls,
+        export: Export | bytes,
+        machines: Sequence[NativeMachine],
+        *,
+        epoch: int | None,
+        number: int | None = None,
+        **options: Any,  # noqa: ANN401  # those of the constructor
+    ) -> "Continued[NativeKernel]":
+        """Create a kernel that continues an exported state; see `Kernel.continue_from`.
+
+        A state machine in Rust runs no code of other versions, so `number` can only be its own version.
+        """
+        export = export if isinstance(export, Export) else read_export(export)
+        kernel = cls(machines, **options)
+        kernel._check_can_transfer()
+        export.check_target(service=kernel.service, version=kernel.version, language="Rust")
+        refusal = export.refusal(kernel.version)
+        if number not in (None, kernel.version):
+            raise HandoverError(
+                f"{refusal}: it cannot run the code of another version", position=export.position
+            )
+        try:
+            found, is_lossy = kernel._native.continue_from(bytes(export.state), epoch)
+        except ValueError as error:
+            raise HandoverError(f"{refusal}: {error}", position=export.position) from error
+        kernel._start()
+        facts = _Facts(*found)
+        return Continued(kernel, facts.digest, [f"{facts.name}.state"] if is_lossy or export.dropped else [])
+
+    def _check_can_transfer(self) -> None:
+        if self.stopped is not None:
+            raise self.stopped
+        if not can_transfer(self._class):
+            raise HandoverError(
+                f"version {self.version} was built with the crate sequencer-service of an earlier release, which "
+                "cannot pass its state to another version: rebuild it with the crate of this release",
+                position=self.position,
+            )

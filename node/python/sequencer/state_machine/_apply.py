@@ -25,10 +25,11 @@ from sequencer.state_machine._errors import (
 )
 from sequencer.state_machine._handover import hand_over
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._queries import answer_query
 from sequencer.state_machine._runner import Runner
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine.engine_view import EngineView
-from sequencer.state_machine.inputs import AT, TIME_BYTES, BadInputPolicy, Input
+from sequencer.state_machine.inputs import AT, TIME_BYTES, BadInputPolicy, Input, Record
 from sequencer.state_machine.nondeterminism import instead_of
 from sequencer.state_machine.versions import LogVersion, Versions
 from sequencer.types import Position
@@ -41,7 +42,7 @@ class BadInputStop(Exception):  # the cause of a `PoisonError`
 
 
 class Applying(EngineView):
-    """Engine with its state machines and the determinism guard; `Kernel` adds queries, digests and snapshots."""
+    """Engine with its state machines and the determinism guard; `Kernel` adds versions, digests and snapshots."""
 
     def __init__(
         self,
@@ -56,6 +57,16 @@ class Applying(EngineView):
         skips: Collection[int],
         previous: Mapping[int, Sequence[type[StateMachine]]],
     ) -> None:
+        self._classes = machines
+        self._options: dict[str, Any] = {
+            "service": service,
+            "version": version,
+            "replica": replica,
+            "bad_input": bad_input,
+            "progress_bytes": progress_bytes,
+            "guard": guard,
+            "previous": previous,
+        }
         self.service = service
         self.name = str(service)
         """Name of the service in messages. An owner that knows the name sets it."""
@@ -143,6 +154,28 @@ class Applying(EngineView):
             self._run(partial(self._native.apply, frames[position - at :], position))
         registrations: list[bytes] = self._native.take_registrations()
         return registrations
+
+    def answer(self, schema_id: int, version: int, payload: bytes) -> Record:
+        """Answer an unsequenced query from the state at `position`, without changing the state.
+
+        Returns:
+            Schema id, schema version, `position` and payload of the answer.
+
+        Raises:
+            RejectedError: There is no answer; `kind` is `unknown_query`, `undecodable` or `query_failed`.
+            PoisonError: The kernel has stopped; as for `apply`.
+        """
+        if self.stopped is not None:
+            raise self.stopped
+        query = (schema_id, version, payload)
+        return answer_query(
+            self._machines,
+            query,
+            position=self.position,
+            time_ns=self.time_ns,
+            has_guard=self._has_guard,
+            is_undone=not self._runner.looks_for_changes,
+        )
 
     @property
     def planned(self) -> dict[int, int]:

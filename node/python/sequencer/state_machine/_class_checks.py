@@ -111,6 +111,30 @@ def check_migration(cls: type, attribute: str) -> None:
         raise MisuseError(f"the signature must be `def {attribute}(self, before) -> None`", path=path)
 
 
+def check_invariant(cls: type, attribute: str) -> None:
+    """Check that a method marked with `@invariant` can be called without a message.
+
+    Raises:
+        MisuseError: The signature does not fit.
+    """
+    path = f"{cls.__qualname__}.{attribute}"
+    function = inspect.getattr_static(cls, attribute)
+    if not isinstance(function, types.FunctionType):
+        raise MisuseError("@invariant must be the outermost decorator of a plain method", path=path)
+    if function.__code__.co_flags & (
+        inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+    ):
+        raise MisuseError(
+            "an invariant must return its result; write `def`, without await or yield", path=path
+        )
+    parameters = inspect.signature(function).parameters.values()
+    if len(parameters) not in (1, 2) or any(it.kind > it.POSITIONAL_OR_KEYWORD for it in parameters):
+        raise MisuseError(
+            f"the signature must be `def {attribute}(self) -> bool`, or `def {attribute}(self, moment) -> bool`",
+            path=path,
+        )
+
+
 def hints_of(cls: type, attribute: str) -> dict[str, Any]:
     """Return the annotations of a method, with names resolved to types.
 

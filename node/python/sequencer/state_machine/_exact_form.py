@@ -16,7 +16,7 @@ little longer than one without.
 import enum
 import types
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from itertools import chain, islice, repeat
@@ -32,6 +32,7 @@ from sequencer.state_machine._round_trip import (
     ATOMS,
     UNKNOWN,
     Dict,
+    Either,
     Fields,
     Items,
     Reached,
@@ -73,16 +74,28 @@ class ExactForm:
     Args:
         shape: Declared type.
         is_typed: Whether values that the declared type restores unchanged may be in the plain form.
+        has_names: Whether to write the names of classes. Without them, the bytes serve only for comparisons.
+        replaced: Names of the classes that another version declared. If this type has none of the same name, a value
+            is read as the class that it declares in that place.
     """
 
-    def __init__(self, shape: Shape, *, is_typed: bool = True) -> None:
+    def __init__(
+        self, shape: Shape, *, is_typed: bool = True, has_names: bool = True, replaced: Collection[str] = ()
+    ) -> None:
         self._shape = shape
+        self._has_names = has_names
+        self._replaced = replaced
         shapes = list(shapes_in(shape))
         self._classes = {cls: one for one in shapes for cls in one.classes}
         self._has_sets = any(isinstance(one, Items) and one.cls in (set, frozenset) for one in shapes)
         # Types that validate their values may reject the current ones, so they do not decode anything here.
         self.is_judged = any(one.is_judged for one in shapes)
         self._is_typed = is_typed and not self.is_judged
+
+    @property
+    def class_names(self) -> tuple[str, ...]:
+        """Names of the classes in the declared type."""
+        return tuple(sorted(map(_full_name, self._classes)))
 
     def write(self, found: object, like: object = None) -> bytes:
         """Encode a value; equal values give equal bytes.
@@ -246,7 +259,9 @@ class ExactForm:
     # Classes.
 
     def _name(self, cls: type) -> str:
-        name = f"{cls.__module__}:{cls.__qualname__}"
+        if not self._has_names:
+            return ""
+        name = _full_name(cls)
         if self._find(name) is not cls:
             raise NoFormError(
                 f"the class {cls.__qualname__} cannot be restored by its name; define it at module level"
@@ -260,8 +275,14 @@ class ExactForm:
         found = declared[0] if len(declared) == 1 else look_up(name)
         return found if isinstance(found, type) else None
 
-    def _class(self, name: str) -> Any:  # noqa: ANN401  # a type
+    def _class(self, name: str, shape: Shape = UNKNOWN) -> Any:  # noqa: ANN401  # a type
         found = self._find(name)
+        if name in self._replaced and found not in self._classes:
+            members = shape.members if isinstance(shape, Either) else [shape]
+            declared = [cls for member in members for cls in member.classes]
+            if len(declared) != 1:
+                raise NoFormError(f"no single declared class takes the place of {name}")
+            return declared[0]
         if found is None:
             raise NoFormError(
                 f"the snapshot contains a {name}, but this class no longer exists; keep it as long as snapshots need it"
@@ -271,6 +292,7 @@ class ExactForm:
     # Reading.
 
     def _read(self, node: Node, shape: Shape, like: object = None) -> Any:  # noqa: ANN401  # any value
+        declared = shape
         if node[0] != "typed":
             shape = member_of(shape, *([Dict] if node[0] in _DICTS else [Items, Tuple]))
         item = shape.item if isinstance(shape, Items) else UNKNOWN
@@ -302,9 +324,9 @@ class ExactForm:
                 moment: Any = (datetime if kind == "datetime" else time).fromisoformat(text)
                 return moment.replace(fold=fold, tzinfo=_read_zone(zone))
             case ["enum", name, value]:
-                return self._class(name)(self._read(value, UNKNOWN))
+                return self._class(name, declared)(self._read(value, UNKNOWN))
             case ["one", many]:
-                return self._read_many(many, UNKNOWN)[0]
+                return self._read_many(many, declared)[0]
             case _:
                 raise msgspec.ValidationError(f"unknown form {node[:1]}")
 
@@ -328,7 +350,7 @@ class ExactForm:
                 inner = iter(self._read_many(many, its.item if isinstance(its, Items) else UNKNOWN))
                 return [_ITEMS[kind[:-1]](islice(inner, size)) for size in sizes]
             case ["fields", name, count, names, columns, extra]:
-                return self._read_fields(self._class(name), count, (names, columns), extra)
+                return self._read_fields(self._class(name, shape), count, (names, columns), extra)
             case ["each", nodes]:
                 return [self._read(one, shape, like) for one in nodes]
             case _:
@@ -376,6 +398,10 @@ class ExactForm:
             for one, more in zip(made, self._read_many(extra, UNKNOWN), strict=True):
                 vars(one).update(more)
         return made
+
+
+def _full_name(cls: type) -> str:
+    return f"{cls.__module__}:{cls.__qualname__}"
 
 
 def _write_atom(found: Any) -> Node:  # noqa: ANN401  # any value

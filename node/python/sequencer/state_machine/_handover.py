@@ -1,4 +1,6 @@
-"""Hands the state of one version of a service to the next one.
+"""Hands the state of one version of a service to the next one, at a `promote` frame.
+
+Logs contain such switches, so their result must never change. `_transfer` converts the state at all other switches.
 
 1. State machines are matched by their names. One that the old version lacks starts with the state that `__init__` sets.
 2. Attributes are matched by their names as well, and restored by the types that the new version declares. Then the
@@ -42,5 +44,8 @@ def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new:
         machines.append(codec.convert(source, source_codec, migrate))
     after.install(machines, {name: random for name, (_, _, random) in sources.items()})
     timers, next_timer = before.save_timers()
-    after.load_timers([cls._spec.name for cls in before.classes], timers, next_timer)
-    after.schedule_starts({cls._spec.name for cls in before.classes if START in cls._spec.timers})
+    names = [cls._spec.name for cls in before.classes]
+    starting = {cls._spec.name for cls in after.classes if START in cls._spec.timers}
+    timers = [timer for timer in timers if timer.name != START or names[timer.machine] in starting]
+    after.load_timers(names, timers, next_timer)
+    after.schedule_starts(names if new < old else before.started)

@@ -6,16 +6,16 @@ outputs; `sequencer.testing` does the same in a test. `_apply` describes how the
 
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, Self, TypeVar
+from typing import Self, TypeVar
 
 import msgspec
 
 from sequencer.errors import RejectedError
-from sequencer.state_machine._apply import Applying
 from sequencer.state_machine._errors import HandoverError
+from sequencer.state_machine._invariants import find_violations
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._queries import answer_query
-from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedEpoch, pack, unpack
+from sequencer.state_machine._snapshot import ExactBody, KeptMachines, unpack
+from sequencer.state_machine._switching import Switching
 from sequencer.state_machine.engine_view import read_records
 from sequencer.state_machine.inputs import (
     KINDS,
@@ -33,7 +33,7 @@ from sequencer.types import Position
 M = TypeVar("M", bound=StateMachine)
 
 
-class Kernel(Applying):
+class Kernel(Switching):
     """State machines of one replica, with everything that the log contains about them.
 
     Args:
@@ -81,16 +81,6 @@ class Kernel(Applying):
             previous=previous,
         )
         self._is_divergence_told = False
-        self._classes = machines
-        self._options: dict[str, Any] = {
-            "service": service,
-            "version": version,
-            "replica": replica,
-            "bad_input": bad_input,
-            "progress_bytes": progress_bytes,
-            "guard": guard,
-            "previous": previous,
-        }
 
     @property
     def schemas(self) -> frozenset[int]:
@@ -128,6 +118,24 @@ class Kernel(Applying):
         """
         self._machines.check()
 
+    @property
+    def has_invariants(self) -> bool:
+        """Whether a running state machine has a method marked with `@invariant`."""
+        return any(cls._spec.invariants for cls in self._machines.classes)
+
+    def violations(self) -> list[str]:
+        """Run the methods marked with `@invariant`; this takes as long as copying the attributes that they read.
+
+        Returns:
+            The violated ones, each as `Machine.method: reason`. The reason may contain values of the state.
+
+        Raises:
+            PoisonError: The kernel has stopped; as for `apply`.
+        """
+        if self.stopped is not None:
+            raise self.stopped
+        return find_violations(self._machines, self.position, self.time_ns, has_guard=self._has_guard)
+
     def look_for_changes(self) -> None:
         """Detect sequenced queries that change the state, by comparing it before and after each of them.
 
@@ -141,34 +149,6 @@ class Kernel(Applying):
         return self._runner.changing
 
     # Versions.
-
-    @property
-    def acting(self) -> LogVersion:
-        """Version whose code computes the state now; differs from `version` while another version answers."""
-        return LogVersion.read(self._acting)
-
-    @property
-    def is_observer(self) -> bool:
-        """Whether this replica runs the code of another version, whose state its own version continues later."""
-        return self._versions is not None and not self._versions.is_own(self._acting)
-
-    def continue_early(self, position: Position, number: int) -> None:
-        """Continue the state with the code of another version from a position on, where the code of this epoch fails.
-
-        The log must abandon the epoch, so that all replicas do the same.
-        """
-        self._native.change_early(position, number)
-
-    def continued_version(self) -> int:
-        """Return the version whose state this replica's version continues, according to the log; 0 if it is unknown.
-
-        This is the last other version whose code answered. Snapshots contain the epoch before the current one, so the
-        result does not depend on where the replica has started. It is unknown once two epochs in a row have this
-        replica's version, and all earlier ones have ended.
-        """
-        _, _, _, index, epochs, _ = self._native.place()
-        versions = [LogVersion.read(SavedEpoch(*epoch).version).version for epoch in epochs[: index + 1]]
-        return next((version for version in reversed(versions) if version != self.version), 0)
 
     def pending_timers(self) -> dict[int, str]:
         """Return the pending timers by number, as `Machine.timer`.
@@ -308,30 +288,6 @@ class Kernel(Applying):
         self._troubles = None
         self._look()
 
-    # Queries.
-
-    def answer(self, schema_id: int, version: int, payload: bytes) -> Record:
-        """Answer an unsequenced query from the state at `position`, without changing the state.
-
-        Returns:
-            Schema id, schema version, `position` and payload of the answer.
-
-        Raises:
-            RejectedError: There is no answer; `kind` is `unknown_query`, `undecodable` or `query_failed`.
-            PoisonError: The kernel has stopped; as for `apply`.
-        """
-        if self.stopped is not None:
-            raise self.stopped
-        query = (schema_id, version, payload)
-        return answer_query(
-            self._machines,
-            query,
-            position=self.position,
-            time_ns=self.time_ns,
-            has_guard=self._has_guard,
-            is_undone=not self._runner.looks_for_changes,
-        )
-
     # Snapshots.
 
     def snapshot(self) -> bytes:
@@ -343,24 +299,7 @@ class Kernel(Applying):
         """
         if self.stopped is not None:
             raise self.stopped
-        kept = self._machines.keep()
-        position, time_ns, mark, index, epochs, reported = self._native.place()
-        timers, next_timer = self._machines.save_timers()
-        body = ExactBody(
-            service=self.service,
-            version=self._acting,
-            position=position,
-            time_ns=time_ns,
-            machines=kept.machines,
-            timers=timers,
-            next_timer=next_timer,
-            epochs=[SavedEpoch(*epoch) for epoch in epochs],
-            epoch_index=index,
-            mark=mark,
-            reported=[Divergence(*report) for report in reported],
-            exact=kept.exact,
-        )
-        return pack(body, is_continued=self.is_observer)
+        return self._pack(self._machines.keep(), is_continued=self.is_observer)
 
     @classmethod
     def restore(

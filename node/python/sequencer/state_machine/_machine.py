@@ -11,6 +11,7 @@ from typing import Any, ClassVar, NamedTuple, TypeVar
 import msgspec
 
 from sequencer.state_machine._class_checks import (
+    check_invariant,
     check_method,
     check_migration,
     check_no_shared_defaults,
@@ -27,7 +28,8 @@ Answer = TypeVar("Answer", bound=msgspec.Struct)
 TimerMethod = TypeVar(
     "TimerMethod", bound=Callable[[Any, Any, Context], None] | Callable[[Any, Context], None]
 )
-Before = TypeVar("Before", bound="StateMachine")
+Before = TypeVar("Before")
+Rule = TypeVar("Rule", bound=Callable[[Any], bool | None] | Callable[[Any, Moment], bool | None])
 
 _MARKS = "__sequencer_marks__"
 START = "@on_start"
@@ -53,15 +55,16 @@ class MachineSpec(NamedTuple):
     timers: dict[str, str]
     migrations: dict[tuple[str, int], str]
     """By `from_version` or `to_version`, and the other version."""
+    invariants: list[str]
 
 
 class StateMachine:
     """Base class of state machines: keep the state in attributes, and mark the methods that use it.
 
-    Mark methods with `handles`, `validates`, `on_start`, `on_timer` and `answers`. All attributes are the state.
-    Declare their types in the class: `orders: dict[int, Order]`: snapshots save and restore them by these types. An
-    attribute without a declared type may hold None, a bool, a number, text or bytes. To save the state in another form,
-    define `snapshot(self) -> X` and `restore(self, saved: X) -> None`, where X is a type that `msgspec` can encode.
+    Mark methods with `handles`, `validates`, `on_start`, `on_timer`, `answers` and `invariant`. All attributes are the
+    state. Declare their types in the class: `orders: dict[int, Order]`: snapshots save and restore them by these types.
+    An attribute without a declared type may hold None, a bool, a number, text or bytes. To save the state in another
+    form, define `snapshot(self) -> X` and `restore(self, saved: X) -> None`, where `msgspec` can encode the type X.
 
     `__init__` takes no arguments. Snapshots identify a state machine by the name of its class, or by the name given in
     `class Book(StateMachine, name="matching")`. This name must stay the same when you rename the class.
@@ -74,9 +77,11 @@ class StateMachine:
         path = cls.__qualname__
         check_no_shared_defaults(cls, StateMachine)
         check_snapshot_hooks(cls)
-        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {})
+        spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [])
         for attribute, mark in _marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
+        for attribute in spec.invariants:
+            check_invariant(cls, attribute)
         cls._spec = spec
 
 
@@ -132,8 +137,11 @@ def migrates(
 ) -> Callable[[Callable[[S, Before], None]], Callable[[S, Before], None]]:
     """Mark the method that converts state between this version and a previous one: `def method(self, before) -> None`.
 
-    `self` is the state machine of this version, and `before` that of the previous version. All attributes with the same
-    name have been converted already, so the method only adjusts the others. Its parameter must be called `before`.
+    `self` is the state machine of this version, and `before` has the attributes of the previous version. All attributes
+    with the same name have been converted already, so the method only adjusts the others.
+
+    The parameter must be called `before`. Its annotation declares the attributes of the previous version, whose code is
+    not needed: it is any class with annotated attributes, or the previous state machine itself.
 
     Args:
         from_version: Previous version whose state this version continues: the method sets attributes of `self`.
@@ -143,6 +151,19 @@ def migrates(
         raise MisuseError("write either `from_version` or `to_version`", path="@migrates")
     what = ("to_version", to_version) if from_version is None else ("from_version", from_version)
     return _marker(Mark("migrates", what))
+
+
+def invariant(method: Rule) -> Rule:
+    """Mark a method that checks a rule of the state, such as "the balances add up": `def method(self) -> bool`.
+
+    The rule is violated if the method returns False or raises an exception, so it may also use `assert` and return
+    nothing. With a second parameter, it gets a `Moment`, and can read other state machines through `view`.
+
+    `MemoryLog` runs the method after each frame, and replays and canaries run it regularly. An active replica never
+    does. The method runs on a copy of the attributes that it reads, so it cannot change the state.
+    """
+    _marker(Mark("invariant", None))(method)
+    return method
 
 
 def _marker(mark: Mark) -> Callable[[Any], Any]:
@@ -177,6 +198,9 @@ def _note(spec: MachineSpec, attribute: str, mark: Mark, path: str) -> None:
         if not isinstance(mark.what, str) or not mark.what:
             raise MisuseError('@on_timer needs the name of the timer, as in `@on_timer("expiry")`', path=path)
         _enter(spec.timers, mark.what, attribute, f"timer {mark.what!r}", path)
+        return
+    if mark.kind == "invariant":
+        spec.invariants.append(attribute)
         return
     if mark.kind == "migrates":
         _enter(spec.migrations, mark.what, attribute, "{}={}".format(*mark.what), path)

@@ -9,7 +9,7 @@
 """
 
 from datetime import datetime
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import msgspec
 
@@ -19,7 +19,7 @@ from sequencer.state_machine._context import Reject, Source
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._query_rollback import Undoing
 from sequencer.state_machine._routes import Route
-from sequencer.state_machine._running_context import RunningContext, encode
+from sequencer.state_machine._running_context import encode
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine.inputs import Record
 from sequencer.state_machine.log_time import to_datetime
@@ -32,12 +32,19 @@ NOBODY = Source(FrameKind.SEQUENCED_QUERY, 0, 0, 0, Position(0))
 """Sender of an unsequenced query."""
 
 
+class Viewer(Protocol):
+    """Gives access to the state machines of a service."""
+
+    def view(self, machine: type[M]) -> M:
+        """See `Moment.view`."""
+
+
 class Look:
-    """`Moment` for an unsequenced query."""
+    """`Moment` for an unsequenced query, and for an invariant."""
 
     __slots__ = ("_context", "position", "time_ns")
 
-    def __init__(self, context: RunningContext, position: Position, time_ns: int) -> None:
+    def __init__(self, context: Viewer, position: Position, time_ns: int) -> None:
         self._context = context
         self.position = position
         self.time_ns = time_ns

@@ -101,20 +101,20 @@ class Choice(Shape):
     """`Literal`: one of a few values."""
 
     def __init__(self, values: Sequence[Any]) -> None:
-        self._values = {(type(value), value) for value in values}
+        self.values = {(type(value), value) for value in values}
 
     def fits(self, items: Sequence[Any], reached: Reached) -> bool:
-        return set(map(type, items)) <= ATOMS and {(type(item), item) for item in items} <= self._values
+        return set(map(type, items)) <= ATOMS and {(type(item), item) for item in items} <= self.values
 
 
 class Clock(Shape):
     """`datetime` or `time`; restored in UTC, or without a time zone."""
 
     def __init__(self, cls: type) -> None:
-        self._class = cls
+        self.cls = cls
 
     def fits(self, items: Sequence[Any], reached: Reached) -> bool:
-        if set(map(type, items)) - {self._class}:
+        if set(map(type, items)) - {self.cls}:
             return False
         zones = set(map(id, map(attrgetter("tzinfo"), items)))
         return zones <= {id(None), id(UTC)} and not any(map(attrgetter("fold"), items))

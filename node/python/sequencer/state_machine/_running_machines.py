@@ -33,7 +33,8 @@ class RunningMachines:
     def __init__(self, classes: Sequence[type[StateMachine]], service: int) -> None:
         self.classes = tuple(classes)
         self._service = service
-        self._payloads = check_machines(self.classes)
+        self.payloads = check_machines(self.classes)
+        """For each state machine, the payload types of its timers, by name."""
         self.codecs = [StateCodec(cls) for cls in self.classes]
         self.shared = Shared()
         self.clock = ServiceClock()
@@ -55,9 +56,14 @@ class RunningMachines:
             name, path = machine._spec.name, type(machine).__qualname__
             random = Random(randoms[name]) if name in randoms else Random.of(service, name)
             self.contexts.append(
-                RunningContext(path, index, self._payloads[index], shared, self.clock, random)
+                RunningContext(path, index, self.payloads[index], shared, self.clock, random)
             )
-        self.routes = make_routes(machines, self.contexts, self._payloads)
+        self.routes = make_routes(machines, self.contexts, self.payloads)
+
+    @property
+    def started(self) -> tuple[str, ...]:
+        """Names of the state machines that have a method marked with `@on_start`."""
+        return tuple(cls._spec.name for cls in self.classes if START in cls._spec.timers)
 
     def schedule_starts(self, started: Collection[str]) -> None:
         """Make `on_start` due in all state machines except those with these names."""
@@ -112,7 +118,7 @@ class RunningMachines:
             MisuseError: One of the two is not the case.
         """
         self.keep()
-        for cls, payloads in zip(self.classes, self._payloads, strict=True):
+        for cls, payloads in zip(self.classes, self.payloads, strict=True):
             for name, payload in payloads.items():
                 path = f"{cls.__qualname__}: timer {name!r}"
                 if payload is not type(None) and find_in_type(payload, path).has_sets:
@@ -133,18 +139,19 @@ class RunningMachines:
                 decode(timer.payload)
             except msgspec.MsgspecError as error:
                 raise MisuseError(
-                    f"a pending timer {timer.name!r} has a payload of another type ({error})",
+                    f"a pending timer {timer.name!r} has a payload of another type ({error}); keep the method for "
+                    "these timers, and give the timers with the new payload another name",
                     path=self.classes[timer.machine].__qualname__,
                 ) from error
 
     def timer_kind(self, index: int, name: str) -> int:
         """Return the number by which the engine knows a timer name of a state machine."""
-        return index << _NAME_BITS | list(self._payloads[index]).index(name)
+        return index << _NAME_BITS | list(self.payloads[index]).index(name)
 
     def save_timers(self) -> tuple[list[SavedTimer], int]:
         """Return all timers, ordered by number, and the number of the next one."""
         timers, next_timer = self.clock.timers()
-        names = [list(payloads) for payloads in self._payloads]
+        names = [list(payloads) for payloads in self.payloads]
         saved = [
             SavedTimer(number, due_ns, index, names[index][kind & (1 << _NAME_BITS) - 1], payload)
             for number, due_ns, kind, payload in timers
@@ -184,7 +191,7 @@ class RunningMachines:
             if index is None:
                 # This version does not have the state machine.
                 continue
-            if timer.name not in self._payloads[index]:
+            if timer.name not in self.payloads[index]:
                 raise MisuseError(
                     f"the snapshot contains a timer {timer.name!r}, but no method is marked for it; keep the method "
                     "until the last of these timers has run",

@@ -112,7 +112,7 @@ def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
     return _HEAD.pack(_MAGIC, layout, len(data), _digest(data)) + data
 
 
-def unpack(snapshot: bytes) -> tuple[ExactBody, bool]:
+def unpack(snapshot: bytes | memoryview) -> tuple[ExactBody, bool]:
     """Decode a snapshot.
 
     Returns:
@@ -125,7 +125,7 @@ def unpack(snapshot: bytes) -> tuple[ExactBody, bool]:
     if len(snapshot) < _HEAD.size or snapshot[:8] != _MAGIC:
         raise _damaged("its header is missing")
     _, layout, length, digest = _HEAD.unpack_from(snapshot)
-    data = snapshot[_HEAD.size :]
+    data = memoryview(snapshot)[_HEAD.size :]
     if layout > _FORMAT_CONTINUED:
         raise UnsupportedError(
             f"the snapshot has format {layout}, but this release supports formats up to {_FORMAT_CONTINUED}: upgrade, "
@@ -146,5 +146,5 @@ def _damaged(why: str) -> DamagedSnapshotError:
     return DamagedSnapshotError(f"the snapshot is damaged: {why}", position=Position(0))
 
 
-def _digest(data: bytes) -> bytes:
+def _digest(data: bytes | memoryview) -> bytes:
     return hashlib.blake2b(data, digest_size=_DIGEST_BYTES).digest()

@@ -13,9 +13,8 @@ declared type; all others are plain values. Three rules keep this correct:
 
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Collection
-from dataclasses import is_dataclass
-from typing import Any, ClassVar, get_origin
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, ClassVar, NamedTuple, get_origin
 
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
@@ -29,11 +28,19 @@ from sequencer.state_machine._field_types import Found, find_in_type
 from sequencer.state_machine._float_repair import with_whole_numbers
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._plain_form import decoder_of, encode_plain, readable
-from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, Reached, SharedError, shape_of
+from sequencer.state_machine._round_trip import (
+    ATOMS,
+    UNKNOWN,
+    Leaf,
+    Reached,
+    Shape,
+    SharedError,
+    shape_of,
+    shapes_in,
+)
+from sequencer.state_machine._sharing import CONTAINERS, PLAIN, check_reached_once
 from sequencer.state_machine.instances import NoFormError, field_names
 
-_PLAIN = (type(None), bool, int, float, str, bytes)
-_CONTAINERS = (dict, list, set, frozenset, tuple, deque)
 _Reached = dict[int, str]
 _ADAPTED = {defaultdict, OrderedDict, Counter, deque}
 """Containers whose form depends on what `__init__` assigns; see `_containers`."""
@@ -41,33 +48,48 @@ _UNWRITABLE = (OverflowError, UnicodeEncodeError)
 """Errors of `msgspec` for an int of more than 64 bits, and for text with surrogates."""
 
 
+class Kept(NamedTuple):
+    """Attribute as a snapshot contains it."""
+
+    data: bytes | msgspec.Raw
+    is_exact: bool
+
+
 class StateCodec:
     """Encodes and decodes the state of one class of state machines.
+
+    Args:
+        assumed: Types of attributes that the class does not declare.
+
+    Attributes:
+        has_hooks: Whether the class defines `snapshot` and `restore`. Then its state is the single attribute `SAVED`.
+        types: Types of the attributes, by name.
 
     Raises:
         MisuseError: A declared type cannot be saved.
     """
 
-    def __init__(self, cls: type[StateMachine]) -> None:
-        self._class = cls
-        self._has_hooks = hasattr(cls, "snapshot")
-        self._types = _hook_type(cls) if self._has_hooks else _declared(cls)
-        types = {name: _check_type(annotation, self._path(name)) for name, annotation in self._types.items()}
+    def __init__(self, cls: type[StateMachine], assumed: Mapping[str, Any] | None = None) -> None:
+        self.cls = cls
+        self.has_hooks = hasattr(cls, "snapshot")
+        self.types = _hook_type(cls) if self.has_hooks else {**(assumed or {}), **declared_types(cls)}
+        types = {name: _check_type(annotation, self.path(name)) for name, annotation in self.types.items()}
         self._with_sets = {name for name, found in types.items() if found.has_sets}
         # Sets in structs have no plain form, because `msgspec` does not sort them.
         self._exact_only = {name for name, found in types.items() if found.has_sets_in_classes}
-        self._shapes = {name: shape_of(annotation) for name, annotation in self._types.items()}
+        self._shapes = {name: shape_of(annotation) for name, annotation in self.types.items()}
         self._forms = {
             name: ExactForm(shape, is_typed=name not in self._exact_only)
             for name, shape in self._shapes.items()
         }
-        self._slots = [] if self._has_hooks else _slots_of(cls)
+        self._with_floats = {name for name, shape in self._shapes.items() if _has_floats(shape)}
+        self._slots = [] if self.has_hooks else _slots_of(cls)
         self._known_names = attribute_names(cls)
         self._initial: dict[str, Any] = {}
 
     def learn(self, machine: StateMachine) -> None:
         """Record what `__init__` has assigned, before anything changes it."""
-        self._initial = {} if self._has_hooks else {name: _emptied(it) for name, it in vars(machine).items()}
+        self._initial = {} if self.has_hooks else {name: _emptied(it) for name, it in vars(machine).items()}
 
     def encode(self, machine: StateMachine) -> bytes:
         """Encode the state for a digest.
@@ -100,23 +122,49 @@ class StateCodec:
         Raises:
             MisuseError: Two attributes share an object, or a type cannot be saved.
         """
-        plain: dict[str, msgspec.Raw] = {}
-        exact: dict[str, msgspec.Raw] = {}
-        for name, found in sorted(self._values(machine).items()):
-            if name in omitted:
-                continue
+        values = self.values(machine)
+        # Attributes in slots come last, as in the snapshots of earlier releases.
+        names = sorted(values.keys() - omitted, key=lambda name: (name in self._slots, name))
+        kept = {name: self.keep_one(name, values[name], reached) for name in names}
+        return join_attributes(kept, self.deleted(machine))
+
+    def keep_one(self, name: str, found: object, reached: _Reached | None = None) -> Kept:
+        """Encode one attribute for a snapshot; see `keep`."""
+        if name not in self._slots:
             self._check_is_declared(name, found)
             data = self._plain(name, found) if self._comes_back(name, found, reached) else None
-            if data is None or not self._is_accepted(name, data):
-                exact[name] = msgspec.Raw(self._exact(name, found))
-            else:
-                plain[name] = msgspec.Raw(data)
-        for name in self._slots:
-            if hasattr(machine, name):
-                exact[name] = msgspec.Raw(self._exact(name, getattr(machine, name)))
-        for name in sorted(self._initial.keys() - vars(machine).keys()):
-            exact[name] = msgspec.Raw(_GONE)
-        return _ENCODER.encode(plain), _ENCODER.encode(exact) if exact else b""
+            if data is not None and self._is_accepted(name, data):
+                return Kept(data, is_exact=False)
+        return Kept(self._exact(name, found), is_exact=True)
+
+    def comparable(self, name: str, found: object) -> bytes:
+        """Encode one attribute so that equal values give equal bytes in all versions that declare an equal type."""
+        if name not in self._slots:
+            self._check_is_declared(name, found)
+            if (data := self._plain(name, found)) is not None:
+                return data
+        return self._exact(name, found, ExactForm(self.shape(name), is_typed=False, has_names=False))
+
+    def values(self, machine: StateMachine) -> dict[str, Any]:
+        """Return the attributes that make up the state, by name."""
+        slots = {name: getattr(machine, name) for name in self._slots if hasattr(machine, name)}
+        return self._values(machine) | slots
+
+    def deleted(self, machine: StateMachine) -> list[str]:
+        """Return the attributes that `__init__` sets, and that the state machine no longer has."""
+        return sorted(self._initial.keys() - vars(machine).keys())
+
+    def shape(self, name: str) -> Shape:
+        """Return the declared type of an attribute."""
+        return self._shapes.get(name, UNKNOWN)
+
+    def is_declared(self, name: str) -> bool:
+        """Return whether the class declares an attribute, or `__init__` sets it."""
+        return name in self.types or name in self._initial or name in self._slots
+
+    def may_have(self, name: str) -> bool:
+        """Return whether a snapshot restores an attribute of this name."""
+        return self.is_declared(name) or (not self.has_hooks and name in self._known_names)
 
     def decode(
         self, plain: bytes, exact: bytes = b"", *, unread: dict[str, str] | None = None
@@ -130,18 +178,14 @@ class StateCodec:
         Raises:
             MisuseError: The state does not match the declared types.
         """
-        machine = self._class()
+        machine = self.cls()
         initial = vars(machine)
-        state = {name: (data, False) for name, data in _FIELDS.decode(plain).items()}
-        if exact:
-            state |= {name: (data, True) for name, data in _FIELDS.decode(exact).items()}
-        for name, (data, is_exact) in state.items():
-            if name not in self._types and name not in initial and name not in self._known_names:
+        kept, deleted = split_attributes(plain, exact)
+        for name in initial.keys() & deleted:
+            delattr(machine, name)
+        for name, (data, is_exact) in kept.items():
+            if name not in self.types and name not in initial and name not in self._known_names:
                 # Only an earlier version had it.
-                continue
-            if is_exact and bytes(data) == _GONE:
-                if name in initial:
-                    delattr(machine, name)
                 continue
             like = initial.get(name)
             try:
@@ -152,15 +196,15 @@ class StateCodec:
                 )
             except (msgspec.MsgspecError, NoFormError) as error:
                 if unread is not None:
-                    if bytes(data) not in _EMPTY:
+                    if not is_empty(data):
                         unread[name] = str(error)
                     continue
                 raise MisuseError(
                     f"the snapshot contains another type ({error}); keep the declared type, or define `snapshot` and "
                     "`restore`",
-                    path=self._path(name),
+                    path=self.path(name),
                 ) from error
-            if self._has_hooks:
+            if self.has_hooks:
                 typing.cast(Any, machine).restore(found)
             else:
                 setattr(machine, name, found)
@@ -186,9 +230,9 @@ class StateCodec:
         unread: dict[str, str] = {}
         made = self.decode(*source.keep(machine, omitted=moved), unread=None if migrate is None else unread)
         # A function may set an attribute of this name for the previous version. Without a type, this one lacks it.
-        known = self._types.keys() | self._initial.keys()
-        for name in () if self._has_hooks else vars(made).keys() - known:
-            if not isinstance(vars(made)[name], _PLAIN):
+        known = self.types.keys() | self._initial.keys()
+        for name in () if self.has_hooks else vars(made).keys() - known:
+            if not isinstance(vars(made)[name], PLAIN):
                 delattr(made, name)
         vars(made).update(moved)
         if migrate is None:
@@ -220,53 +264,54 @@ class StateCodec:
         assigned = assigned_by(migrate, made)
         for name, why in unread.items():
             # With `snapshot` and `restore`, all attributes together count as one.
-            is_assigned = bool(assigned) if self._has_hooks else name in assigned
+            is_assigned = bool(assigned) if self.has_hooks else name in assigned
             if not is_assigned and encoded(name) == initial[name]:
                 raise MisuseError(
                     f"its value does not fit the type in this version ({why}), and no migration assigns it; keep the "
                     "declared type",
-                    path=self._path(name),
+                    path=self.path(name),
                 )
 
     def _moves(self, name: str, found: object, source: "StateCodec") -> bool:
         """Return whether an attribute of a previous version has the same form here, so that it need not be encoded."""
-        if self._has_hooks or source._has_hooks or self._slots or source._slots:
+        if self.has_hooks or source.has_hooks or self._slots or source._slots:
             return False
         if {type(found), type(self._initial.get(name))} & _ADAPTED:
             return False
-        if name in self._types or name in source._types:
-            return self._types.get(name) == source._types.get(name)
+        if name in self.types or name in source.types:
+            return self.types.get(name) == source.types.get(name)
         return type(found) in ATOMS and (name in self._initial or name in self._known_names)
 
-    def _read_plain(self, name: str, data: msgspec.Raw, like: object) -> Any:  # noqa: ANN401  # any state
-        if name not in self._types:
+    def _read_plain(self, name: str, data: bytes | msgspec.Raw, like: object) -> Any:  # noqa: ANN401  # any state
+        if name not in self.types:
             return _ANYTHING.decode(data)
-        found = decoder_of(self._types[name]).decode(data)
-        if encode_plain(found, has_sets=name in self._with_sets) != bytes(data):
+        found = decoder_of(self.types[name]).decode(data)
+        if name in self._with_floats and encode_plain(found, has_sets=name in self._with_sets) != bytes(data):
             found = with_whole_numbers(found, _ANYTHING.decode(data))
-        return found if self._has_hooks else restored(found, like)
+        return found if self.has_hooks else restored(found, like)
 
     def _read_exact(self, name: str, data: bytes, like: object) -> Any:  # noqa: ANN401  # any state
         return self._forms.get(name, _UNDECLARED).read(data, like)
 
-    def _path(self, name: str) -> str:
-        return f"{self._class.__qualname__}.{name}"
+    def path(self, name: str) -> str:
+        """Return the name of an attribute for errors."""
+        return f"{self.cls.__qualname__}.{name}"
 
     def _check_is_declared(self, name: str, found: object) -> None:
-        if name in self._types or isinstance(found, _PLAIN):
+        if name in self.types or isinstance(found, PLAIN):
             return
         cls = type(found)
-        if isinstance(found, _CONTAINERS) or field_names(cls) is not None:
-            more = "[...]" if isinstance(found, _CONTAINERS) else ""
+        if isinstance(found, CONTAINERS) or field_names(cls) is not None:
+            more = "[...]" if isinstance(found, CONTAINERS) else ""
             raise MisuseError(
                 f"its type must be declared in the class, so that snapshots can save it, as in `{name}: "
                 f"{cls.__name__}{more}`",
-                path=self._path(name),
+                path=self.path(name),
             )
         raise MisuseError(
             f"{_a(cls.__name__)} cannot be saved; store its parts instead, such as numbers, or define "
             "`snapshot` and `restore`",
-            path=self._path(name),
+            path=self.path(name),
         )
 
     def _plain(self, name: str, found: object) -> bytes | None:
@@ -278,24 +323,24 @@ class StateCodec:
         except _UNWRITABLE:
             return None
         except (TypeError, NotImplementedError, RecursionError) as error:
-            raise MisuseError(f"it cannot be saved: {error}", path=self._path(name)) from error
+            raise MisuseError(f"it cannot be saved: {error}", path=self.path(name)) from error
 
-    def _exact(self, name: str, found: object) -> bytes:
-        """Encode an attribute in the exact form."""
+    def _exact(self, name: str, found: object, other: ExactForm | None = None) -> bytes:
+        """Encode an attribute in the exact form; with `other`, in a form that nobody decodes."""
         try:
-            form = self._forms.get(name, _UNDECLARED)
+            form = other or self._forms.get(name, _UNDECLARED)
             data = form.write(found, self._initial.get(name))
-            if form.is_judged:
+            if form.is_judged and other is None:
                 form.read(data, self._initial.get(name))
         except (NoFormError, msgspec.MsgspecError, TypeError, ValueError, RecursionError) as error:
-            raise UnkeptStateError(f"it cannot be saved: {error}", path=self._path(name)) from error
+            raise UnkeptStateError(f"it cannot be saved: {error}", path=self.path(name)) from error
         return data
 
     def _comes_back(self, name: str, found: object, reached: _Reached | None) -> bool:
         """Return whether the plain form restores an attribute unchanged; this also checks rule 1."""
-        if name not in self._types:
+        if name not in self.types:
             return type(found) in ATOMS
-        if reached is None or self._has_hooks:
+        if reached is None or self.has_hooks:
             return self._fits(name, found, FREE)
         local = Reached()
         try:
@@ -304,14 +349,14 @@ class StateCodec:
         except SharedError:
             is_same, is_known = self._fits(name, found, FREE), False
         if is_known:
-            reached.update(dict.fromkeys(local.ids, self._path(name)))
+            reached.update(dict.fromkeys(local.ids, self.path(name)))
         else:
             # This check is slower, but its error names both references.
-            _check_reached_once(found, self._path(name), reached)
+            check_reached_once(found, self.path(name), reached)
         return is_same
 
     def _fits(self, name: str, found: object, reached: Reached) -> bool:
-        if self._has_hooks:
+        if self.has_hooks:
             return self._shapes[name].fits([found], reached)
         content = content_of(found, self._initial.get(name))
         is_same = (content is not None or found is None) and self._shapes[name].fits([content], reached)
@@ -323,22 +368,52 @@ class StateCodec:
         if name not in self._forms or not self._forms[name].is_judged:
             return True
         try:
-            found = decoder_of(self._types[name]).decode(data)
+            found = decoder_of(self.types[name]).decode(data)
             return encode_plain(found, has_sets=name in self._with_sets) == data
         except (msgspec.MsgspecError, *_UNWRITABLE):
             return False
 
     def _values(self, machine: StateMachine) -> dict[str, Any]:
-        if self._has_hooks:
-            return {_SAVED: typing.cast(Any, machine).snapshot()}
+        if self.has_hooks:
+            return {SAVED: typing.cast(Any, machine).snapshot()}
         return vars(machine)
 
 
-_SAVED = "snapshot()"
+SAVED = "snapshot()"
 """Name under which the result of a state machine's own `snapshot` is saved."""
 
 
-def _declared(cls: type[StateMachine]) -> dict[str, Any]:
+def join_attributes(kept: Mapping[str, Kept], deleted: Collection[str]) -> tuple[bytes, bytes]:
+    """Encode the attributes in the plain form, and those in the exact form; the latter are empty if there are none."""
+    plain = {name: msgspec.Raw(data) for name, (data, is_exact) in kept.items() if not is_exact}
+    exact = {name: msgspec.Raw(data) for name, (data, is_exact) in kept.items() if is_exact}
+    exact |= dict.fromkeys(deleted, _GONE)
+    return _ENCODER.encode(plain), _ENCODER.encode(exact) if exact else b""
+
+
+def split_attributes(plain: bytes, exact: bytes) -> tuple[dict[str, Kept], list[str]]:
+    """Return the arguments of `join_attributes`, without copying the attributes."""
+    kept = {name: Kept(data, is_exact=False) for name, data in _FIELDS.decode(plain).items()}
+    others = _FIELDS.decode(exact) if exact else {}
+    kept |= {name: Kept(data, is_exact=True) for name, data in others.items() if data != _GONE}
+    return kept, [name for name, data in others.items() if data == _GONE]
+
+
+def is_empty(data: bytes | msgspec.Raw) -> bool:
+    """Return whether an encoded attribute is a container without items."""
+    return len(data) == 1 and bytes(data) in _EMPTY
+
+
+def _has_floats(shape: Shape) -> bool:
+    return any(isinstance(one, Leaf) and float in one.accepted for one in shapes_in(shape))
+
+
+def declared_types(cls: type) -> dict[str, Any]:
+    """Return the annotations of a class's attributes.
+
+    Raises:
+        MisuseError: A name in them cannot be resolved.
+    """
     try:
         hints = typing.get_type_hints(cls)
     except NameError as error:
@@ -363,7 +438,7 @@ def _hook_type(cls: type[StateMachine]) -> dict[str, Any]:
             "annotate its parameter, as in `def restore(self, saved: Saved) -> None`",
             path=f"{cls.__qualname__}.restore",
         )
-    return {_SAVED: next(iter(hints.values()))}
+    return {SAVED: next(iter(hints.values()))}
 
 
 def _a(name: str) -> str:
@@ -380,47 +455,6 @@ def _check_type(annotation: object, path: str) -> Found:
             path=path,
         )
     return found
-
-
-def _check_reached_once(root: object, path: str, reached: _Reached) -> None:
-    """Check rule 1 for everything below one attribute."""
-    waiting = [root]
-    seen: set[int] = set()
-    while waiting:
-        found = waiting.pop()
-        if isinstance(found, _PLAIN):
-            continue
-        inner: Collection[Any]
-        if isinstance(found, dict):
-            inner = found.values()
-        elif isinstance(found, _CONTAINERS):
-            inner = found
-        elif isinstance(found, msgspec.Struct):
-            inner = [getattr(found, name) for name in found.__struct_fields__]
-        elif is_dataclass(found) or hasattr(found, "__attrs_attrs__"):
-            inner = [getattr(found, name) for name in field_names(type(found)) or ()]
-        elif isinstance(found, bytearray):
-            inner = ()
-        else:
-            continue
-        if _can_change(found):
-            first = reached.setdefault(id(found), path)
-            if first is not path or id(found) in seen:
-                raise MisuseError(
-                    f"there are two references to the same {type(found).__name__} (the other one is in {first}), which "
-                    "would become separate copies after a restart; store the object in one place and its id in the "
-                    "other, or define `snapshot` and `restore`",
-                    path=path,
-                )
-            seen.add(id(found))
-        if not set(map(type, inner)) <= ATOMS:
-            waiting.extend(inner)
-
-
-def _can_change(found: object) -> bool:
-    if isinstance(found, msgspec.Struct):
-        return not found.__struct_config__.frozen
-    return not isinstance(found, tuple | frozenset)
 
 
 def _slots_of(cls: type) -> list[str]:
@@ -443,7 +477,7 @@ def _emptied(found: Any) -> Any:  # noqa: ANN401  # any state
 
 _UNDECLARED = ExactForm(UNKNOWN)
 _ENCODER = Encoder()
-_GONE = _ENCODER.encode(["gone"])
+_GONE = msgspec.Raw(_ENCODER.encode(["gone"]))
 """Marks an attribute that `__init__` sets and that was deleted later."""
 _EMPTY = (_ENCODER.encode({}), _ENCODER.encode([]))
 _FIELDS = Decoder(dict[str, msgspec.Raw])

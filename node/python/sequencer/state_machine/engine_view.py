@@ -89,6 +89,26 @@ class EngineView:
         """Initialize the attributes of an engine that has not applied anything yet."""
         self._look()
 
+    @property
+    def epoch_version(self) -> int:
+        """Number in the log of the version that answers in `epoch`; see `LogVersion`.
+
+        It is 0 before the registration, and behind a transfer of state that this kernel has only read about.
+        """
+        return self._current()[0]
+
+    @property
+    def k(self) -> int:
+        """Output sequence of the last output computed in `epoch`; 0 for none."""
+        return self._current()[1]
+
+    def _current(self) -> tuple[int, int]:
+        _, _, _, index, epochs, _ = self._native.place()
+        if not epochs:
+            return 0, 0
+        _, version, _, dropped, records, *_ = epochs[index]
+        return version, dropped + len(records)
+
     # Applying.
 
     @property
@@ -146,7 +166,7 @@ class EngineView:
     def keep_outputs_of(self, epoch: int | None) -> None:
         """Keep the outputs that this replica computes for an epoch and does not send, from now on.
 
-        None selects all such epochs; a state machine in Rust does not support it.
+        None selects all such epochs; a state machine in Rust that was built for release 0.2.0 does not support it.
         """
         self._native.keep_outputs_of(epoch)
 

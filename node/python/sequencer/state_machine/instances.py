@@ -32,8 +32,21 @@ def field_names(cls: Any) -> tuple[str, ...] | None:  # noqa: ANN401  # a type
     return tuple(cls._fields) if hasattr(cls, "_fields") else None
 
 
+def field_defaults(cls: Any) -> dict[str, Any]:  # noqa: ANN401  # a type
+    """Return the defaults of those fields of a class that have one; factories are called."""
+    if issubclass(cls, msgspec.Struct):
+        return {
+            field.name: field.default
+            if field.default_factory is msgspec.NODEFAULT
+            else field.default_factory()
+            for field in msgspec.structs.fields(cls)
+            if not field.required
+        }
+    return dict(getattr(cls, "_field_defaults", {})) | _defaults(cls, field_names(cls) or ())
+
+
 def _defaults(cls: Any, names: Iterable[str]) -> dict[str, Any]:  # noqa: ANN401  # a type
-    """Return the defaults of fields that the snapshot lacks, because a newer version of the class added them."""
+    """Return the defaults of some fields of a dataclass."""
     found = {}
     for field in getattr(cls, "__dataclass_fields__", {}).values():
         if field.name in names and field.default is not dataclasses.MISSING:
@@ -54,6 +67,7 @@ def make_instance(cls: Any, values: dict[str, Any]) -> Any:  # noqa: ANN401  # a
                 msgspec.structs.force_setattr(made, name, value)
         return made
     made = object.__new__(cls)
+    # A newer version of the class may have added fields that the snapshot lacks.
     for name, value in (_defaults(cls, set(field_names(cls) or ()) - values.keys()) | values).items():
         object.__setattr__(made, name, value)
     return made

@@ -14,6 +14,8 @@ from sequencer.state_machine._running_machines import RunningMachines
 
 VERSION_MAX: Final = 2**31 - 1
 """Largest version that can continue the state of another one."""
+UNKNOWN_VERSION: Final = 2**32 - 1
+"""A kernel of a version that the log does not know computes outputs without comparing or sending them."""
 
 
 class LogVersion(NamedTuple):
@@ -76,23 +78,6 @@ class Versions:
         self._machines[version] = RunningMachines(machines, service)
         self.first = min(self._machines)
         """Version whose code computes the state from the start of the log."""
-        self._check_timers(previous[max(previous)], machines)
-
-    def _check_timers(
-        self, before: Sequence[type[StateMachine]], after: Sequence[type[StateMachine]]
-    ) -> None:
-        """Check that this version has a method for each timer that the previous one may have set."""
-        known = {cls._spec.name: cls for cls in after}
-        for old in before:
-            cls = known.get(old._spec.name)
-            missing = sorted(old._spec.timers.keys() - (old if cls is None else cls)._spec.timers.keys())
-            if cls is not None and missing:
-                before_number = max(self._machines.keys() - {self.own})
-                raise MisuseError(
-                    f"version {before_number} may have set a timer {missing[0]!r}, but no method is marked for it; "
-                    "keep the method until the last of these timers has run",
-                    path=cls.__qualname__,
-                )
 
     def machines(self, number: int) -> RunningMachines:
         """Return the state machines for epochs with this number in the log."""

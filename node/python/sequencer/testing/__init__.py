@@ -8,7 +8,15 @@ need a real cluster do not belong here.
 from sequencer.testing._frames import LoggedFrame
 from sequencer.testing._incident import Incident
 from sequencer.testing._log import START_NS, MemoryLog
-from sequencer.testing._replicas import ReplayMismatchError
+from sequencer.testing._replicas import InvariantError, ReplayMismatchError
 from sequencer.testing._service import TestedService
 
-__all__ = ["START_NS", "Incident", "LoggedFrame", "MemoryLog", "ReplayMismatchError", "TestedService"]
+__all__ = [
+    "START_NS",
+    "Incident",
+    "InvariantError",
+    "LoggedFrame",
+    "MemoryLog",
+    "ReplayMismatchError",
+    "TestedService",
+]

@@ -13,16 +13,15 @@ from sequencer.types import Position
 _SNAPSHOTS = 4
 
 
-def check_replay(replicas: Replicas, inputs: Sequence[Input], end: Position, skips: frozenset[int]) -> None:
-    """Replay a log in one piece, and with several restarts from snapshots.
+def check_replay(replicas: Replicas, inputs: Sequence[Input], skips: frozenset[int]) -> None:
+    """Replay the part of a log that the replicas have applied: in one piece, and with several restarts from snapshots.
 
     Raises:
         ReplayMismatchError: An output or the final state differs.
     """
     running = replicas.kernels[0]
-    until = end if running.stopped is None else running.position
-    log = [item for item in inputs if item[0] < until]
-    whole = replicas.make_kernel(0, skips=skips)
+    whole, until = replicas.make_kernel(0, skips=skips), running.position
+    log = [item for item in inputs if whole.position <= item[0] < until]
     _apply(whole, log, until, "without restarts")
     _compare(whole, running, "without restarts")
     how = "with restarts from snapshots"

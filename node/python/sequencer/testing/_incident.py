@@ -8,9 +8,7 @@ import msgspec
 from sequencer.errors import StorageError
 from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
 from sequencer.state_machine.message_types import MessageTypes
-
-UNKNOWN_VERSION = 2**32 - 1
-"""A kernel of a version that the log does not know computes outputs without comparing or sending them."""
+from sequencer.state_machine.versions import UNKNOWN_VERSION
 
 
 class Incident(msgspec.Struct, frozen=True, kw_only=True):

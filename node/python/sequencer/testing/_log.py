@@ -26,8 +26,9 @@ from sequencer.state_machine.query_failures import read_failure, skipped_positio
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
 from sequencer.testing._frames import LoggedFrame, make_input
-from sequencer.testing._replicas import Replicas
-from sequencer.testing._service import TestedService
+from sequencer.testing._replicas import InvariantError, Replicas
+from sequencer.testing._service import TestedService, read_answer
+from sequencer.testing._transfer import transfer
 from sequencer.types import FrameKind, Position, QueryAnswer, service_id
 
 if TYPE_CHECKING:
@@ -61,6 +62,8 @@ class MemoryLog:
         """Current time; it never goes back. `advance` moves it."""
         self._inputs: list[Input] = []
         self._services: list[Replicas] = []
+        self._replaced: list[Replicas] = []
+        """Replicas whose state another version has continued."""
         self._registered: set[int] = set()
         self._unnumbered: dict[int, str] = {}
         """Names by id of the services that were started without an id, or with 1."""
@@ -105,7 +108,7 @@ class MemoryLog:
             service: Service id. By default it comes from the name of the first class, as on a cluster; a later version
                 with another class name belongs to the only service that was started without an id. If the service
                 already exists, this call starts another version of it, which follows the log from the service's
-                beginning and answers after its promotion. `upgrade` does both.
+                beginning and answers after its promotion. `upgrade` continues the state instead.
             replicas: Number of replicas. Each output comes from one of them, and the others must compute the same.
             bad_input: Policy for messages that cannot be decoded.
             previous: State machines of previous versions, by version, whose state this version continues.
@@ -149,6 +152,7 @@ class MemoryLog:
             RejectedError: A field has a value of another type; nothing is appended.
             StoppedError: The message has stopped a service: a `PoisonError`, or a `DeterminismError`.
             ReplayMismatchError: Replicas computed different outputs.
+            InvariantError: The message has left a state that violates a method marked with `@invariant`.
         """
         schema = schema_of(type(message), "publish")
         self._known.setdefault((schema.schema_id, schema.version), type(message))
@@ -176,7 +180,7 @@ class MemoryLog:
         outputs = [frame for frame in frames if (frame.cause, frame.source) == (at, service.id)]
         for one in outputs:
             if one.schema_id in message_classes(answer):
-                found = _read_answer(
+                found = read_answer(
                     service, repr(message), answer, (one.schema_id, one.schema_version, one.payload)
                 )
                 if where is None or where(found):
@@ -236,7 +240,7 @@ class MemoryLog:
         if (failure := read_failure(schema_id, version, content)) is not None:
             text = f"{failure.method} failed with {failure.error} at {what}; the service continues"
             raise RejectedError(text, kind="query_failed")
-        return _read_answer(service, what, reply, (schema_id, version, content))
+        return read_answer(service, what, reply, (schema_id, version, content))
 
     def query(self, service: TestedService, query: msgspec.Struct, reply: "TypeForm[R]") -> QueryAnswer[R]:
         """Query a service without a trace in the log, like `Client.query`. All replicas must give the same answer.
@@ -253,7 +257,7 @@ class MemoryLog:
         schema_id, version, _, payload = service._replicas.answer(
             schema.schema_id, schema.version, encode_checked(query)
         )
-        value = _read_answer(service, f"the {type(query).__name__}", reply, (schema_id, version, payload))
+        value = read_answer(service, f"the {type(query).__name__}", reply, (schema_id, version, payload))
         return QueryAnswer(value, Position(self._inputs[-1][0]), service.version, 0)
 
     def advance(self, seconds: float = 0.0, *, ns: int = 0) -> Position:
@@ -281,55 +285,99 @@ class MemoryLog:
         self._settle()
 
     def upgrade(self, service: TestedService, *machines: type[StateMachine]) -> TestedService:
-        """Start the next version of a service, which continues its state, and promote it.
+        """Promote the next version of a service, which continues its state.
+
+        As on a cluster, the old version exports its state, and each new replica converts it without the old code. If
+        the service has stopped at an input, the new version continues in front of that input. If the conversion fails,
+        the old version goes on.
 
         Returns:
-            The new version. Methods marked with `@migrates` have converted the state.
+            The new version. Its `lost` names what the conversion has dropped.
 
         Raises:
-            MisuseError: The state machines are invalid.
+            MisuseError: The state machines are invalid, or `service` has been upgraded already.
             HandoverError: The new version cannot continue the state.
-            StoppedError, ReplayMismatchError: As `publish`.
+            ReplayMismatchError: The replicas converted the state differently, or as `publish`.
+            StoppedError, InvariantError: As `publish`.
         """
-        old = service._replicas
-        new = self.start(
-            *machines,
-            service=service.id,
-            version=service.version + 1,
-            replicas=len(old.kernels),
-            bad_input=old.bad_input,
-            previous={**old.previous, old.version: old.machines},
-        )
-        self.promote(new)
-        # The old version's state is no longer that of the service.
-        self._services.remove(old)
-        return new
+        old, version = self._running(service), service.version + 1
+        new, lost, _ = self._transfer(old, machines, LogVersion.of(version))
+        upgraded = TestedService(self, new, continues=old)
+        upgraded.lost = lost
+        self._settle()
+        return upgraded
 
     def promote(self, to: TestedService) -> Position:
         """Promote a version: it answers every input from here on. As `publish`."""
-        return self._promote(to, to.version)
+        return self._switch(to, to.version, to._own)
 
     def return_from(self, service: TestedService) -> Position:
-        """Return from an upgraded version to the one before, which continues its state. As `publish`.
+        """Roll an upgraded version back to the one whose state it continued. As `upgrade`.
 
-        The replicas of the upgraded version run the code of the previous one.
+        The state continues. From then on, `service` stands for the replicas of the older code.
         """
-        back_to = max(service._replicas.previous, default=0)
-        return self._promote(service, LogVersion(back_to, service.version).number)
-
-    def _promote(self, to: TestedService, number: int) -> Position:
-        switches = (FrameKind.SERVICE_REGISTRATION, FrameKind.PROMOTE)
-        epoch = 1 + sum(item[KIND] in switches and item[SOURCE_ID] == to.id for item in self._inputs)
-        sequence = encode_record("continuation", version=1, at=0)[1] if to._replicas.previous else 0
-        at = self._append(
-            FrameKind.PROMOTE,
-            promote_body(version=number, at=0),
-            source=to.id,
-            epoch=epoch,
-            sequence=sequence,
+        older = service._continues
+        version = (
+            max(service._replicas.previous, default=0) if older is None else older.kernels[0].acting.version
         )
+        if not version:
+            raise MisuseError(f"version {service.version} continues no other version", path="return_from")
+        return self._switch(service, version, older or service._own)
+
+    def _switch(self, service: TestedService, version: int, code: Replicas) -> Position:
+        """Let the code of a version answer for a service."""
+        number, old = LogVersion(version, service.version), self._running(service)
+        if service._continues is None:
+            # Replicas from `start` have a state of their own, or the code of the previous versions.
+            at = self._append_promotion(service.id, number, continues=bool(old.previous))
+        else:
+            machines = code.previous.get(version, code.machines)
+            service._replicas, service.lost, at = self._transfer(old, machines, number)
         self._settle()
         return at
+
+    def _running(self, service: TestedService) -> Replicas:
+        if service._replicas in self._replaced:
+            raise MisuseError(
+                f"version {service.version} has been replaced; use the version that `upgrade` returned, and "
+                "`return_from` for a rollback",
+                path="service",
+            )
+        return service._replicas
+
+    def _transfer(
+        self, old: Replicas, machines: Sequence[type[StateMachine]], to: LogVersion
+    ) -> tuple[Replicas, list[str], Position]:
+        """Replace replicas by others that continue their state. Return these, the losses, and the switch's position."""
+        self._settle()
+        self._learn_messages()
+        epoch, kernel = self._next_epoch(old.service), old.kernels[0]
+        new, lost = transfer(old, machines, self._inputs, self._skipped(old), version=to.version, epoch=epoch)
+        start = new.kernels[0].position
+        new.apply([item for item in self._inputs if item[0] >= start], self.end)
+        self._services[self._services.index(old)] = new
+        self._replaced.append(old)
+        # Other versions on this log learn of the switch from these two frames. The new replicas ignore them.
+        at = self._append_promotion(old.service, to, continues=True)
+        if kernel.is_in_charge:
+            k = kernel.admitted[1] if kernel.admitted[0] == kernel.epoch else 0
+            self._append(
+                FrameKind.OUTPUT_END, b"", source=old.service, epoch=kernel.epoch, sequence=k + 1, cause=at
+            )
+        return new, lost, at
+
+    def _append_promotion(self, service: int, to: LogVersion, *, continues: bool) -> Position:
+        return self._append(
+            FrameKind.PROMOTE,
+            promote_body(version=to.number, at=0),
+            source=service,
+            epoch=self._next_epoch(service),
+            sequence=encode_record("continuation", version=1, at=0)[1] if continues else 0,
+        )
+
+    def _next_epoch(self, service: int) -> int:
+        switches = (FrameKind.SERVICE_REGISTRATION, FrameKind.PROMOTE)
+        return 1 + sum(item[KIND] in switches and item[SOURCE_ID] == service for item in self._inputs)
 
     def check(self) -> None:
         """Check that a replay gives the same results, in one piece and with restarts from snapshots.
@@ -338,8 +386,8 @@ class MemoryLog:
             ReplayMismatchError: A replay gives other results.
             MisuseError: The state cannot be saved in a snapshot.
         """
-        for replicas in self._services:
-            check_replay(replicas, self._inputs, self.end, self._skipped(replicas))
+        for replicas in (*self._replaced, *self._services):
+            check_replay(replicas, self._inputs, self._skipped(replicas))
 
     # Internal methods.
 
@@ -390,6 +438,9 @@ class MemoryLog:
             reader(item)
         if not is_quiet:
             self._apply([item])
+            # A state machine may set up its state in `@on_start`, which runs at the frame after the registration.
+            if kind is not FrameKind.SERVICE_REGISTRATION:
+                self._check_invariants(item)
         return Position(item[0])
 
     def _apply(self, inputs: Sequence[Input]) -> None:
@@ -402,6 +453,21 @@ class MemoryLog:
                 error = error or stopped
         if error is not None:
             raise error
+
+    def _check_invariants(self, item: Input) -> None:
+        for replicas in self._services:
+            if violations := replicas.violations():
+                self._learn_messages()
+                frame = self._to_frame(item)
+                what = (
+                    f"the {frame.kind.name.lower()} frame" if frame.message is None else repr(frame.message)
+                )
+                raise InvariantError(
+                    f"after {what} at position {frame.position}, version {replicas.version} of service "
+                    f"{replicas.kernels[0].name} violates {'; and '.join(violations)}",
+                    position=frame.position,
+                    violations=violations,
+                )
 
     def _settle(self) -> None:
         """Admit outputs, and the outputs that follow from them, until there are no more."""
@@ -479,18 +545,3 @@ class MemoryLog:
             payload,
             message,
         )
-
-
-def _read_answer(
-    service: TestedService, what: str, reply: "TypeForm[R]", answer: tuple[int, int, bytes]
-) -> R:
-    """Decode an answer: schema id, schema version, payload."""
-    schema_id, version, payload = answer
-    wanted = message_classes(reply).get(schema_id)
-    if wanted is None or schema_of(wanted, "reply").version != version:
-        raise RejectedError(
-            f"service {service.name} answered {what} with schema {schema_id} version {version}, which is not "
-            f"{getattr(reply, '__name__', reply)}",
-            kind="unexpected_answer",
-        )
-    return msgspec.msgpack.decode(payload, type=wanted)

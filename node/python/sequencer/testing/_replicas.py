@@ -40,7 +40,23 @@ class ReplayMismatchError(SequencerError):
         self.position = position
 
 
-class _Common(TypedDict):
+class InvariantError(SequencerError):
+    """A frame has left the state of a service in violation of a method marked with `@invariant`.
+
+    Attributes:
+        position: Position of that frame.
+        violations: The violated invariants, each as `Machine.method: reason`.
+    """
+
+    def __init__(self, message: str, *, position: Position, violations: list[str]) -> None:
+        super().__init__(message)
+        self.position = position
+        self.violations = violations
+
+
+class Options(TypedDict):
+    """Arguments of a kernel."""
+
     service: int
     version: int
     replica: int
@@ -76,15 +92,24 @@ class Replicas:
         self.version = version
         self.bad_input = bad_input
         self.snapshot: bytes | None = None
-        """Snapshot from which replicas restart; None for the start of the log."""
+        """Snapshot from which replicas restart; None for their beginning."""
+        self._base: bytes | None = None
+        """Snapshot of the state that these replicas have continued; None if they began at the start of the log."""
         self.kernels = [self.make_kernel(number) for number in range(count)]
         self._first = 0
 
     def make_kernel(
         self, replica: int, snapshot: bytes | None = None, skips: frozenset[int] = frozenset()
     ) -> Kernel:
-        """Create a kernel, either new or from a snapshot."""
-        common = _Common(
+        """Create a kernel, either from a snapshot or at the beginning of these replicas."""
+        options, snapshot = self.options(replica, skips), snapshot or self._base
+        if snapshot is None:
+            return self._prepared(Kernel(self.machines, **options))
+        return self._prepared(Kernel.restore(snapshot, self.machines, **options))
+
+    def options(self, replica: int, skips: frozenset[int]) -> Options:
+        """Return the arguments of a kernel."""
+        return Options(
             service=self.service,
             version=self.version,
             replica=replica,
@@ -92,10 +117,18 @@ class Replicas:
             skips=skips,
             previous=self.previous,
         )
-        if snapshot is None:
-            kernel = Kernel(self.machines, **common)
-        else:
-            kernel = Kernel.restore(snapshot, self.machines, **common)
+
+    def begin_with(self, kernels: Sequence[Kernel]) -> None:
+        """Run kernels that have just continued the state of another version."""
+        self.kernels = [self._prepared(kernel) for kernel in kernels]
+        self._base = self.kernels[0].snapshot()
+
+    def violations(self) -> list[str]:
+        """Return the invariants that the state violates; none after a stop, since the state may be half changed."""
+        kernel = self.kernels[0]
+        return kernel.violations() if kernel.has_invariants and kernel.stopped is None else []
+
+    def _prepared(self, kernel: Kernel) -> Kernel:
         kernel.name = self.machines[0]._spec.name.lower()
         kernel.look_for_changes()
         kernel.check_state()
@@ -166,7 +199,7 @@ class Replicas:
         return kernel.outputs(_BATCH_BYTES)
 
     def restart(self, inputs: Sequence[Input], upto: Position, skips: frozenset[int]) -> None:
-        """Stop all replicas, and restart them from `snapshot` or from the start of the log.
+        """Stop all replicas, and restart them from `snapshot` or from their beginning.
 
         Raises:
             As `apply`.

@@ -4,25 +4,40 @@ from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
-from sequencer.state_machine import StateMachine
+from sequencer.errors import RejectedError
+from sequencer.state_machine import StateMachine, schema_of
+from sequencer.state_machine.messages import message_classes
 from sequencer.testing._replicas import Replicas
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
     from sequencer.testing._log import MemoryLog
 
 M = TypeVar("M", bound=StateMachine)
+R = TypeVar("R", bound=msgspec.Struct)
 
 
 class TestedService:
-    """Service that follows an in-memory log. `MemoryLog.start` creates it."""
+    """Service that follows an in-memory log. `MemoryLog.start` creates it.
+
+    Attributes:
+        lost: Attributes, fields and pending timers that the last `upgrade` or `return_from` has dropped, although they
+            held something. On a cluster, such a switch needs `--may-lose`.
+    """
 
     __test__ = False  # pytest collects classes whose names begin with `Test`
 
-    def __init__(self, log: "MemoryLog", replicas: Replicas) -> None:
+    def __init__(self, log: "MemoryLog", replicas: Replicas, continues: Replicas | None = None) -> None:
         self._log = log
         self._replicas = replicas
         self._taken = 0
+        self._own = replicas
+        """Replicas with the code of this version; `_replicas` differs after a return."""
+        self._continues = continues
+        """Replicas whose state `upgrade` has continued."""
+        self.lost: list[str] = []
 
     @property
     def id(self) -> int:
@@ -36,8 +51,8 @@ class TestedService:
 
     @property
     def version(self) -> int:
-        """Version of the service."""
-        return self._replicas.version
+        """Version of the service; a return does not change it."""
+        return self._own.version
 
     def machine(self, machine: type[M]) -> M:
         """Return a state machine of the first replica, for assertions on its state."""
@@ -62,5 +77,18 @@ class TestedService:
         return self._replicas.snapshot
 
     def restart(self) -> None:
-        """Stop all replicas, and restart them from the newest snapshot or from the start of the log."""
+        """Stop all replicas, and restart them from the newest snapshot, the last switch, or the start of the log."""
         self._log._restart(self._replicas)
+
+
+def read_answer(service: TestedService, what: str, reply: "TypeForm[R]", answer: tuple[int, int, bytes]) -> R:
+    """Decode an answer: schema id, schema version, payload."""
+    schema_id, version, payload = answer
+    wanted = message_classes(reply).get(schema_id)
+    if wanted is None or schema_of(wanted, "reply").version != version:
+        raise RejectedError(
+            f"service {service.name} answered {what} with schema {schema_id} version {version}, which is not "
+            f"{getattr(reply, '__name__', reply)}",
+            kind="unexpected_answer",
+        )
+    return msgspec.msgpack.decode(payload, type=wanted)

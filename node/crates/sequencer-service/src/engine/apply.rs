@@ -129,6 +129,14 @@ impl<P: Program> Engine<P> {
                 self.dispatch(&head, false)?;
                 open = self.state.epochs.open_own();
             }
+            // A typed record is no input: replicas of earlier releases skip it, and must compute their digests at the same positions.
+            if head.kind == FrameKind::ClusterVersion
+                && head.source == self.settings.service
+                && self.state.see_record(&head)
+            {
+                self.set_alarm(head.at + 1);
+                open = None;
+            }
             self.newest = head.at;
             self.position = frames.at();
             self.time_ns = self.time_ns.max(head.time_ns);

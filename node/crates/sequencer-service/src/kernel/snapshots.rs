@@ -1,10 +1,11 @@
 //! Saves a kernel as a snapshot, and restores it.
 
 use super::{ApplyError, Kernel};
-use crate::engine::{KernelSettings, Unfit};
+use crate::engine::{KernelSettings, Place, Unfit};
 use crate::machine::StateMachine;
 use crate::native::Native;
 use crate::snapshot::{Saved, SnapshotError};
+use crate::timers::Timers;
 
 impl<M: StateMachine> Kernel<M> {
     /// Returns a snapshot of the whole state at `position`.
@@ -30,6 +31,15 @@ impl<M: StateMachine> Kernel<M> {
     /// # Errors
     /// [`SnapshotError`].
     pub fn restore(snapshot: &[u8], settings: KernelSettings) -> Result<Self, SnapshotError> {
+        let Saved { place, random, state, timers, .. } = Self::unpack(snapshot, &settings)?;
+        let machine = M::load(&state).map_err(|bad| SnapshotError::State { why: bad.0 })?;
+        let mut kernel = Self::new(settings);
+        kernel.start_with(place, machine, random, timers)?;
+        Ok(kernel)
+    }
+
+    /// Decodes a snapshot of this service and this state machine.
+    pub(super) fn unpack(snapshot: &[u8], settings: &KernelSettings) -> Result<Saved, SnapshotError> {
         let saved = Saved::unpack(snapshot)?;
         if saved.service != settings.service {
             return Err(SnapshotError::Service { found: saved.service, expected: settings.service });
@@ -37,18 +47,26 @@ impl<M: StateMachine> Kernel<M> {
         if saved.name != M::NAME {
             return Err(SnapshotError::Machine { found: saved.name, expected: M::NAME });
         }
-        let (expected, found, position) = (settings.version, saved.place.version, saved.place.position);
-        let mut kernel = Self::new(settings);
-        kernel.engine.start_at(saved.place).map_err(|unfit| match unfit {
+        Ok(saved)
+    }
+
+    /// Gives a new kernel its place and its state.
+    pub(super) fn start_with(
+        &mut self,
+        place: Place,
+        machine: M,
+        random: u64,
+        timers: Timers,
+    ) -> Result<(), SnapshotError> {
+        let (expected, found, position) = (self.version, place.version, place.position);
+        self.engine.start_at(place).map_err(|unfit| match unfit {
             Unfit::Damaged => {
                 SnapshotError::Damaged { why: "it refers to an epoch that it does not contain" }
             }
             Unfit::Owes(epoch) => SnapshotError::Version { found, expected, epoch, position },
         })?;
-        let program = &mut kernel.engine.program;
-        program.machine = M::load(&saved.state).map_err(|bad| SnapshotError::State { why: bad.0 })?;
-        program.means.random.state = saved.random;
-        program.means.timers = saved.timers;
-        Ok(kernel)
+        let program = &mut self.engine.program;
+        (program.machine, program.means.random.state, program.means.timers) = (machine, random, timers);
+        Ok(())
     }
 }

@@ -11,12 +11,14 @@ from sequencer.state_machine import (
     StateMachine,
     answers,
     handles,
+    invariant,
     message,
     on_start,
     on_timer,
     validates,
 )
 
+CAPITAL = 10_000
 DAILY_LIMIT = 1_000
 NEW_YORK = ZoneInfo("America/New_York")
 
@@ -70,7 +72,7 @@ class Ledger(StateMachine, name="ledger"):
     booked: dict[str, Booked]
 
     def __init__(self) -> None:
-        self.balances = {"ann": 10_000, "bob": 0}
+        self.balances = {"ann": CAPITAL, "bob": 0}
         self.spent_today = {}
         self.booked = {}
 
@@ -106,3 +108,8 @@ class Ledger(StateMachine, name="ledger"):
     def balance(self, query: GetBalance, moment: Moment) -> Balance:
         """Read the state."""
         return Balance(self.balances.get(query.account, 0))
+
+    @invariant
+    def adds_up(self) -> bool:
+        """No transfer creates or destroys money. Tests, replays and canaries check this."""
+        return sum(self.balances.values()) == CAPITAL

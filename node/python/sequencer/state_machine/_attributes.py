@@ -1,0 +1,197 @@
+"""One attribute on its way to another version, from a running state machine or from an export, and its strict decoding.
+
+An attribute of a running state machine is encoded only when somebody needs its bytes, and at most once.
+"""
+
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any, NamedTuple, TypeAlias
+
+import msgspec
+
+from sequencer.state_machine._containers import restored
+from sequencer.state_machine._errors import MisuseError
+from sequencer.state_machine._exact_form import ExactForm
+from sequencer.state_machine._instance_check import misfit
+from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, outline
+from sequencer.state_machine._plain_form import decoder_of, encode_plain
+from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
+from sequencer.state_machine._state import Kept, StateCodec
+from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
+from sequencer.state_machine.instances import NoFormError
+
+_ADAPTED = frozenset((defaultdict, OrderedDict, Counter, deque))
+"""Containers whose form depends on what `__init__` assigns; see `_containers`."""
+_SCALARS = frozenset((UNDECLARED, "None", "bool", "int", "float", "str", "bytes"))
+
+
+class MisfitError(MisuseError):
+    """The value of an attribute does not fit the type that another version declares."""
+
+
+class SavedAttribute(NamedTuple):
+    """Attribute of an export."""
+
+    facts: ExportedAttribute
+    kept: Kept
+
+    @property
+    def is_declared(self) -> bool:
+        """See `ExportedAttribute`."""
+        return self.facts.is_declared
+
+
+class LiveAttribute:
+    """Attribute of a running state machine. Its value is only read.
+
+    Args:
+        kept: Its encoded form, if the caller has it.
+
+    Raises:
+        MisuseError: From the properties, if the value cannot be saved.
+    """
+
+    def __init__(self, codec: StateCodec, name: str, found: object, kept: Kept | None = None) -> None:
+        self.codec = codec
+        self.name = name
+        self.found = found
+        self.is_declared = codec.is_declared(name)
+        self._kept = kept
+
+    @property
+    def kept(self) -> Kept:
+        """Encoded form."""
+        if self._kept is None:
+            self._kept = self.codec.keep_one(self.name, self.found)
+        return self._kept
+
+    @cached_property
+    def summary(self) -> AttributeFacts:
+        """Type and hash. They take less time than `facts`, because the value is not compared with its type."""
+        codec, name, kept = self.codec, self.name, self._kept
+        data = codec.comparable(name, self.found) if kept is None or kept.is_exact else kept.data
+        # A class attribute becomes state when a handler assigns it.
+        initial = codec.values(codec.cls()).get(name, getattr(codec.cls, name, self))
+        is_comparable = initial is not self and (name in codec.types or type(initial) in ATOMS)
+        return AttributeFacts(
+            type=describe(codec.shape(name)),
+            hash=short_hash(memoryview(data)),
+            is_initial=is_comparable
+            and not _is_descriptor(initial)
+            and codec.comparable(name, initial) == data,
+        )
+
+    @cached_property
+    def facts(self) -> ExportedAttribute:
+        """Description for an export."""
+        shape, is_exact = self.codec.shape(self.name), self.kept.is_exact
+        return ExportedAttribute(
+            **msgspec.structs.asdict(self.summary),
+            is_declared=self.is_declared,
+            outline=outline(shape, [self.found], is_exact=is_exact),
+            classes=ExactForm(shape).class_names if is_exact else (),
+        )
+
+    def moves_to(self, codec: StateCodec, like: object) -> bool:
+        """Return whether another version can use the value itself, because decoding would give an equal one.
+
+        Args:
+            like: Value that `__init__` of that version assigns.
+        """
+        if codec.has_hooks or self.codec.has_hooks or {type(self.found), type(like)} & _ADAPTED:
+            return False
+        if self.name in codec.types or self.name in self.codec.types:
+            return codec.types.get(self.name) == self.codec.types.get(self.name)
+        return type(self.found) in ATOMS
+
+
+Attribute: TypeAlias = SavedAttribute | LiveAttribute
+
+
+class Decoded(NamedTuple):
+    """Value of an attribute in another version."""
+
+    found: Any
+    lost: list[str]
+    """Filled fields that the type of that version lacks, as `.field`."""
+
+
+def live_attributes(codec: StateCodec, machine: StateMachine) -> dict[str, LiveAttribute]:
+    """Return the attributes of a running state machine, ordered by name."""
+    return {name: LiveAttribute(codec, name, found) for name, found in sorted(codec.values(machine).items())}
+
+
+def untyped_attribute(found: object, path: str) -> SavedAttribute:
+    """Encode a value for a lower version whose type is not declared here; that version decodes it by its own.
+
+    Raises:
+        MisuseError: The value has no plain form.
+    """
+    try:
+        data = encode_plain(found, has_sets=True)
+    except (TypeError, NotImplementedError, OverflowError, UnicodeEncodeError, RecursionError) as error:
+        raise MisuseError(f"it cannot be saved without a declared type: {error}", path=path) from error
+    facts = ExportedAttribute(type="", hash=short_hash(data), is_initial=False)
+    return SavedAttribute(facts, Kept(data, is_exact=False))
+
+
+def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: object) -> Decoded:
+    """Decode an attribute by the type that a codec declares for it. The result shares nothing with the attribute.
+
+    Invariant: the value keeps its meaning and is an instance of the declared type, or this is an error. Each filled
+    field that it loses is named.
+
+    Args:
+        like: Value that `__init__` assigns.
+
+    Raises:
+        MisfitError: The value does not fit.
+        MisuseError: The attribute is live, and cannot be saved.
+    """
+    shape, (data, is_exact) = codec.shape(name), attribute.kept
+    is_own = isinstance(attribute, LiveAttribute) and attribute.codec is codec
+    facts = None if is_own else attribute.facts
+    why, lost = "", list[str]()
+    if facts is not None and name not in codec.types:
+        if not _SCALARS.issuperset(facts.type.split(" | ")):
+            why = f"it needs a declared type such as {facts.type or 'the one that the migration assigns'}"
+    elif facts is not None:
+        why, lost = compare_outlines(facts.outline, outline(shape, is_exact=is_exact))
+    if not why:
+        try:
+            if not is_exact:
+                found = decoder_of(codec.types.get(name, Any)).decode(data)
+                return Decoded(found if codec.has_hooks else restored(found, like), lost)
+            found = ExactForm(shape, replaced=() if facts is None else facts.classes).read(bytes(data), like)
+            # With an equal type, a value that did not fit the declaration before need not fit it now.
+            if facts is None or facts.type == describe(shape) or not (why := misfit(shape, [found])):
+                return Decoded(found, lost)
+        # Enums raise a ValueError for an unknown member, and structs a TypeError for a missing field.
+        except (msgspec.MsgspecError, NoFormError, ValueError, TypeError) as error:
+            why = str(error)
+    raise MisfitError(f"its value does not fit the type in this version ({why})", path=codec.path(name))
+
+
+def summarize(
+    codec: StateCodec, machine: StateMachine, unchanged: Mapping[str, Attribute]
+) -> dict[str, AttributeFacts]:
+    """Describe the attributes of a converted state machine.
+
+    Args:
+        unchanged: Attributes that were decoded and not touched since. Those of an equal type keep their hashes.
+    """
+    found: dict[str, AttributeFacts] = {}
+    for name, live in live_attributes(codec, machine).items():
+        shape, source = codec.shape(name), unchanged.get(name)
+        is_judged = codec.has_hooks or any(one.is_judged for one in shapes_in(shape))
+        if source is None or shape is UNKNOWN or is_judged or source.facts.type != describe(shape):
+            found[name] = live.summary
+        else:
+            found[name] = source.facts
+    return found
+
+
+def _is_descriptor(found: object) -> bool:
+    return hasattr(type(found), "__get__")

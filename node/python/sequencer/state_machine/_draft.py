@@ -1,0 +1,137 @@
+"""State machine that user code may read and change during a conversion, and whose attributes are decoded on first use.
+
+So a method marked with `@migrates` or `@invariant` works on copies, and pays only for the attributes that it reads. The
+draft also knows which attributes the method has read or assigned: the strictness of a conversion rests on that.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from sequencer.state_machine._assignments import noting
+from sequencer.state_machine._attributes import Attribute, LiveAttribute, MisfitError, decode_attribute
+from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._state import SAVED, StateCodec, is_empty
+
+
+def assign(codec: StateCodec, machine: Any, name: str, found: object) -> None:  # noqa: ANN401  # it may have `restore`
+    """Give a state machine the value of an attribute."""
+    if codec.has_hooks:
+        machine.restore(found)
+    else:
+        setattr(machine, name, found)
+
+
+class Draft:
+    """New state machine with attributes that are still encoded.
+
+    Args:
+        attributes: Its attributes; all others are as `__init__` sets them.
+        is_target: Whether the method is to fill it. Then an attribute that does not fit stays as `__init__` sets it,
+            and `check` demands that the method has set it. Otherwise reading such an attribute raises an error.
+
+    Attributes:
+        pending: Attributes that have not been decoded or assigned.
+        lost: Filled fields that decoding has dropped, by attribute.
+        assigned: Attributes that were assigned or deleted.
+        read: Attributes that were read before any assignment.
+    """
+
+    def __init__(self, codec: StateCodec, attributes: Mapping[str, Attribute], *, is_target: bool) -> None:
+        self.codec = codec
+        self.machine: StateMachine = codec.cls()
+        self.pending = dict(attributes)
+        self.is_target = is_target
+        self.lost: dict[str, list[str]] = {}
+        self.assigned: set[str] = set()
+        self.read: set[str] = set()
+        self._initial = dict(vars(self.machine))
+        self._misfits: dict[str, tuple[MisfitError, bytes | None]] = {}
+        """Error for each attribute that did not fit, and the encoded value that it has instead."""
+        self._is_exposed = False
+        """Whether the method has had `vars` of the state machine, through which it can change anything unnoticed."""
+        self._is_busy = False
+
+    @contextmanager
+    def watched(self) -> Iterator[Any]:
+        """Yield the state machine for user code."""
+        with (
+            noting(self.machine, "__getattribute__", self._on_read),
+            noting(self.machine, "__setattr__", self._on_assign),
+            noting(self.machine, "__delattr__", self._on_delete),
+        ):
+            yield self.machine
+
+    def touched(self) -> dict[str, LiveAttribute]:
+        """Return the attributes that the method may have changed."""
+        names = self.read | self.assigned
+        if not names:
+            return {}
+        return {
+            name: LiveAttribute(self.codec, name, found)
+            for name, found in self.codec.values(self.machine).items()
+            if name in names or self._is_exposed
+        }
+
+    def load(self, name: str) -> None:
+        """Decode an attribute, unless it has been decoded or assigned.
+
+        Raises:
+            MisuseError: The attribute cannot be decoded, and this is no target.
+        """
+        if (attribute := self.pending.get(name)) is None:
+            return
+        self._is_busy = True
+        try:
+            found, self.lost[name] = decode_attribute(attribute, self.codec, name, self._initial.get(name))
+            assign(self.codec, self.machine, name, found)
+        except MisfitError as error:
+            if not self.is_target:
+                raise
+            if not is_empty(attribute.kept.data):
+                self._misfits[name] = (error, self._encoded(name))
+        finally:
+            self._is_busy = False
+        del self.pending[name]
+
+    def check(self) -> None:
+        """Check that no attribute has the value from `__init__` in place of one that did not fit.
+
+        Raises:
+            MisfitError: The method has neither assigned such an attribute nor changed it in place.
+        """
+        for name, (error, initial) in self._misfits.items():
+            if name not in self.assigned and self._encoded(name) == initial:
+                raise error
+
+    def _encoded(self, name: str) -> bytes | None:
+        values = self.codec.values(self.machine)
+        return self.codec.comparable(name, values[name]) if name in values else None
+
+    def _on_read(self, name: str) -> None:
+        if name in self.read or self._is_busy:
+            return
+        if self.codec.has_hooks:
+            self.load(SAVED)
+            self.read.update((name, SAVED))
+        elif name == "__dict__":
+            self._is_exposed = True
+            for one in list(self.pending):
+                self._on_read(one)
+            self.read.add(name)
+        elif name not in self.assigned:
+            self.load(name)
+            self.read.add(name)
+
+    def _on_assign(self, name: str) -> None:
+        if self._is_busy:
+            return
+        if self.codec.has_hooks:
+            # All attributes together count as one, and the method may assign only some of them.
+            self.load(name := SAVED)
+        self.pending.pop(name, None)
+        self.assigned.add(name)
+
+    def _on_delete(self, name: str) -> None:
+        self._on_read(name)
+        self._on_assign(name)

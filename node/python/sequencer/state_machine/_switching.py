@@ -1,0 +1,262 @@
+"""The part of a kernel that passes its state to another version, or continues the state of one."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Self
+
+import msgspec
+
+from sequencer.state_machine._apply import Applying
+from sequencer.state_machine._attributes import live_attributes
+from sequencer.state_machine._errors import HandoverError
+from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedEpoch, pack, unpack
+from sequencer.state_machine._transfer import (
+    continue_state,
+    converted_digest,
+    converting,
+    digest_of,
+    encode_state,
+    exported_state,
+    live_state,
+    lower_state,
+    timer_facts,
+)
+from sequencer.state_machine.exports import (
+    AttributeFacts,
+    Continued,
+    Export,
+    Query,
+    read_export,
+    sample_queries,
+    write_export,
+)
+from sequencer.state_machine.inputs import Divergence
+from sequencer.state_machine.versions import UNKNOWN_VERSION, LogVersion
+from sequencer.types import Position
+
+
+class Switching(Applying):
+    """Methods of `Kernel` for switches of versions."""
+
+    @property
+    def acting(self) -> LogVersion:
+        """Version whose code computes the state now; differs from `version` while another version answers."""
+        return LogVersion.read(self._acting)
+
+    @property
+    def is_observer(self) -> bool:
+        """Whether this replica runs the code of another version, whose state its own version continues later."""
+        return self._versions is not None and not self._versions.is_own(self._acting)
+
+    def continue_early(self, position: Position, number: int) -> None:
+        """Continue the state with the code of another version from a position on, where the code of this epoch fails.
+
+        The log must abandon the epoch, so that all replicas do the same.
+        """
+        self._native.change_early(position, number)
+
+    def continued_version(self) -> int:
+        """Return the version whose state this replica's version continues, according to the log; 0 if it is unknown.
+
+        This is the last other version whose code answered. Snapshots contain its last epoch, so the
+        result does not depend on where the replica has started.
+        """
+        _, _, _, index, epochs, _ = self._native.place()
+        versions = [LogVersion.read(SavedEpoch(*epoch).version).version for epoch in epochs[: index + 1]]
+        return next((version for version in reversed(versions) if version != self.version), 0)
+
+    def attribute_facts(self) -> dict[str, AttributeFacts]:
+        """Describe the attributes and the pending timers as `Export.attributes` does.
+
+        Raises:
+            MisuseError: A part of the state cannot be saved.
+        """
+        facts = {
+            f"{machine._spec.name}.{name}": live.summary
+            for machine, codec in zip(self._machines.machines, self._machines.codecs, strict=True)
+            for name, live in live_attributes(codec, machine).items()
+        }
+        return {**facts, **timer_facts(self._machines)}
+
+    def export(
+        self, for_version: int, queries: Iterable[Query] = (), *, former: Sequence[type[StateMachine]] = ()
+    ) -> bytes:
+        """Encode the state at `position` for a version to continue; see `read_export`. The kernel does not change.
+
+        Args:
+            for_version: If it is lower than the version whose code computes the state, the methods marked with
+                `@migrates(to_version=...)` convert the state for it.
+            queries: Queries to answer from this state.
+            former: State machines of that lower version, for methods whose `before` does not declare its attributes.
+
+        Raises:
+            HandoverError: The state cannot be converted.
+            MisuseError: A part of the state cannot be saved.
+            PoisonError: The kernel has stopped; as for `apply`.
+        """
+        if self.stopped is not None:
+            raise self.stopped
+        running, version = self._machines, self.acting.version
+        state = live_state(running, version, is_encoded=True)
+        if for_version < version:
+            with converting(version, for_version, self.position, has_guard=self._has_guard):
+                state = lower_state(state, running, for_version, former)
+        kept, facts = encode_state(state)
+        export = Export(
+            service=self.service,
+            language="Python",
+            version=version,
+            number=self._acting,
+            for_version=for_version,
+            epoch=self.epoch,
+            position=self.position,
+            k=self.k,
+            digest=digest_of(
+                facts, {it.name: it.random for it in state.machines}, state.timers, state.next_timer
+            ),
+            attributes=facts | timer_facts(running),
+            timer_due_ns=min((max(timer.due_ns, 1) for timer in state.timers), default=0),
+            dropped=tuple(state.lost),
+            former_names={
+                it.name: it.former_name for it in state.machines if it.former_name not in ("", it.name)
+            },
+            started=running.started,
+            schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
+            # Unlike a snapshot, an export does not depend on whether an observer has made it.
+            state=memoryview(self._pack(kept, is_continued=False)),
+            queries=sample_queries(self.answer, queries),
+        )
+        return write_export(export)
+
+    @classmethod
+    def continue_from(
+        cls,
+        export: Export | bytes,
+        machines: Sequence[type[StateMachine]],
+        *,
+        epoch: int | None,
+        number: int | None = None,
+        former: Sequence[type[StateMachine]] = (),
+        **options: Any,  # noqa: ANN401  # those of the constructor
+    ) -> Continued[Self]:
+        """Create a kernel that continues an exported state, from the position of the export on.
+
+        Args:
+            epoch: New epoch that begins at that position. With None, the kernel stays in the epoch of the export and is
+                silent: it sends nothing, and `keep_outputs_of` collects its outputs.
+            number: Number in the log of the version that answers in the new epoch; by default `version`. With the
+                number of a version in `previous`, the kernel is an observer of that version.
+            former: As for `export`, of the exporting version.
+            options: Arguments of the constructor, with `service` and `version`.
+
+        Raises:
+            HandoverError: The version cannot continue the state.
+            CorruptionError: The export is damaged.
+            UnsupportedError: A newer release wrote the export.
+            MisuseError: The state machines cannot run.
+        """
+        export = export if isinstance(export, Export) else read_export(export)
+        kernel = cls(machines, **options)
+        version = kernel._run_code_of(kernel.version if number is None else number, export.position)
+        export.check_target(service=kernel.service, version=version, language="Python")
+        body, _ = unpack(export.state)
+        state = exported_state(export, body)
+        with converting(export.version, version, export.position, has_guard=kernel._has_guard):
+            converted, lost = continue_state(state, kernel._machines, version, former)
+            digest = converted_digest(kernel._machines, converted)
+        place = (body.position, body.time_ns, body.mark, body.epoch_index)
+        kernel._begin(epoch, place, body.epochs, export.number)
+        return Continued(kernel, digest, lost)
+
+    def continue_here(self, number: int, *, epoch: int | None) -> Continued[Self]:
+        """Create a kernel that continues this one's state with the code of another version that this replica has.
+
+        The result is that of `export` and `continue_from`, but attributes of equal types are moved instead of encoded,
+        and the digest is 0. Both kernels then share these values, so only one of them may apply further frames. Until
+        then this kernel is unchanged, also if the conversion fails.
+
+        Args:
+            number: Number of that version in the log; see `LogVersion`.
+            epoch: As for `continue_from`.
+
+        Raises:
+            HandoverError: The version cannot continue the state.
+            PoisonError: The kernel has stopped; as for `apply`.
+        """
+        if self.stopped is not None:
+            raise self.stopped
+        kernel = type(self)(self._classes, skips=self.skips, **self._options)
+        kernel.name = self.name
+        old, new = self.acting.version, kernel._run_code_of(number, self.position)
+        with converting(old, new, self.position, has_guard=self._has_guard):
+            state = live_state(self._machines, old, is_encoded=False)
+            if new < old:
+                state = lower_state(state, self._machines, new, kernel._machines.classes)
+            _, lost = continue_state(state, kernel._machines, new, self._machines.classes)
+        position, time_ns, mark, index, epochs, _ = self._native.place()
+        kernel._begin(
+            epoch, (position, time_ns, mark, index), [SavedEpoch(*it) for it in epochs], self._acting
+        )
+        return Continued(kernel, 0, lost)
+
+    def _run_code_of(self, number: int, position: Position) -> int:
+        """Choose the code of a new kernel by its number in the log, and return its version."""
+        if self._versions is not None and self._versions.is_known(number):
+            self._act_as(number, self._versions)
+        elif number != self._acting:
+            raise HandoverError(
+                f"this replica lacks the code of {LogVersion.read(number)}", position=position
+            )
+        return self.acting.version
+
+    def _begin(
+        self, epoch: int | None, place: tuple[int, int, int, int], epochs: Sequence[SavedEpoch], before: int
+    ) -> None:
+        """Start a new kernel whose state machines have continued a state.
+
+        Args:
+            place: Position, time, mark and index of the current epoch in the kernel whose state it was.
+            epochs: Epochs of that kernel.
+            before: Number of the version whose state it was.
+        """
+        position, time_ns, mark, index = place
+        if epoch is None:
+            # None of these epochs is this kernel's, also in its snapshots, and no promotion makes it answer.
+            epochs = [
+                msgspec.structs.replace(it, version=0, dropped=it.dropped + len(it.records), records=[])
+                for it in epochs
+            ]
+            self._native.follow_versions(set(), is_observer=False)
+            self._native.change_program(self._runner, self._machines.clock, UNKNOWN_VERSION, False)
+        else:
+            # A `rollback` frame returns to the version of the epoch before. That epoch has the number 0 here, so that
+            # the kernel ignores its outputs and progress, which the log may contain behind this position.
+            ended = SavedEpoch(0, before, 0, 0, [], position, 0, is_closed=True)
+            epochs, index = (
+                [ended, SavedEpoch(epoch, self._acting, position, 0, [], None, 0, is_closed=False)],
+                1,
+            )
+        rows = [msgspec.structs.astuple(it) for it in epochs]
+        self._native.start_at(self._acting, position, time_ns, mark, index, rows, [])
+        self._native.reload()
+        self._start()
+
+    def _pack(self, kept: KeptMachines, *, is_continued: bool) -> bytes:
+        """Encode a snapshot at `position` with these state machines."""
+        position, time_ns, mark, index, epochs, reported = self._native.place()
+        timers, next_timer = self._machines.save_timers()
+        body = ExactBody(
+            service=self.service,
+            version=self._acting,
+            position=position,
+            time_ns=time_ns,
+            machines=kept.machines,
+            timers=timers,
+            next_timer=next_timer,
+            epochs=[SavedEpoch(*epoch) for epoch in epochs],
+            epoch_index=index,
+            mark=mark,
+            reported=[Divergence(*report) for report in reported],
+            exact=kept.exact,
+        )
+        return pack(body, is_continued=is_continued)
