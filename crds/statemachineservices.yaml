@@ -95,8 +95,8 @@ spec:
                 type: array
               version:
                 default: 1
-                description: Version of the code, which the log records. A change starts the new version beside the active
-                  one.
+                description: Version of the code, which the log records. A change starts that version beside the active one;
+                  a lower version is a rollback.
                 maximum: 2147483647
                 minimum: 1
                 type: integer
@@ -208,6 +208,20 @@ spec:
                       type: object
                     maxItems: 16
                     type: array
+                  mayLose:
+                    default: []
+                    description: Data that the new version may drop, as `status.canary.lost` names it.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                  recompute:
+                    default: false
+                    description: Compute the state from the start of the log with the new rules, instead of continuing it.
+                      Past messages that would have got other answers count as differences.
+                    type: boolean
                 type: object
                 default:
                   approval: Manual
@@ -220,6 +234,8 @@ spec:
                   requireWayBack: true
                   expected: []
                   gates: []
+                  mayLose: []
+                  recompute: false
               replicas:
                 default: 2
                 description: Number of replicas.
@@ -509,26 +525,52 @@ spec:
                       type: string
                     type: array
                     description: Entrypoints of these replicas, at the same times.
+                  clientSchemas:
+                    items:
+                      type: integer
+                    type: array
+                    description: Client schemas of these replicas, at the same times.
                 required:
                 - version
                 type: object
               canary:
-                description: New version that runs beside the active one; empty if there is none.
+                description: Version that the resource asks for; empty if that is the active one.
                 properties:
                   id:
-                    description: Identity of this canary; an approval names it.
+                    description: 'Identity of this canary, which an approval names: version, code, newest epoch, and digest
+                      of the image.'
                     type: string
                   version:
                     description: Its version.
                     type: integer
                   phase:
-                    description: Summary in one word.
+                    description: Summary in one word. A withdrawn version has no replicas until it is approved.
                     enum:
                     - Starting
                     - Comparing
                     - AwaitingApproval
                     - Promoting
                     - Failed
+                    - Withdrawn
+                    type: string
+                  isRollback:
+                    description: Whether its version is below the active one.
+                    type: boolean
+                  imageDigest:
+                    description: Digest of the image that its replicas run; empty before they have started.
+                    type: string
+                  pauseMs:
+                    type: integer
+                    description: Time for which nobody answers at the switch, according to the last rehearsal; rounded up.
+                  lost:
+                    description: Data that the switch would drop. `spec.canary.mayLose` accepts that.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  needsApproval:
+                    description: Why the operator does not switch by itself; empty if it does, or if only `spec.canary.approval`
+                      forbids it.
                     type: string
                   compared:
                     description: Compared messages of the replica with the fewest; rounded.

@@ -49,14 +49,14 @@ def try_versions(
     calm_ms = trading.longest_gap_ms
     trading.restart_clocks()
     say(plugin(exchange, "approve", SERVICE))
-    wait(service, "version 3 answers", lambda: active_in(service) == (3, None))
+    wait(service, "version 3 answers", lambda: active_in(service) == 3)
     trading.wait_for_more()
     say(f"promoted; longest wait of a client: {trading.longest_gap_ms} ms, and {calm_ms} ms before")
 
     step("Returning to version 1, which continues the state")
     trading.restart_clocks()
     say(plugin(exchange, "rollback", SERVICE))
-    wait(service, "version 1 answers", lambda: active_in(service) == (1, 3))
+    wait(service, "version 1 answers", lambda: active_in(service) == 1)
     trading.wait_for_more()
     say(f"returned; longest wait of a client: {trading.longest_gap_ms} ms")
 
@@ -71,10 +71,9 @@ def canary_of(service: Resource) -> dict[str, Any]:
     return dict(service.status().get("canary") or {})
 
 
-def active_in(service: Resource) -> tuple[int, int | None]:
-    """Return the version that answers, and the one whose replicas run it if that is another one."""
-    found = service.status().get("active") or {}
-    return int(found.get("version", 0)), found.get("runBy")
+def active_in(service: Resource) -> int:
+    """Return the version that answers; 0 if the status names none."""
+    return int((service.status().get("active") or {}).get("version", 0))
 
 
 def wait(service: Resource, what: str, look: Callable[[], object]) -> None:

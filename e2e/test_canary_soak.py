@@ -56,7 +56,7 @@ def test_no_faulty_version_ever_answers(exchange: Exchange, say: Callable[[str],
             service.patch({"version": version, "entrypoints": [f"exchange.trial:{build}"], "canary": STRICT})
             wait(service, f"the fault of {build} is named", partial(is_named, fault))
             say(f"{build}: {told()}")
-            assert active_in(service) == (1, None)
+            assert active_in(service) == 1
             say(plugin(exchange, "abort", SERVICE))
             wait(service, "the canary is removed", lambda: not canary_of(service))
             trading.wait_for_more()
@@ -91,8 +91,8 @@ def test_a_good_version_takes_over_whatever_dies_meanwhile(
         canary = canary_of(service)
         return canary.get("version") == version and canary.get("phase") in PHASES[PHASES.index(phase) :]
 
-    def answers(version: int, run_by: int | None) -> bool:
-        return active_in(service) == (version, run_by)
+    def answers(version: int) -> bool:
+        return active_in(service) == version
 
     def disturb(trading: Trading) -> None:
         for version, (victim, kill) in enumerate(victims.items(), 2):
@@ -104,13 +104,13 @@ def test_a_good_version_takes_over_whatever_dies_meanwhile(
             wait(service, "approval", partial(reached, version, "AwaitingApproval"))
             plugin(exchange, "approve", SERVICE, "--wait", "0")
             kill(version)
-            wait(service, "the promotion", partial(answers, version, None))
+            wait(service, "the promotion", partial(answers, version))
             kill(version)
             trading.wait_for_more()
             say(f"version {version} answers")
         plugin(exchange, "rollback", SERVICE, "--wait", "0")
         operator.kill()
-        wait(service, "the return", partial(answers, version - 1, version))
+        wait(service, "the return", partial(answers, version - 1))
         trading.wait_for_more()
         # Deleted midway, the service takes the new version with it.
         matching = next(one for one in exchange.services if one.name == SERVICES[1])

@@ -175,12 +175,12 @@ def test_the_release_can_come_back_until_the_upgrade_is_finalized(
     service.apply({"clusterRef": "main", "image": SERVICE.reference, "entrypoints": ["exchange.risk:Risk"]})
     service.wait_for("Ready")
     with Load(cluster, rate_per_s=340, client=cluster.client) as load:
-        for image, supported in ((NODE.reference, 2), (released, 1), (NODE.reference, 2)):
+        for image, supported in ((NODE.reference, 3), (released, 1), (NODE.reference, 3)):
             cluster.resource.patch({"image": image})
             ends_with(cluster, image)
             assert cluster.resource.status()["versions"]["supported"] == supported
         cluster.resource.patch({"upgrade": {"finalizeAfterSeconds": 0}})
-        wait(cluster, "the finalization", lambda status: status["versions"]["finalized"] == 2)
+        wait(cluster, "the finalization", lambda status: status["versions"]["finalized"] == 3)
         before = cluster.uids()
         cluster.resource.patch({"image": released})
         wait(cluster, "the refusal", lambda status: "its release is too old" in str(status["conditions"]))

@@ -7,28 +7,17 @@ nothing.
 
 import asyncio
 import logging
-import math
 from dataclasses import dataclass
-from datetime import datetime
 from typing import assert_never
-from urllib.parse import urlencode
 
 import aiohttp
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.channel import PLAIN, Channel, Way
-from sequencer_operator.plan.actions import ChangeMember, MemberChange, SwitchVersion
-from sequencer_operator.plan.facts import (
-    BackupFacts,
-    CanaryFacts,
-    Checkpoint,
-    Halt,
-    LoggedService,
-    NewerSchema,
-    NodeFacts,
-    RollbackCheck,
-    StoredSnapshot,
-)
+from sequencer_operator.node_answers import backup_facts, canary_facts, node_facts
+from sequencer_operator.plan.actions import ChangeMember, MemberChange, ServiceOrder, SwitchVersion
+from sequencer_operator.plan.facts import BackupFacts, NodeFacts
+from sequencer_operator.plan.log_facts import CanaryFacts
 
 logger = logging.getLogger(__name__)
 
@@ -98,7 +87,7 @@ class NodeAdmin:
         """
         found = await self._get(f"{address}/v1/backup", {})
         try:
-            return None if found is None else _backup_facts(found)
+            return None if found is None else backup_facts(found)
         except (ValueError, KeyError, TypeError) as error:
             logger.debug("the pod at %s answered with an unknown status: %r", address, error)
             return None
@@ -176,16 +165,28 @@ class NodeAdmin:
         }
         await self._order("POST", address, f"/v1/services/{switch.service}/promote", token, body)
 
-    async def read_canary(self, address: str, gates: dict[str, str]) -> CanaryFacts | None:
+    async def order_service(self, address: str, token: str, order: ServiceOrder, *, lease: NodeLease) -> None:
+        """Have the leader append a record about the versions of a service.
+
+        Raises:
+            OrderRefusedError: The leader refused or did not answer.
+        """
+        await self._order("POST", address, order.path, token, order.body | {"lease": lease.to_json()})
+
+    async def read_path(self, address: str, token: str, path: str) -> JsonObject | None:
+        """Read any path of a member's admin endpoint; None if it refuses, or does not answer."""
+        return await self._get(f"{address}{path}", {"authorization": f"Bearer {token}"})
+
+    async def read_canary(self, address: str, query: str) -> CanaryFacts | None:
         """Read the report of a replica of a new version; None if it does not answer.
 
         Args:
             address: Endpoint of the replica's metrics, as host:port.
-            gates: Conditions, whose violations the replica reports.
+            query: Conditions, whose violations the replica reports, encoded for a URL.
         """
-        found = await self._get(f"{address}/canary?{urlencode(gates)}", {})
+        found = await self._get(f"{address}/canary?{query}", {})
         try:
-            return None if found is None or found["report"] is None else _canary_facts(found)
+            return None if found is None or found["report"] is None else canary_facts(found)
         except (ValueError, KeyError, TypeError) as error:
             logger.debug("the replica at %s answered with an unknown report: %r", address, error)
             return None
@@ -212,9 +213,9 @@ class NodeAdmin:
         return is_active if isinstance(is_active, bool) else None
 
     async def _read(self, address: str, token: str) -> NodeFacts | None:
-        found = await self._get(f"{address}/v1/status", {"authorization": f"Bearer {token}"})
+        found = await self.read_path(address, token, "/v1/status")
         try:
-            return None if found is None else _node_facts(found)
+            return None if found is None else node_facts(found)
         except (ValueError, KeyError, TypeError) as error:
             logger.debug("the node at %s answered with an unknown status: %r", address, error)
             return None
@@ -260,128 +261,3 @@ class NodeAdmin:
             raise OrderRefusedError(
                 "unavailable", f"No valid response from the node at {address}: {error!r}."
             ) from error
-
-
-def _node_facts(status: JsonObject) -> NodeFacts:
-    leader, retention = status["leader"], status.get("retention") or {}
-    point, takeover_ns = status.get("checkpoint"), status.get("takeover_ns")
-    tls = status.get("tls") or {}
-    return NodeFacts(
-        id=int(status["node"]),
-        data=str(status["data"]),
-        role=str(status["role"]),
-        term=int(status["term"]),
-        leader=None if leader is None else int(leader),
-        is_voter=bool(status["is_voter"]),
-        is_caught_up=bool(status["is_caught_up"]),
-        commit=int((status.get("positions") or {}).get("commit", 0)),
-        members={int(one["id"]): one["role"] == "voter" for one in status.get("members", ())},
-        services=tuple(_logged_service(one) for one in status.get("services", ())),
-        cluster_version=int(status.get("cluster_version", 1)),
-        supported_version=int(status.get("supported_version", 1)),
-        checkpoint=None
-        if point is None
-        else Checkpoint(end=(int(point["term"]), int(point["position"])), digest=str(point["digest"])),
-        takeover_ms=None if takeover_ns is None else math.ceil(takeover_ns / 1e6),
-        tls_digest=str(tls.get("digest", "")),
-        plain_members=int(tls.get("plain_members", 0)),
-        plain_programs=tuple(tls.get("plain_programs", ())),
-        is_disk_low=bool((status.get("disk") or {}).get("is_low")),
-        is_replaced=bool(retention.get("is_replaced")),
-        are_gateways_off=bool(retention.get("are_gateways_off")),
-    )
-
-
-def _logged_service(found: JsonObject) -> LoggedService:
-    active = [one for one in found.get("connected") or () if one["is_active"]]
-    halts = [
-        Halt(position=int(one["halted_at"]), error=str(one["reason"]))
-        for one in active
-        if one.get("halted_at") is not None
-    ]
-    return LoggedService(
-        id=int(found["id"]),
-        name=str(found["name"]),
-        version=int(found["version"]),
-        run_by=None if found.get("run_by") is None else int(found["run_by"]),
-        epoch=int(found["epoch"]),
-        newest_epoch=int(found.get("newest_epoch", 0)),
-        is_open="until" in found and found["until"] is None,
-        halt=min(halts, key=lambda one: (one.position, one.error), default=None),
-        is_halted=bool(halts) and len(halts) == len(active),
-        stopped_earlier={
-            int(one["replica"]): str(one["reason"])
-            for one in found.get("connected") or ()
-            if not one["is_active"] and one.get("halted_at") is not None
-        },
-    )
-
-
-def _rollback_check(found: JsonObject) -> RollbackCheck | None:
-    check, tried = found.get("rollback"), found["report"].get("way_back") or {}
-    if check is None:
-        return None
-    return RollbackCheck(
-        to=int(check["to"]),
-        epoch=int(check["epoch"]),
-        unmet=tuple(map(str, check["unmet"])),
-        is_final=any(reason in check["unmet"] for reason in tried.get("obstacles", ())),
-        lost=tuple(map(str, check["lost"])),
-    )
-
-
-def _canary_facts(found: JsonObject) -> CanaryFacts:
-    report = found["report"]
-    counts = list(report["messages"].values())
-    differences = report["differences"]
-    return CanaryFacts(
-        state=str(report["state"]),
-        compared=sum(int(one["compared"]) for one in counts),
-        different=sum(int(one["differing"]) for one in counts),
-        expected=sum(int(one["expected"]) for one in counts),
-        unmet=tuple(str(reason) for reason in found["unmet"]),
-        difference=_difference(differences[0]) if differences else "",
-        newer=tuple(
-            NewerSchema(id=int(one["schema_id"]), name=str(one["name"]), version=int(one["version"]))
-            for one in report.get("newer", ())
-        ),
-        rollback=_rollback_check(found),
-    )
-
-
-def _difference(found: JsonObject) -> str:
-    """Describe a difference in one sentence."""
-
-    def show(answer: JsonObject | None) -> str:
-        if answer is None:
-            return "nothing"
-        fields = ", ".join(f"{name}={value}" for name, value in (answer["fields"] or {}).items())
-        return f"{answer['name'] or answer['schema_id']}({fields})"
-
-    if found["what"] == "stop":
-        return f"At position {found['position']}, {show(found['input'])} fails: {found['detail']}"
-    return (
-        f"At position {found['position']}, {show(found['input'])} gets {show(found['computed'])} instead of "
-        f"{show(found['logged'])}."
-    )
-
-
-def _backup_facts(status: JsonObject) -> BackupFacts:
-    commit = int(status["commit"])
-    stores = status["stores"]
-    return BackupFacts(
-        commit=commit,
-        position=min(int(one["position"]) for one in stores),
-        waiting_s=max(float(one["waiting_s"]) for one in stores),
-        is_restorable=any(one["is_restorable"] for one in stores),
-        trouble="; ".join(one["trouble"] for one in stores if one["trouble"]),
-        obstacle=next((str(one["obstacle"]) for one in stores if one.get("obstacle")), ""),
-        snapshots=tuple(
-            StoredSnapshot(
-                service=str(one["name"]),
-                lag_bytes=max(0, commit - int(one["position"])),
-                stored_at=datetime.fromisoformat(one["stored_at"]),
-            )
-            for one in status["services"]
-        ),
-    )

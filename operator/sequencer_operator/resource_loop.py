@@ -213,7 +213,8 @@ class Reconciler:
         actions = plan_service(facts)
         await self._do(key, facts.owner, found, actions, orders)
         is_switching = facts.log is not None and facts.log.is_switching
-        if status.canary is not None or is_switching or is_rollback_open(facts):
+        is_on_trial = status.canary is not None and status.canary.phase != "Withdrawn"
+        if is_on_trial or is_switching or is_rollback_open(facts):
             return True
         return bool(actions) or status.phase not in {"Ready", "Paused"} or bool(self._held_back[key])
 

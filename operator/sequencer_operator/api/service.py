@@ -153,6 +153,11 @@ class Canary(Model):
     """Intended differences, which do not count."""
     gates: Annotated[list[OutsideGate], Field(max_length=16)] = []
     """Other systems that must allow the promotion."""
+    may_lose: Annotated[list[Annotated[str, Field(min_length=1, max_length=256)]], Field(max_length=64)] = []
+    """Data that the new version may drop, as `status.canary.lost` names it."""
+    recompute: bool = False
+    """Compute the state from the start of the log with the new rules, instead of continuing it. Past messages that
+    would have got other answers count as differences."""
 
 
 class StateMachineServiceSpec(Model):
@@ -215,7 +220,8 @@ class StateMachineServiceSpec(Model):
             le=2**31 - 1,
         ),
     ] = 1
-    """Version of the code, which the log records. A change starts the new version beside the active one."""
+    """Version of the code, which the log records. A change starts that version beside the active one; a lower
+    version is a rollback."""
     canary: Canary = Canary()
     """Conditions for the promotion of a new version."""
     replicas: Annotated[int, Field(ge=0, le=64)] = 2
@@ -281,17 +287,29 @@ class ActiveVersion(Model):
     """Image of the replicas that answer, while the resource asks for another version."""
     entrypoints: list[str] | None = None
     """Entrypoints of these replicas, at the same times."""
+    client_schemas: list[int] | None = None
+    """Client schemas of these replicas, at the same times."""
 
 
 class CanaryStatus(Model):
-    """New version that runs beside the active one."""
+    """Version that the resource asks for, and that does not answer."""
 
     id: str
-    """Identity of this canary; an approval names it."""
+    """Identity of this canary, which an approval names: version, code, newest epoch, and digest of the image."""
     version: int
     """Its version."""
-    phase: Literal["Starting", "Comparing", "AwaitingApproval", "Promoting", "Failed"]
-    """Summary in one word."""
+    phase: Literal["Starting", "Comparing", "AwaitingApproval", "Promoting", "Failed", "Withdrawn"]
+    """Summary in one word. A withdrawn version has no replicas until it is approved."""
+    is_rollback: bool = False
+    """Whether its version is below the active one."""
+    image_digest: str = ""
+    """Digest of the image that its replicas run; empty before they have started."""
+    pause_ms: int | None = None
+    """Time for which nobody answers at the switch, according to the last rehearsal; rounded up."""
+    lost: Annotated[list[str], Field(max_length=64)] = []
+    """Data that the switch would drop. `spec.canary.mayLose` accepts that."""
+    needs_approval: str = ""
+    """Why the operator does not switch by itself; empty if it does, or if only `spec.canary.approval` forbids it."""
     compared: int = 0
     """Compared messages of the replica with the fewest; rounded."""
     different: int = 0
@@ -339,7 +357,7 @@ class StateMachineServiceStatus(Model):
     active: ActiveVersion | None = None
     """Version that answers, according to the log; empty for a gateway."""
     canary: CanaryStatus | None = None
-    """New version that runs beside the active one; empty if there is none."""
+    """Version that the resource asks for; empty if that is the active one."""
     rollback: RollbackStatus | None = None
     """Requested return to the previous version; empty without a request."""
     conditions: Annotated[

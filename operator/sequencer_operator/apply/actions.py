@@ -21,6 +21,7 @@ from sequencer_operator.plan.actions import (
     FinalizeVersion,
     PatchObject,
     Reason,
+    ServiceOrder,
     SetFinalizer,
     SwitchVersion,
     TransferLeadership,
@@ -90,6 +91,8 @@ class Applier:
                 await _given(orders).finalize(leader=action.leader, version=action.version)
             case SwitchVersion():
                 await _given(orders).switch_version(action)
+            case ServiceOrder():
+                await _given(orders).order_service(action)
             case _:
                 assert_never(action)
 
@@ -128,6 +131,9 @@ def describe(action: Action) -> str:
         case SwitchVersion():
             runner = "" if action.run_by is None else f", run by version {action.run_by}"
             return f"SwitchVersion to {action.version}{runner} after epoch {action.epoch} ({action.reason})"
+        case ServiceOrder():
+            version = f" version {action.body['version']}" if "version" in action.body else ""
+            return f"ServiceOrder {action.route}{version} ({action.reason})"
         case SetFinalizer():
             return f"SetFinalizer {action.is_present} ({action.reason})"
         case _:
@@ -172,6 +178,7 @@ def _object_of(owner: Owner, action: Action) -> tuple[str, str]:
             | CompareMembers()
             | FinalizeVersion()
             | SwitchVersion()
+            | ServiceOrder()
         ):
             return owner.kind, owner.name
         case _:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from sequencer_operator.node_admin import NodeAdmin, NodeLease, OrderRefusedError
-from sequencer_operator.plan.actions import ChangeMember, SwitchVersion
+from sequencer_operator.plan.actions import ChangeMember, ServiceOrder, SwitchVersion
 
 logger = logging.getLogger(__name__)
 
@@ -132,6 +132,17 @@ class Orders:
         address = self._endpoints[action.leader]
         await self._order(
             action.leader, lambda lease: self._admin.switch_version(address, self._token, action, lease=lease)
+        )
+
+    async def order_service(self, action: ServiceOrder) -> None:
+        """Switch to a version of a service, withdraw one, or record an image.
+
+        Raises:
+            OrderRefusedError: As for `transfer`.
+        """
+        address = self._endpoints[action.leader]
+        await self._order(
+            action.leader, lambda lease: self._admin.order_service(address, self._token, action, lease=lease)
         )
 
     async def _order(self, leader: int, send: Callable[[NodeLease], Awaitable[None]]) -> None:

@@ -1,6 +1,7 @@
 """Converts API objects into facts."""
 
 import json
+import re
 from datetime import UTC, datetime
 from typing import Final
 
@@ -10,6 +11,7 @@ from sequencer_operator.plan.names import CONFIG_ANNOTATION, RETRIED_ANNOTATION,
 
 _SIGNALLED: Final = 128
 """Exit codes above this one mean a signal, with that number added."""
+_NO_STANDBY: Final = re.compile(r"No such option\W+--standby")
 # Reasons for which a container waits until something outside the pod changes.
 _STUCK = {
     "CrashLoopBackOff",
@@ -59,6 +61,8 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         succeeded=phase == "Succeeded",
         trouble=_trouble(status, phase, conditions),
         killed=next((killed for one in _containers(status) if (killed := _killed(one))), ""),
+        image_id=next((one.get("imageID", "") for one in status.get("containerStatuses") or []), ""),
+        rejects_standby=any(map(_rejects_standby, status.get("containerStatuses") or [])),
     )
 
 
@@ -151,6 +155,11 @@ def _killed(container: JsonObject) -> str:
         if ended:
             return "OOMKilled" if ended.get("reason") == "OOMKilled" else ""
     return ""
+
+
+def _rejects_standby(container: JsonObject) -> bool:
+    ends = ((container.get(state) or {}).get("terminated") or {} for state in ("state", "lastState"))
+    return any(_NO_STANDBY.search(ended.get("message") or "") for ended in ends)
 
 
 def _trouble(status: JsonObject, phase: str, conditions: dict[str, JsonObject]) -> str:

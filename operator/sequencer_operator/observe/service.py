@@ -6,16 +6,17 @@ from datetime import datetime
 
 from sequencer_operator.api.cluster import SequencerCluster, StorageType
 from sequencer_operator.api.common import JsonObject
-from sequencer_operator.api.service import ServiceKind, StateMachineService, StateMachineServiceSpec
+from sequencer_operator.api.service import ServiceKind, StateMachineService
 from sequencer_operator.channel import Channel
 from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
-from sequencer_operator.observe.objects import owner_of, pod_facts, set_facts
+from sequencer_operator.observe.service_facts import read_service, verdict_path, with_log, with_verdict
 from sequencer_operator.observe.tls import tls_secret
 from sequencer_operator.plan.cluster.identity import parse_identity
-from sequencer_operator.plan.facts import CanaryFacts, Lane, OtherVersion, PodFacts, ServiceFacts
+from sequencer_operator.plan.facts import NodeFacts, PodFacts, ServiceFacts
+from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, CanaryFacts
 from sequencer_operator.plan.names import (
     FOLLOWS_LABEL,
     PART_LABEL,
@@ -29,23 +30,16 @@ from sequencer_operator.plan.node_config import bracketed
 from sequencer_operator.plan.permissions import (
     MEMBERS,
     OPERATOR,
+    logged_name,
     pod_tls,
     service_identity,
     service_permissions,
 )
-from sequencer_operator.plan.service.canary import canary_gates
 from sequencer_operator.plan.service.command import METRICS_PORT
 from sequencer_operator.plan.service.rollback import is_rollback_open
-from sequencer_operator.plan.service.versions import (
-    active_version,
-    expected_arguments,
-    gate_arguments,
-    next_lane,
-    read_lane,
-    version_of,
-)
+from sequencer_operator.plan.service.verdicts import as_query, canary_gates
 
-PARTS = ("Service", "PodDisruptionBudget", "ConfigMap", "CronJob")
+KINDS = ("StatefulSet", "Pod", "Service", "PodDisruptionBudget", "ConfigMap", "CronJob")
 
 
 @dataclass(frozen=True)
@@ -68,40 +62,26 @@ async def observe_service(
         KubeError: An object could not be read.
         ValueError: The cluster's record of members is damaged.
     """
-    owner = owner_of("StateMachineService", found)
+    name, namespace = found["metadata"]["name"], found["metadata"]["namespace"]
     resource = StateMachineService.model_validate(found)
     spec = resource.spec
-    labels = f"{SERVICE_LABEL}={owner.name}"
-    sets, pods, *parts = await asyncio.gather(
-        *(api.list(kind, owner.namespace, labels=labels) for kind in ("StatefulSet", "Pod", *PARTS))
+    listed = await asyncio.gather(
+        *(api.list(kind, namespace, labels=f"{SERVICE_LABEL}={name}") for kind in KINDS)
     )
+    objects = dict(zip(KINDS, listed, strict=True))
     record, found_cluster = await asyncio.gather(
-        api.read("ConfigMap", owner.namespace, members_name(spec.cluster_ref)),
-        api.read("SequencerCluster", owner.namespace, spec.cluster_ref),
+        api.read("ConfigMap", namespace, members_name(spec.cluster_ref)),
+        api.read("SequencerCluster", namespace, spec.cluster_ref),
     )
-    objects = {
-        (kind, one["metadata"]["name"]): one
-        for kind, found_ones in zip(("StatefulSet", *PARTS), (sets, *parts), strict=True)
-        for one in found_ones
-    }
-    held = next((one for one in sets if _is_of(one, spec)), None)
     # Kubernetes needs a moment to create the pods of a new StatefulSet. So events are read only if pods were missing in
     # the previous round, too.
-    own_pods = _pods_of(pods, held)
-    lacks_pods = held is not None and len(own_pods) < held["spec"]["replicas"] and _was_lacking(resource)
-    refused = await read_refused_pods(api, owner.namespace) if lacks_pods else {}
+    lacks_pods = len(objects["Pod"]) < sum(one["spec"]["replicas"] for one in objects["StatefulSet"])
+    refused = await read_refused_pods(api, namespace) if lacks_pods and _was_lacking(resource) else {}
     cluster = None if found_cluster is None else SequencerCluster.model_validate(found_cluster)
     # If the data is retained, the record remains after the cluster has been deleted.
     identity = None if record is None or cluster is None else parse_identity(record.get("data") or {})
-    others = tuple(
-        other for one in sets if one is not held and (other := _other(one, owner.name, pods)) is not None
-    )
-    facts = ServiceFacts(
-        owner=owner,
-        spec=spec,
-        status=resource.status,
-        now=now,
-        identity=identity,
+    facts = replace(
+        read_service(found, objects=objects, now=now, identity=identity, refused=refused),
         has_cluster=cluster is not None,
         backup=None if cluster is None else cluster.spec.backup,
         data_path=f"{cluster.spec.storage.path}/{identity.cluster}"
@@ -109,127 +89,99 @@ async def observe_service(
         else "",
         is_cluster_restarting=cluster is not None and cluster.status.phase == "Restarting",
         election_timeout_ms=0 if cluster is None else cluster.spec.consensus.election_timeout_ms,
-        objects=objects,
-        set=None if held is None else set_facts(held, refused.get(held["metadata"]["name"], "")),
-        pods=await _with_roles(admin, own_pods)
-        if spec.kind is ServiceKind.GATEWAY
-        else _sorted_facts(own_pods),
-        lane=Lane() if held is None else read_lane(held, owner.name),
-        others=others,
     )
-    own = service_identity(owner.name)
+    addresses = {one["metadata"]["name"]: _metrics_address(one) for one in objects["Pod"]}
+    if spec.kind is ServiceKind.GATEWAY:
+        facts = replace(facts, pods=await _with_roles(admin, facts.pods, addresses))
+    own = service_identity(name)
     if cluster is not None and identity is not None and (tls := pod_tls(cluster.spec.tls, identity)):
         known = (
             None
             if cluster.status.tls is None or identity.tls == "Starting"
             else cluster.status.tls.identities.get(own)
         )
-        facts = replace(
-            facts, tls=tls, awaits_permissions=known != digest(service_permissions(owner.name, spec))
-        )
+        facts = replace(facts, tls=tls, awaits_permissions=known != digest(service_permissions(name, spec)))
     if cluster is None or identity is None or spec.kind is not ServiceKind.MACHINE:
         return ObservedService(facts, "", {}, admin)
-    secret = await api.read("Secret", owner.namespace, credentials_name(spec.cluster_ref))
+    secret = await api.read("Secret", namespace, credentials_name(spec.cluster_ref))
     token, endpoints = admin_token(secret), admin_endpoints(cluster, identity)
-    certificate = await api.read("Secret", owner.namespace, tls_name(spec.cluster_ref, OPERATOR))
+    certificate = await api.read("Secret", namespace, tls_name(spec.cluster_ref, OPERATOR))
     channel = Channel(
         spec.cluster_ref,
-        owner.namespace,
+        namespace,
         cluster.spec.tls,
         identity,
         tls_secret(certificate) if certificate else None,
     )
     client = admin.to(channel, MEMBERS)
     nodes = await client.read_all(endpoints if token else {}, token)
-    leader = next((node for node in nodes.values() if node.leader == node.id), None)
-    log = None if leader is None else next((one for one in leader.services if one.name == owner.name), None)
-    facts = replace(facts, log=log, leader=None if leader is None else leader.id)
-    if (active := active_version(facts)) is not None:
-        if held is None and spec.version > active.version:
-            facts = replace(facts, lane=next_lane(owner.name, spec, active))
-        else:
-            # The replicas may still be restarted with other expectations.
-            expected, gates = (
-                expected_arguments(spec.canary.expected),
-                gate_arguments(spec.canary.gates),
-            )
-            facts = replace(facts, lane=replace(facts.lane, expected=expected, gates=gates))
-    if others or is_rollback_open(facts):
-        facts = await _with_reports(admin.to(channel, own), facts, pods)
-        if any(report.newer for report in facts.reports if report is not None):
+    # A leader that was replaced may not have noticed it yet.
+    leaders = [node for node in nodes.values() if node.leader == node.id]
+    if (leader := max(leaders, key=lambda node: node.term, default=None)) is not None:
+        facts = await _ask_leader(client, endpoints[leader.id], token, leader, facts)
+    if facts.others or is_rollback_open(facts):
+        facts = await _with_reports(admin.to(channel, own), facts, addresses)
+        reports = (*facts.reports, *(() if facts.verdict is None else facts.verdict.reports))
+        if any(report.newer for report in reports if report is not None):
             facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
     return ObservedService(facts, token, endpoints, client)
 
 
-async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, pods: list[JsonObject]) -> ServiceFacts:
-    """Add the reports of the version in the resource, and those of the active version if it is another one."""
-    addresses = {_name(one): one.get("status", {}).get("podIP", "") for one in pods}
+async def _ask_leader(
+    admin: NodeAdmin, address: str, token: str, leader: NodeFacts, facts: ServiceFacts
+) -> ServiceFacts:
+    """Add what the leader knows about the service. If it does not answer fully, the facts have no leader."""
+    wanted = logged_name(facts.owner.name, facts.spec)
+    log = next((one for one in leader.services if wanted in {one.name, one.id}), None)
+    if log is None or leader.cluster_version < VERSION_WITH_TRANSFERS:
+        return replace(facts, log=log, leader=leader.id, cluster_version=leader.cluster_version)
+    view = await admin.read_path(address, token, f"/v1/services/{log.id}")
+    # Only a leader lists the reports.
+    if view is None or view.get("reports") is None:
+        return facts
+    facts = with_log(facts, leader=leader.id, cluster_version=leader.cluster_version, view=view)
+    path = verdict_path(facts)
+    verdict = None if path is None else await admin.read_path(address, token, path)
+    return facts if verdict is None else with_verdict(facts, verdict)
+
+
+async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[str, str]) -> ServiceFacts:
+    """Add the reports of replicas with the code of previous versions: those in the resource, and the active ones."""
     # The check of a rollback costs each replica a copy of its state.
-    query = canary_gates(facts) | ({"rollback": "true"} if is_rollback_open(facts) else {})
+    query = as_query(canary_gates(facts) | ({"rollback": True} if is_rollback_open(facts) else {}))
 
-    async def read(of: tuple[PodFacts, ...]) -> tuple[CanaryFacts | None, ...]:
-        return tuple(await asyncio.gather(*(_read_canary(admin, addresses[pod.name], query) for pod in of)))
+    async def read(pod: PodFacts) -> CanaryFacts | None:
+        return await admin.read_canary(addresses[pod.name], query) if addresses[pod.name] else None
 
-    active = active_version(facts)
-    # A first version writes no reports.
+    async def read_all(pods: tuple[PodFacts, ...]) -> tuple[CanaryFacts | None, ...]:
+        return tuple(await asyncio.gather(*map(read, pods)))
+
+    runner = None if facts.log is None else facts.log.runner
+    active = next((one for one in facts.others if one.version == runner and one.lane.previous), None)
     own, theirs = await asyncio.gather(
-        read(facts.pods), read(active.pods if active is not None and active.lane.previous else ())
+        read_all(facts.pods if facts.lane.previous else ()), read_all(() if active is None else active.pods)
     )
     others = tuple(replace(one, reports=theirs) if one is active else one for one in facts.others)
     return replace(facts, reports=own, others=others)
 
 
-def _is_of(found: JsonObject, spec: StateMachineServiceSpec) -> bool:
-    """Return whether a StatefulSet runs the version in the resource; a gateway has only one."""
-    running = version_of(found)
-    return spec.kind is not ServiceKind.MACHINE or running is None or running[0] == spec.version
+async def _with_roles(
+    admin: NodeAdmin, pods: tuple[PodFacts, ...], addresses: dict[str, str]
+) -> tuple[PodFacts, ...]:
+    """Ask the started pods of gateways which of them is active."""
+
+    async def look(pod: PodFacts) -> PodFacts:
+        if not addresses[pod.name] or not pod.has_started:
+            return pod
+        return replace(pod, is_active=await admin.read_role(addresses[pod.name]))
+
+    return tuple(await asyncio.gather(*map(look, pods)))
 
 
-def _other(found: JsonObject, service: str, pods: list[JsonObject]) -> OtherVersion | None:
-    running = version_of(found)
-    if running is None:
-        return None
-    version, image, entrypoints = running
-    return OtherVersion(
-        version=version,
-        lane=read_lane(found, service),
-        image=image,
-        entrypoints=entrypoints,
-        set=set_facts(found),
-        pods=_sorted_facts(_pods_of(pods, found)),
-    )
-
-
-def _pods_of(pods: list[JsonObject], found: JsonObject | None) -> list[JsonObject]:
-    """Return the pods of a StatefulSet."""
-    if found is None:
-        return []
-    owner = found["metadata"]["name"]
-    return [one for one in pods if _name(one).rpartition("-")[0] == owner]
-
-
-def _sorted_facts(pods: list[JsonObject]) -> tuple[PodFacts, ...]:
-    return tuple(sorted((pod_facts(one) for one in pods), key=lambda pod: pod.name))
-
-
-async def _with_roles(admin: NodeAdmin, pods: list[JsonObject]) -> tuple[PodFacts, ...]:
-    """Return the pods of gateways, and ask the started ones which of them is active."""
-
-    async def look(pod: JsonObject) -> PodFacts:
-        facts, address = pod_facts(pod), pod.get("status", {}).get("podIP", "")
-        if not address or not facts.has_started:
-            return facts
-        return replace(facts, is_active=await admin.read_role(f"{bracketed(address)}:{METRICS_PORT}"))
-
-    return tuple(await asyncio.gather(*(look(pod) for pod in sorted(pods, key=_name))))
-
-
-def _name(found: JsonObject) -> str:
-    return str(found["metadata"]["name"])
-
-
-async def _read_canary(admin: NodeAdmin, address: str, query: dict[str, str]) -> CanaryFacts | None:
-    return await admin.read_canary(f"{bracketed(address)}:{METRICS_PORT}", query) if address else None
+def _metrics_address(pod: JsonObject) -> str:
+    """Return the endpoint of a replica, as host:port; empty while its pod has no address."""
+    address = pod.get("status", {}).get("podIP", "")
+    return f"{bracketed(address)}:{METRICS_PORT}" if address else ""
 
 
 async def _read_readers(
@@ -241,13 +193,10 @@ async def _read_readers(
         (service, address)
         for pod in await api.list("Pod", facts.owner.namespace, labels=labels)
         if (service := pod["metadata"]["labels"][SERVICE_LABEL]) != facts.owner.name
-        and (address := pod.get("status", {}).get("podIP"))
+        and (address := _metrics_address(pod))
     ]
     found = await asyncio.gather(
-        *(
-            admin.to(channel, service_identity(service)).read_schemas(f"{bracketed(address)}:{METRICS_PORT}")
-            for service, address in pods
-        )
+        *(admin.to(channel, service_identity(service)).read_schemas(address) for service, address in pods)
     )
     readers: dict[str, dict[int, int]] = {}
     for (service, _), reads in zip(pods, found, strict=True):
@@ -257,4 +206,6 @@ async def _read_readers(
 
 
 def _was_lacking(resource: StateMachineService) -> bool:
-    return bool(resource.status.conditions) and resource.status.replicas < resource.spec.replicas
+    status = resource.status
+    is_starting = status.canary is not None or status.rollback is not None
+    return is_starting or (bool(status.conditions) and status.replicas < resource.spec.replicas)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Literal
 
 from sequencer_operator.api.common import JsonObject
 
@@ -29,6 +30,8 @@ class Reason(StrEnum):
     """A new version meets all conditions."""
     RETURNED = "Returned"
     """The user has requested a return to the previous version."""
+    WITHDRAWN = "Withdrawn"
+    """The user has aborted a new version."""
     ABANDONED = "Abandoned"
     """The deletion has reached its time limit and must finish."""
 
@@ -141,7 +144,7 @@ class FinalizeVersion:
 
 @dataclass(frozen=True, kw_only=True)
 class SwitchVersion:
-    """Have a version of a service answer from now on, with the state of the active one."""
+    """Have a version answer from now on whose replicas have the code of the active one, and so its state."""
 
     leader: int
     service: int
@@ -152,6 +155,23 @@ class SwitchVersion:
     epoch: int
     """Newest epoch that was observed. The leader refuses the request if there is a newer one."""
     reason: Reason
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServiceOrder:
+    """Have the leader append a record about the versions of a service. It checks the request again."""
+
+    leader: int
+    service: int
+    """Id of the service in the log."""
+    route: Literal["switch", "withdraw", "image"]
+    body: JsonObject
+    reason: Reason
+
+    @property
+    def path(self) -> str:
+        """Path of the request on the admin endpoint."""
+        return f"/v1/services/{self.service}/{self.route}"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -174,5 +194,6 @@ Action = (
     | CompareMembers
     | FinalizeVersion
     | SwitchVersion
+    | ServiceOrder
     | SetFinalizer
 )

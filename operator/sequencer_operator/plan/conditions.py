@@ -2,7 +2,7 @@
 
 A change is reported once. While members start or elect a leader, some conditions change several times within a second
 or two. So the operator reports some changes only after `HOLD_S`: `Ready` and `QuorumLost` becoming true, and every
-change of `Available`. `Ready` becomes false at once.
+change of `Available`. `Ready` becomes false at once, unless a service only lacks its connection to a leader.
 """
 
 from collections.abc import Mapping
@@ -18,6 +18,8 @@ _BAD_WHEN_TRUE = {"QuorumLost", "DataLeft", "UpgradeBlocked"}
 _NEITHER = {"Progressing", "Paused", "DeletingData"}
 HOLD_S = 3.0
 _HELD_BACK = {("Ready", "True"), ("Available", "True"), ("Available", "False"), ("QuorumLost", "True")}
+NOT_ANSWERING = "NotAnswering"
+"""Reason for a service whose pods are ready, but not connected to a leader. Each election causes that for a moment."""
 
 
 class Claim(NamedTuple):
@@ -77,7 +79,8 @@ def hold_back(
     for condition in after:
         old = known.get(condition.type)
         has_changed = old is not None and old.status != condition.status
-        if old is not None and has_changed and (condition.type, condition.status) in _HELD_BACK:
+        may_pass = (condition.type, condition.status) in _HELD_BACK or condition.reason == NOT_ANSWERING
+        if old is not None and has_changed and may_pass:
             found_at = since.get(condition.type, now)
             if now - found_at < timedelta(seconds=HOLD_S):
                 held[condition.type] = found_at

@@ -11,6 +11,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.certificates import KeyPair
+from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService, VerdictFacts
 from sequencer_operator.plan.refusal import Writes
 
 PodTls = Literal["", "optional", "required"]
@@ -114,6 +115,10 @@ class PodFacts:
     """Whether it is the active gateway; None if it does not say so, as gateways of the first release."""
     killed: str = ""
     """Reason why Kubernetes killed the last container, such as `OOMKilled`; empty if the process ended by itself."""
+    image_id: str = ""
+    """Image that its container runs, as the kubelet names it, with a digest; empty before the first start."""
+    rejects_standby: bool = False
+    """Its container has ended because it does not know `--standby`, as images of releases before 0.3.0."""
 
     @property
     def acts(self) -> bool:
@@ -141,91 +146,6 @@ class SetFacts:
     """Message of the API server if it refuses to create missing pods; otherwise empty."""
     retried_at: datetime | None = None
     """Time at which the operator last triggered a retry by Kubernetes."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class Halt:
-    """Message that a replica of the active version cannot process."""
-
-    position: int
-    error: str
-
-
-@dataclass(frozen=True, kw_only=True)
-class LoggedService:
-    """A service according to the log."""
-
-    id: int
-    name: str
-    version: int
-    """Version whose code answers."""
-    run_by: int | None
-    """Version whose replicas run this code, after a return."""
-    epoch: int
-    newest_epoch: int
-    """Newest announced epoch; 0 if the node does not support versions that continue the state of others."""
-    is_open: bool = False
-    """The leader says that no switch ends the current epoch. Newer epochs were cancelled then."""
-    halt: Halt | None = None
-    """Earliest message at which a replica of the active version has stopped."""
-    is_halted: bool = False
-    """All connected replicas of the active version have stopped."""
-    stopped_earlier: dict[int, str] = field(default_factory=dict)
-    """Errors of the other stopped replicas, by number; among them those that cannot reach the active epoch."""
-
-    @property
-    def is_switching(self) -> bool:
-        """Whether the log has a switch, and the active version has not sent its last output yet."""
-        return self.newest_epoch > self.epoch and not self.is_open
-
-    @property
-    def runner(self) -> int:
-        """Version whose replicas answer."""
-        return self.version if self.run_by is None else self.run_by
-
-
-@dataclass(frozen=True, kw_only=True)
-class NewerSchema:
-    """Output of a new version in a higher schema version, which other services may not know."""
-
-    id: int
-    name: str
-    version: int
-
-
-@dataclass(frozen=True, kw_only=True)
-class RollbackCheck:
-    """Result of a rollback that one replica has tried on a copy of its current state."""
-
-    to: int
-    """Version that answered before the active one, according to the log; 0 if the replica does not know it."""
-    epoch: int
-    """Epoch that was checked."""
-    unmet: tuple[str, ...] = ()
-    """Why the rollback is not allowed now, as sentences without a full stop."""
-    is_final: bool = False
-    """The check has found an obstacle. Otherwise `unmet` may only say that the check has not ended."""
-    lost: tuple[str, ...] = ()
-    """Data that the older code would drop."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class CanaryFacts:
-    """Report of one replica of a new version."""
-
-    state: str
-    """`reading`, `comparing`, `failed`, `active` or `returned`."""
-    compared: int
-    different: int
-    expected: int
-    unmet: tuple[str, ...]
-    """Conditions that the replica does not meet, as sentences without a full stop."""
-    difference: str
-    """First difference, as a sentence; empty for none."""
-    newer: tuple[NewerSchema, ...] = ()
-    """Outputs in a higher schema version than before."""
-    rollback: RollbackCheck | None = None
-    """None unless a rollback is requested, and for replicas of release 0.2.0, which cannot check one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -276,6 +196,8 @@ class StoredSnapshot:
     """Newest snapshot of a service that all stores have."""
 
     service: str
+    version: int | None = None
+    """Version of its state; None if the pod that copies the log is of a release before 0.3.0."""
     lag_bytes: int
     """Committed log behind it."""
     stored_at: datetime
@@ -392,7 +314,11 @@ class Lane:
     first_replica: int = 0
     """Number of the first replica. No two versions have equal numbers."""
     previous: tuple[PreviousVersion, ...] = ()
-    """Versions whose state this one continues, oldest first."""
+    """Versions whose code the replicas have too, oldest first. Only switches without a transfer need it."""
+    start: Literal["", "standby", "recompute"] = ""
+    """Flag with which a new version without `previous` is started: it waits for a transfer, or computes its state."""
+    released: str = ""
+    """Image that has turned out not to know `--standby`; empty for none."""
     expected: tuple[str, ...] = ()
     """Intended differences from the version before, as arguments of the replicas."""
     gates: tuple[str, ...] = ()
@@ -410,7 +336,9 @@ class OtherVersion:
     set: SetFacts
     pods: tuple[PodFacts, ...]
     reports: tuple[CanaryFacts | None, ...] = ()
-    """Reports of its pods, in their order; only read for the active version."""
+    """Reports of its pods, in their order; only read for an active version with the code of previous ones."""
+    code: JsonObject | None = None
+    """Fields of the spec that belong to this version; None if its StatefulSet does not record them."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -425,6 +353,8 @@ class ServiceFacts:
     """Identity of the cluster whose log the service reads; None if there is no such cluster."""
     has_cluster: bool = False
     """Whether the resource of that cluster exists, even if its identity is not recorded."""
+    cluster_version: int = 1
+    """Version of that cluster, according to its leader."""
     is_cluster_restarting: bool = False
     """Whether its members are restarted one after another, for example with another image."""
     tls: PodTls = ""
@@ -442,13 +372,19 @@ class ServiceFacts:
     pods: tuple[PodFacts, ...] = ()
     """Its pods."""
     lane: Lane = Lane()
+    pinned_image: str = ""
+    """`spec.image` with the digest that the log names, for new pods; empty to use `spec.image`."""
+    is_fixed: bool = False
+    """The spec of this version is not known any more, so its StatefulSet keeps its template."""
     others: tuple[OtherVersion, ...] = ()
     """Other versions that still have a StatefulSet."""
     log: LoggedService | None = None
     """The service according to the leader; None for a gateway, without a leader, and before its registration."""
     leader: int | None = None
     reports: tuple[CanaryFacts | None, ...] = ()
-    """Reports of the pods of the new version, in their order; None if a pod does not answer."""
+    """Reports of pods that have the code of previous versions, in their order; None if a pod does not answer."""
+    verdict: VerdictFacts | None = None
+    """The leader's verdict on the version that may answer next; None if it has given none."""
     readers: dict[str, dict[int, int]] = field(default_factory=dict)
     """Newest schema versions that other services of the cluster read, by service and schema id."""
     writes: Writes = field(default_factory=Writes)

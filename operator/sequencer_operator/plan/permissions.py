@@ -67,13 +67,15 @@ def service_permissions(name: str, spec: StateMachineServiceSpec) -> JsonObject:
     if spec.kind is ServiceKind.GATEWAY:
         group = _option(spec.args, "--group") or name
         return common | {"ask": "all", "groups": [group], "sessions": f"{group}/"}
+    register = "all" if spec.publish is None else spec.client_schemas
+    return common | {"run": logged_name(name, spec), "register": register}
+
+
+def logged_name(name: str, spec: StateMachineServiceSpec) -> str | int:
+    """Return the name of a resource's service in the log, or its id if `spec.args` sets that."""
     number = _option(spec.args, "--service-id") or _option(spec.args, "--service")
-    run = (
-        int(number)
-        if number.isdecimal() and 0 < int(number) < 2**32
-        else _option(spec.args, "--name") or name
-    )
-    return common | {"run": run, "register": "all" if spec.publish is None else spec.client_schemas}
+    is_id = number.isdecimal() and 0 < int(number) < 2**32
+    return int(number) if is_id else _option(spec.args, "--name") or name
 
 
 def all_permissions(

@@ -129,15 +129,16 @@ def test_approvals_and_aborts_say_what_has_not_happened(tmp_path):
         del bank.nodes.service["connected"]
         assert "till: version 1 answers" in await bank.says("abort")
         assert not any("statefulsets" in call for call in bank.plugin.calls())
-        assert (bank.found["spec"]["image"], bank.found["metadata"]["annotations"]) == ("bank:1", {})
+        assert bank.found["spec"]["image"] == "bank:1"
         await until(lambda: bank.sets() == {"till"}, "version 2 is deleted")
 
         bank.nodes.unmet, bank.nodes.is_slow = [], True
-        await bank.deploy(2)
+        await bank.deploy(2, "Withdrawn")
+        await bank.deploy(3)
         assert "does not answer after 0.1 s" in await bank.refuses("approve", "--wait", "0.1")
         await until(lambda: bank.nodes.orders, "the switch")
         assert "being promoted" in await bank.refuses("abort")
-        assert (bank.found["spec"]["version"], bank.sets()) == (2, {"till", "till-v2"})
+        assert (bank.found["spec"]["version"], bank.sets()) == (3, {"till", "till-v3"})
 
     play(tmp_path, story)
 

@@ -1,4 +1,4 @@
-"""Facts of the service `till` with several versions, for tests of the operator's plans."""
+"""Facts of the service `till` with several versions before cluster version 3, for tests of the operator's plans."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -12,19 +12,19 @@ from sequencer_operator.api.service import (
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import SwitchVersion
 from sequencer_operator.plan.facts import (
-    CanaryFacts,
     Identity,
     Lane,
-    LoggedService,
     OtherVersion,
     Owner,
     PodFacts,
     ServiceFacts,
     SetFacts,
 )
+from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService
 from sequencer_operator.plan.names import APPROVE_ANNOTATION
+from sequencer_operator.plan.service.lanes import version_of
 from sequencer_operator.plan.service.stateful_set import service_set
-from sequencer_operator.plan.service.versions import next_lane, version_of
+from sequencer_operator.plan.service.versions import requested
 
 OLD: dict[str, Any] = {"cluster_ref": "main", "image": "bank:1", "entrypoints": ["bank:Till"], "version": 1}
 NEW: dict[str, Any] = {**OLD, "image": "bank:2", "version": 2}
@@ -79,11 +79,19 @@ def old_version() -> OtherVersion:
     )
 
 
+def next_lane(spec: StateMachineServiceSpec, active: OtherVersion) -> Lane:
+    """Return the lane that the operator chooses for a new version, in a cluster that cannot transfer a state."""
+    facts = facts_of(OLD, others=(active,), log=replace(LOG, version=active.version), leader=2)
+    trial = requested(replace(facts, spec=spec))
+    assert trial is not None
+    return trial.lane
+
+
 def beginning(**spec: Any) -> ServiceFacts:  # fields of a dataclass
     """Return the facts just after a change of the version."""
     old = old_version()
     facts = facts_of({**NEW, **spec}, others=(old,), log=LOG, leader=2)
-    return replace(facts, lane=next_lane("till", facts.spec, old))
+    return replace(facts, lane=next_lane(facts.spec, old))
 
 
 def trying(report: CanaryFacts | None = GOOD, **spec: Any) -> ServiceFacts:  # fields of a dataclass
@@ -112,7 +120,7 @@ def running(*versions: int) -> dict[int, OtherVersion]:
     before = None
     for version in versions:
         facts = facts_of({**OLD, "image": f"bank:{version}", "version": version})
-        lane = Lane() if before is None else next_lane("till", facts.spec, before)
+        lane = Lane() if before is None else next_lane(facts.spec, before)
         built = service_set(replace(facts, lane=lane))
         before = found[version] = OtherVersion(
             version=version,

@@ -27,6 +27,7 @@ from sequencer_operator.plan.actions import (
     FinalizeVersion,
     MemberChange,
     PatchObject,
+    ServiceOrder,
     SetFinalizer,
     SwitchVersion,
     TransferLeadership,
@@ -353,7 +354,7 @@ class World:
             case FinalizeVersion():
                 assert all(self.is_well(one) and self.pods[one].image != RELEASED for one in self.roster)
                 self.version = action.version
-            case SwitchVersion():
+            case SwitchVersion() | ServiceOrder():
                 raise AssertionError("a cluster has no versions of services")
             case _:
                 assert_never(action)
@@ -471,8 +472,8 @@ def words(action: Action) -> str:
             return "compare members"
         case FinalizeVersion():
             return f"finalize version {action.version}"
-        case SwitchVersion():
-            return f"switch to version {action.version}"
+        case SwitchVersion() | ServiceOrder():
+            return f"order for service {action.service}"
         case SetFinalizer():
             return f"finalizer {action.is_present}"
 

@@ -4,12 +4,15 @@ Input: facts from `operator_world`; only the planner and its builders are real.
 """
 
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 from sequencer_operator.plan import judge_cluster
+from sequencer_operator.plan.cluster.finalization import plan_finalization
+from sequencer_operator.plan.cluster.health import judge_health
 from sequencer_operator.plan.facts import BackupFacts, PodFacts, StoredSnapshot
+from support.operator.versions import LOG
 from support.operator.world import World, settle, settled, spec, words
 
 STORES = ["s3://bucket/folder?region=eu"]
@@ -109,3 +112,37 @@ def test_a_cluster_without_stores_says_nothing_about_copies() -> None:
     status = settled().status
     assert status.backup is None
     assert not {one.type for one in status.conditions} & {"Archiving", "BackupReady"}
+
+
+SECOND = replace(LOG, name="risk", version=2, epoch=2, newest_epoch=2)
+
+
+@pytest.mark.parametrize(
+    ("service", "stored", "advice"),
+    [
+        (SECOND, 1, "kubectl sequencer service snapshot risk"),
+        (replace(SECOND, name="new"), 2, "kubectl sequencer service snapshot new"),
+        (replace(SECOND, version=1, run_by=2, epoch=3), 1, "as a higher spec.version"),
+        (SECOND, 2, ""),
+        (replace(SECOND, base_epoch=2), 1, ""),
+        (replace(SECOND, is_deleted=True), 1, ""),
+    ],
+)
+def test_a_backup_is_ready_only_if_each_service_can_come_back_from_its_manifest(service, stored, advice):
+    world = settled()
+    world.spec = spec(backup=BACKUP)
+    facts = world.facts()
+    nodes = {number: replace(node, services=(service,)) for number, node in facts.nodes.items()}
+    found = replace(GOOD, snapshots=(replace(GOOD.snapshots[0], version=stored),))
+    status = judge_cluster(replace(facts, nodes=nodes, backup=found))
+    ready = next(one for one in status.conditions if one.type == "BackupReady")
+    assert (ready.status, advice in ready.message) == (str(not advice), True)
+
+
+def test_an_upgrade_is_not_finalized_while_an_older_pod_copies_the_log():
+    world = settled(backup=BACKUP)
+    facts = replace(world.facts(), now=world.now + timedelta(days=1))
+    health = judge_health(facts, facts.identity)
+    assert len(plan_finalization(facts, facts.identity, health)) == 1
+    old = PodFacts(name="main-backup-0", uid="1", template="of the previous image")
+    assert plan_finalization(replace(facts, backup_pod=old), facts.identity, health) == []

@@ -17,14 +17,10 @@ from sequencer_operator.api.service import (
 )
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject
-from sequencer_operator.plan.facts import (
-    CanaryFacts,
-    Halt,
-    NewerSchema,
-    OtherVersion,
-)
+from sequencer_operator.plan.facts import OtherVersion
+from sequencer_operator.plan.log_facts import CanaryFacts, Halt, NewerSchema
+from sequencer_operator.plan.service.lanes import expected_arguments, read_lane, version_of
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
-from sequencer_operator.plan.service.versions import expected_arguments, next_lane, read_lane, version_of
 from support.operator.versions import (
     ACTIVE,
     GOOD,
@@ -36,6 +32,7 @@ from support.operator.versions import (
     beginning,
     condition,
     facts_of,
+    next_lane,
     pods_of,
     running,
     set_of,
@@ -72,7 +69,7 @@ def test_a_third_version_gets_the_code_of_both_before_it() -> None:
         set=set_of(second),
         pods=pods_of(second),
     )
-    lane = next_lane("till", StateMachineServiceSpec(**{**NEW, "version": 3}), other)
+    lane = next_lane(StateMachineServiceSpec(**{**NEW, "version": 3}), other)
     assert (lane.first_replica, [one.version for one in lane.previous]) == (128, [1, 2])
 
 
@@ -115,7 +112,8 @@ def test_behind_the_promotion_the_old_version_is_deleted_and_nothing_is_switched
     pending = replace(facts, log=replace(LOG, newest_epoch=2))
     assert (switches(pending), condition(pending, "Canary").reason) == ([], "Switching")
     cancelled = replace(facts, log=replace(LOG, newest_epoch=2, is_open=True))
-    assert [switch.epoch for switch in switches(cancelled)] == [2]
+    assert switches(cancelled) == [], "an approval names the newest epoch"
+    assert [switch.epoch for switch in switches(approved(cancelled))] == [2]
     done = replace(facts, log=replace(LOG, version=2, epoch=2, newest_epoch=2))
     assert switches(done) == []
     failed = replace(GOOD, state="failed", unmet=("KeyError",))

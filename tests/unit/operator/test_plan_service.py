@@ -20,6 +20,7 @@ from sequencer_operator.plan.actions import ApplyObject, CreateObject, DeleteObj
 from sequencer_operator.plan.facts import Identity, Owner, PodFacts, ServiceFacts, SetFacts
 from sequencer_operator.plan.service.rollout import plan_replacements
 from sequencer_operator.plan.service.stateful_set import service_template_hash
+from support.operator.versions import LOG
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 MACHINE = {"cluster_ref": "main", "image": "exchange:1", "entrypoints": ["exchange.risk:Risk"]}
@@ -40,6 +41,8 @@ def facts_of(spec: dict[str, Any]) -> ServiceFacts:
         now=NOW,
         identity=Identity(cluster="c", members=()),
         election_timeout_ms=500,
+        leader=1,
+        log=LOG,
     )
 
 

@@ -62,6 +62,8 @@ class ServiceBackup(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     position: int
     stored_at: datetime
+    version: int | None = None
+    """Version of its state, as the log encodes it; None in the status of releases before 0.3.0."""
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -179,7 +181,10 @@ class BackupMonitor(Collector):
                             break
                 if first is not None:
                     newest[first.name] = ServiceBackup(
-                        name=first.name, position=first.position, stored_at=first.stored_at
+                        name=first.name,
+                        position=first.position,
+                        stored_at=first.stored_at,
+                        version=first.version,
                     )
             found.append(newest)
         names = set[str]().union(*found)

@@ -35,6 +35,7 @@ _TO_DECIDE = {
     "NodesTooOld",
     "NotRegistered",
     "NoReplicas",
+    "Withdrawn",
 }
 """Reasons of the condition `Canary` that do not end without a person."""
 _COMMAND = re.compile(r"`(kubectl [^`]+)`")

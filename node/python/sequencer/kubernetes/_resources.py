@@ -197,6 +197,7 @@ class ActiveVersion(Part, frozen=True):
     epoch: int = 0
     image: str | None = None
     entrypoints: list[str] | None = None
+    client_schemas: list[int] | None = None
 
     @property
     def runner(self) -> int:
@@ -215,6 +216,12 @@ class Canary(Part, frozen=True):
     expected: int = 0
     unmet: list[str] = []
     difference: str = ""
+    is_rollback: bool = False
+    image_digest: str | None = None
+    """Empty before its pods have started; None with an operator up to release 0.2.0."""
+    pause_ms: int | None = None
+    lost: list[str] = []
+    needs_approval: str = ""
 
 
 class Rollback(Part, frozen=True):
@@ -234,6 +241,8 @@ class ServiceSpec(Part, frozen=True):
     replicas: int = 2
     paused: bool = False
     args: list[str] = []
+    image: str = ""
+    entrypoints: list[str] = []
 
 
 class ServiceStatus(Part, frozen=True):

@@ -17,8 +17,10 @@ from sequencer.kubernetes._resources import PREFIX, SERVICES, Canary, Rollback, 
 
 WAIT_S = 90.0
 """Covers the restart of the operator or of a replica."""
-_APPROVE, _RETURN, _RETURN_OPTIONS = (
-    f"{PREFIX}/{name}" for name in ("approve", "return-from", "return-options")
+ROLLBACK_WAIT_S = 330.0
+"""The older image must be pulled and started. The operator refuses a request that it cannot check within 300 s."""
+_APPROVE, _ABORT, _RETURN, _RETURN_OPTIONS = (
+    f"{PREFIX}/{name}" for name in ("approve", "abort", "return-from", "return-options")
 )
 
 
@@ -43,17 +45,20 @@ class CanaryDecision:
 def approve(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecision:
     """Let the operator promote the new version of a service as soon as it meets all conditions.
 
-    If it meets them already, wait until it answers. With a `wait_s` of 0, only make the request.
+    If it meets them already, wait until it answers. With a `wait_s` of 0, only make the request. The approval names the
+    digest of the image, so the pods must have started. A withdrawn version is started first.
 
     Raises:
         FailedError: There is no new version, it cannot answer, or it does not answer in time.
     """
     found, trial = _with_canary(kubectl, name, wait_s)
     _check_promotable(found)
+    trial = _started(kubectl, found, trial, wait_s)
     _patch(kubectl, name, annotations={_APPROVE: trial.id})
 
     def is_due(one: Service) -> bool:
-        is_ready = one.status.canary is not None and one.status.canary.phase == "AwaitingApproval"
+        now = one.status.canary
+        is_ready = now is not None and (now.id, now.phase) == (trial.id, "AwaitingApproval")
         return _runner(one) != trial.version and (is_ready or _is_switching(one) or not _is_observed(one))
 
     found = watch_until(lambda: read_service(kubectl, name), lambda one: not is_due(one), wait_s)
@@ -65,13 +70,18 @@ def approve(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDec
         )
     done = CanaryDecision(trial, found)
     if not done.is_promoted and (found.status.canary is None or found.status.canary.id != trial.id):
-        raise FailedError(f"The new version of {name} has changed meanwhile, so the approval does not apply.")
+        raise FailedError(
+            f"Version {trial.version} of {name} does not answer, and the approval does not apply any more. "
+            f"{found.condition('Canary').message}".rstrip()
+        )
     _check_promotable(found)
     return done
 
 
 def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecision:
     """Withdraw the new version of a service: the resource gets the code of the active version again.
+
+    The version stays withdrawn if its manifest is applied again, until somebody approves it.
 
     With a `wait_s` of 0, only make the request.
 
@@ -86,7 +96,10 @@ def abort(kubectl: Kubectl, name: str, *, wait_s: float = WAIT_S) -> CanaryDecis
     )
     if _is_switching(found):
         raise FailedError(too_late)
-    found = _patch(kubectl, name, annotations={_APPROVE: None}, spec=_active_code(kubectl, found))
+    spec, epoch = found.spec, 0 if found.status.active is None else found.status.active.epoch
+    aborted = {"version": spec.version, "image": spec.image, "entrypoints": spec.entrypoints, "epoch": epoch}
+    annotations = {_APPROVE: None, _ABORT: json.dumps(aborted)}
+    found = _patch(kubectl, name, annotations=annotations, spec=_active_code(kubectl, found))
     if not wait_s:
         return CanaryDecision(trial, found)
     found = watch_until(lambda: read_service(kubectl, name), _is_observed, wait_s)
@@ -106,9 +119,11 @@ def roll_back(
     *,
     may_lose: bool = False,
     unchecked_to: int | None = None,
-    wait_s: float = WAIT_S,
+    wait_s: float = ROLLBACK_WAIT_S,
 ) -> Service:
     """Let the version that answered before continue the present state, and return the service afterwards.
+
+    The operator starts the image that the log names for it. The spec stays as it is, and its version is withdrawn.
 
     Args:
         may_lose: Accept that the previous version drops data that it does not know.
@@ -129,7 +144,8 @@ def roll_back(
             "corrected code as a higher spec.version."
         )
     leaves, request = active.version, secrets.token_hex(8)
-    options = {"leaves": str(leaves), "id": request, "mayLose": may_lose, "uncheckedTo": unchecked_to}
+    options: dict[str, object] = {"leaves": str(leaves), "id": request, "epoch": active.epoch}
+    options |= {"mayLose": may_lose, "uncheckedTo": unchecked_to}
     found = _patch(kubectl, name, annotations={_RETURN: str(leaves), _RETURN_OPTIONS: json.dumps(options)})
     if not wait_s:
         return found
@@ -139,7 +155,9 @@ def roll_back(
         return last if last is not None and last.request == request else Rollback("", message=NO_REACTION)
 
     def has_returned(one: Service) -> bool:
-        return one.status.active is not None and one.status.active.run_by == leaves
+        # An operator of release 0.2.0 reports no result.
+        is_run_by_newer = one.status.active is not None and one.status.active.run_by == leaves
+        return is_run_by_newer or result(one).phase == "Returned"
 
     try:
         watch_until(
@@ -203,6 +221,35 @@ def _with_canary(kubectl: Kubectl, name: str, wait_s: float) -> tuple[Service, C
     return found, found.status.canary
 
 
+def _started(kubectl: Kubectl, service: Service, trial: Canary, wait_s: float) -> Canary:
+    """Return the new version once its identity contains the digest of its image.
+
+    Raises:
+        FailedError: Its pods do not start in time, or the resource has changed meanwhile.
+    """
+    name = service.name
+
+    def is_starting(one: Service) -> bool:
+        now = one.status.canary
+        return now is not None and now.phase in {"Starting", "Withdrawn"} and now.image_digest == ""
+
+    if not is_starting(service):
+        return trial
+    if trial.phase == "Withdrawn":
+        _patch(kubectl, name, annotations={_APPROVE: trial.id})
+    found = watch_until(lambda: read_service(kubectl, name), lambda one: not is_starting(one), wait_s)
+    if is_starting(found):
+        raise FailedError(
+            f"The pods of version {trial.version} of {name} have not started within {wait_s:g} s, and an approval "
+            "names the digest of their image. Repeat the command once "
+            f"`kubectl sequencer canary {name}{kubectl.suffix}` shows it."
+        )
+    if found.metadata.generation != service.metadata.generation:
+        raise FailedError(f"The resource of {name} has changed meanwhile, so nothing was approved.")
+    _check_promotable(found)
+    return found.status.canary or trial
+
+
 def _check_promotable(service: Service) -> None:
     """Refuse a new version that cannot answer.
 
@@ -221,7 +268,8 @@ def _active_code(kubectl: Kubectl, service: Service) -> dict[str, Any]:
     """Return the fields of the resource that select the code of the replicas that answer."""
     active, version = service.status.active, _runner(service)
     if active is not None and active.image:
-        return {"version": version, "image": active.image, "entrypoints": active.entrypoints}
+        schemas = {} if active.client_schemas is None else {"clientSchemas": active.client_schemas}
+        return {"version": version, "image": active.image, "entrypoints": active.entrypoints, **schemas}
     # With an operator of release 0.2.0, only the command line of the replicas names their code.
     for held in kubectl.read(dict[str, Any], "statefulsets", "-l", f"{PREFIX}/service={service.name}")[
         "items"

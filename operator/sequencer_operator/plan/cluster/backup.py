@@ -14,7 +14,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, Reason
 from sequencer_operator.plan.cluster.health import committed
 from sequencer_operator.plan.conditions import Claim, write_time
-from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity
 from sequencer_operator.plan.names import (
     PART_LABEL,
     TEMPLATE_LABEL,
@@ -65,6 +65,15 @@ def _with_proved_image(facts: ClusterFacts, found: JsonObject | None) -> Cluster
         return facts
     image = found["spec"]["template"]["spec"]["containers"][0]["image"]
     return replace(facts, spec=facts.spec.model_copy(update={"image": image}))
+
+
+def has_current_archiver(facts: ClusterFacts) -> bool:
+    """Return whether no pod of another image than `spec.image` copies the log, or would do so after a restart."""
+    found, pod = facts.objects.get(("StatefulSet", backup_name(facts.owner.name))), facts.backup_pod
+    if found is None:
+        return pod is None
+    is_new = found["spec"]["template"]["spec"]["containers"][0]["image"] == facts.spec.image
+    return is_new and (pod is None or pod.template == found["metadata"]["annotations"][TEMPLATE_LABEL])
 
 
 def backup_set(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonObject:
@@ -221,6 +230,8 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
             or "The members had trimmed a part of the log before it was copied. The cluster can be restored as soon "
             "as a member has saved the next snapshot of its core.",
         )
+    elif stranded := _stranded(facts, found):
+        yield Claim("BackupReady", False, "NeedsEarlierCode", " ".join(stranded))
     elif overdue:
         yield Claim(
             "BackupReady",
@@ -231,6 +242,32 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
         )
     else:
         yield Claim("BackupReady", True, "Restorable", "The cluster can be restored from the stores.")
+
+
+def _stranded(facts: ClusterFacts, found: BackupFacts) -> list[str]:
+    """Describe the services that their newest manifest and the stores could not bring back, each with the next step.
+
+    After a switch, the replicas need a state of their own version: the base in the log, or a stored snapshot.
+    """
+    newest = max(facts.nodes.values(), key=lambda node: node.commit, default=None)
+    stored = {one.service: one.version for one in found.snapshots}
+    sentences = []
+    for one in () if newest is None else newest.services:
+        if one.is_deleted or one.epoch <= 1:
+            continue
+        has_snapshot = one.name in stored and stored[one.name] in {None, one.version}
+        if one.run_by is not None:
+            sentences.append(
+                f"Service {one.name} runs version {one.version} in the replicas of version {one.run_by}, which its "
+                "manifest cannot bring back: deploy that code as a higher spec.version."
+            )
+        elif one.base_epoch < one.epoch and not has_snapshot:
+            sentences.append(
+                f"The stores have no state of version {one.version} of service {one.name} yet. If this lasts, run "
+                f"`kubectl sequencer service snapshot {one.name} --cluster {facts.owner.name} --namespace "
+                f"{facts.owner.namespace}`."
+            )
+    return sentences
 
 
 def _overdue(facts: ClusterFacts, backup: Backup) -> list[str]:

@@ -1,5 +1,7 @@
 """Finalizes an upgrade once all members have run the new release for a while. Until then, they can be downgraded.
 
+The pod that copies the log reads the ledger too, so the finalization also waits until it runs the new image.
+
 The leader checks the releases of all members again, so facts that are out of date do no harm.
 """
 
@@ -8,6 +10,7 @@ from datetime import timedelta
 from sequencer_operator.api.cluster import Finalization
 from sequencer_operator.api.cluster_status import Versions
 from sequencer_operator.plan.actions import Action, FinalizeVersion, Reason
+from sequencer_operator.plan.cluster.backup import has_current_archiver
 from sequencer_operator.plan.cluster.health import Health
 from sequencer_operator.plan.cluster.preparation import finalized_version
 from sequencer_operator.plan.cluster.rollout import is_outdated
@@ -28,11 +31,12 @@ def judge_versions(facts: ClusterFacts, identity: Identity, health: Health) -> V
         or facts.spec.upgrade.finalize is Finalization.MANUAL
         or facts.spec.paused
         or any(is_outdated(facts, identity, member) for member in identity.members)
+        or not has_current_archiver(facts)
     ):
         return Versions(finalized=finalized, supported=supported)
     ready_at = max(facts.pods[member].ready_at or facts.now for member in health.healthy)
-    # A release without TLS could not join these members anyway.
-    has_way_back = identity.tls != "Encrypted" or supported > VERSION_WITH_TLS
+    # Such a cluster was just founded with this release, so there is none to return to.
+    has_way_back = identity.tls != "Encrypted" or finalized >= VERSION_WITH_TLS
     due = ready_at + timedelta(seconds=facts.spec.upgrade.finalize_after_seconds if has_way_back else 0)
     return Versions(finalized=finalized, supported=supported, finalize_at=write_time(due))
 

@@ -5,7 +5,7 @@ from typing import Final
 from sequencer_operator.api.service import ServiceKind, StateMachineServiceSpec
 from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.node_config import wildcard
-from sequencer_operator.plan.service.versions import version_arguments
+from sequencer_operator.plan.service.lanes import version_arguments
 
 METRICS_PORT: Final = 9464
 STATE_PATH: Final = "/var/lib/sequencer"

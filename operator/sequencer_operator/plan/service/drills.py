@@ -5,7 +5,6 @@ stored log behind it, and fails if an output or a state differs. It neither read
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -24,12 +23,8 @@ from sequencer_operator.plan.names import (
     service_labels,
 )
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod
-from sequencer_operator.plan.service.versions import (
-    CODE_PATH,
-    active_version,
-    code_containers,
-    previous_arguments,
-)
+from sequencer_operator.plan.service.lanes import CODE_PATH, code_containers, previous_arguments
+from sequencer_operator.plan.service.versions import serving
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 from sequencer_operator.plan.times import parse_time
 
@@ -42,9 +37,7 @@ _DEADLINE_S: Final = DRILL_S_MAX + 600
 
 def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
     """Build the CronJob that tests the backup of a service. A version that is on trial has nothing in the log yet."""
-    if (active := active_version(facts)) is not None:
-        code = {"version": active.version, "image": active.image, "entrypoints": list(active.entrypoints)}
-        facts = replace(facts, spec=facts.spec.model_copy(update=code), lane=active.lane)
+    facts = serving(facts) or facts
     owner, spec = facts.owner, facts.spec
     # Without the label of the service, so that these pods do not count as its replicas.
     labels = {**MANAGED_BY, PART_LABEL: "drill"}
@@ -87,7 +80,7 @@ def _container(facts: ServiceFacts, backup: Backup) -> JsonObject:
     cluster = {"configMapKeyRef": {"name": members_name(spec.cluster_ref), "key": "cluster"}}
     return {
         "name": "drill",
-        "image": spec.image,
+        "image": facts.pinned_image or spec.image,
         "imagePullPolicy": spec.image_pull_policy.value,
         "command": [
             *("sequencer", "backup", "drill", *spec.entrypoints),

@@ -3,7 +3,9 @@
 from typing import Final
 
 from sequencer_operator.plan.advice import CODE_MISSING, find_advice
-from sequencer_operator.plan.facts import Halt, PodFacts, ServiceFacts
+from sequencer_operator.plan.facts import PodFacts, ServiceFacts
+from sequencer_operator.plan.log_facts import Halt
+from sequencer_operator.plan.service.versions import can_transfer
 
 _ERROR_MAX: Final = 500
 _RUNBOOK: Final = "SequencerServiceStopped of docs/guides/alerts.md"
@@ -23,6 +25,8 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
     assert log is not None  # noqa: S101  # it has the halt
     if halt.error.startswith(_NO_SKIP) and find_advice(halt.error, facts.owner.namespace) == CODE_MISSING:
         way = CODE_MISSING.next_step.removesuffix(".")
+    elif can_transfer(facts) and (log.is_transferring or not log.is_switching):
+        way = _ways_with_transfer(facts)
     elif log.is_switching and facts.spec.version > log.runner:
         way = f"Let the promoted version continue with `{service_command(facts, 'take-over')}`"
     elif log.run_by is not None:
@@ -39,6 +43,20 @@ def describe_halt(facts: ServiceFacts, halt: Halt) -> str:
         f"Version {log.version} has stopped at the message at position {halt.position}: "
         f"{halt.error[:_ERROR_MAX].rstrip('.')}. {way}{'' if halt.error.startswith(_NO_SKIP) else skip}."
     )
+
+
+def _ways_with_transfer(facts: ServiceFacts) -> str:
+    """Return how another version can continue in front of the message."""
+    assert facts.log is not None  # noqa: S101  # it has the halt
+    log, name = facts.log, f"{facts.owner.name} --namespace {facts.owner.namespace}"
+    way = (
+        f"Deploy corrected code as a spec.version above {log.runner}, and let it continue in front of that message "
+        f"with `kubectl sequencer approve {name}`"
+    )
+    last = log.last_switch
+    if last is not None and last.is_transfer and not last.is_rollback and last.previous_image:
+        way += f", or return to version {last.continues} with `kubectl sequencer rollback {name}`"
+    return way
 
 
 def find_stop(facts: ServiceFacts, pod: PodFacts) -> str:

@@ -1,14 +1,16 @@
 """Plans the next actions for a service, and computes its status.
 
 1. No object is created before the identity of the cluster is recorded, and its members know the permissions.
-2. The StatefulSet and the other objects of the service are created or updated.
+2. The objects of the service are created or updated, among them a StatefulSet for each version that `switches` wants.
 3. Pods are replaced in the order of `service_rollout`.
 4. Objects that are no longer used are deleted.
+5. The leader gets the requests of `switches`.
 
 A deletion needs no actions: Kubernetes deletes the objects by their owner references, and the claims by the retention
 policy of the StatefulSet.
 """
 
+from dataclasses import replace
 from typing import Literal
 
 from sequencer_operator.api.common import JsonObject
@@ -22,19 +24,20 @@ from sequencer_operator.plan.actions import (
     Reason,
 )
 from sequencer_operator.plan.advice import Advice, advise_all
-from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
+from sequencer_operator.plan.conditions import NOT_ANSWERING, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
-from sequencer_operator.plan.names import SERVICE_LABEL, covers, members_name
+from sequencer_operator.plan.names import CODE_ANNOTATION, SERVICE_LABEL, covers, members_name
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
-from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary, plan_versions
+from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary
 from sequencer_operator.plan.service.drills import drill_claims
-from sequencer_operator.plan.service.halts import describe_halt, find_stop
+from sequencer_operator.plan.service.halts import describe_halt, find_stop, service_command
 from sequencer_operator.plan.service.objects import gateway_config, service_objects
 from sequencer_operator.plan.service.rollback import judge_rollback
 from sequencer_operator.plan.service.rollout import is_well, plan_replacements
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
-from sequencer_operator.plan.service.versions import active_version, as_it_is, lacks_replicas
+from sequencer_operator.plan.service.switches import plan_switches, wanted_versions
+from sequencer_operator.plan.service.versions import as_it_is, serving
 
 Phase = Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"]
 
@@ -61,21 +64,41 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     config = gateway_config(facts)
     if config is not None and ("ConfigMap", config["metadata"]["name"]) not in facts.objects:
         actions.append(CreateObject(manifest=config, reason=Reason.MISSING))
-    actions += plan_versions(facts)
-    for one in facts.others:
-        # These replicas keep their template until they are deleted.
-        actions += plan_replacements(as_it_is(facts, one), one.set.template)
-    wanted = service_set(facts)
+    wanted = wanted_versions(facts)
+    for version in wanted:
+        actions += _plan_set(version)
+    kept = [as_it_is(facts, one) for one in facts.others] + ([] if facts.set is None else [facts])
+    for version in kept:
+        if all(version.spec.version != one.spec.version for one in wanted):
+            # These replicas keep their template until they are deleted.
+            actions += _plan_set(replace(version, is_fixed=True))
+    return actions + _unused(facts, config) + plan_switches(facts)
+
+
+def _plan_set(facts: ServiceFacts) -> list[Action]:
+    """Create or update the StatefulSet of one version, and replace its pods."""
     if facts.set is None:
-        if not facts.others or facts.lane.name:
-            actions.append(ApplyObject(manifest=wanted, reason=Reason.MISSING))
-        return actions
-    actions += _own_updates(facts)
-    if not _is_wanted(facts, wanted):
-        actions.append(ApplyObject(manifest=wanted, reason=Reason.CHANGED))
-    template = service_template_hash(facts)
-    actions += plan_retries([facts.set, *(one.set for one in facts.others)], facts.now)
-    return actions + plan_replacements(facts, template) + _unused(facts, config, template)
+        return [ApplyObject(manifest=service_set(facts), reason=Reason.MISSING)]
+    actions: list[Action] = []
+    if not facts.is_fixed:
+        wanted = service_set(facts)
+        actions += _own_updates(facts)
+        if _is_wanted(facts, wanted):
+            actions += _recorded_code(facts, wanted)
+        else:
+            actions.append(ApplyObject(manifest=wanted, reason=Reason.CHANGED))
+    actions += plan_retries([facts.set], facts.now)
+    return actions + plan_replacements(facts, service_template_hash(facts))
+
+
+def _recorded_code(facts: ServiceFacts, wanted: JsonObject) -> list[Action]:
+    """Add the annotation with the version's fields to a StatefulSet of an earlier operator; no pod changes."""
+    name, code = wanted["metadata"]["name"], wanted["metadata"]["annotations"].get(CODE_ANNOTATION)
+    found = facts.objects.get(("StatefulSet", name), {}).get("metadata", {}).get("annotations") or {}
+    if found.get(CODE_ANNOTATION) == code:
+        return []
+    body = {"metadata": {"annotations": {CODE_ANNOTATION: code}}}
+    return [PatchObject(kind="StatefulSet", name=name, body=body, reason=Reason.RECORDED)]
 
 
 def _own_updates(facts: ServiceFacts) -> list[Action]:
@@ -103,9 +126,10 @@ def _is_wanted(facts: ServiceFacts, wanted: JsonObject) -> bool:
     )
 
 
-def _unused(facts: ServiceFacts, config: JsonObject | None, template: str) -> list[Action]:
+def _unused(facts: ServiceFacts, config: JsonObject | None) -> list[Action]:
     """Delete configurations that no pod uses any more, and Kubernetes services that the resource no longer requests."""
-    if any(pod.template != template for pod in facts.pods):
+    template = service_template_hash(facts)
+    if facts.spec.kind is ServiceKind.GATEWAY and any(pod.template != template for pod in facts.pods):
         return []
     used = set() if config is None else {("ConfigMap", config["metadata"]["name"])}
     used |= {(one["kind"], one["metadata"]["name"]) for one in service_objects(facts)}
@@ -123,14 +147,15 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     """
     canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
     claims, outage = canary_claims(facts), _outage(facts)
+    facts = serving(facts) or facts
     template = service_template_hash(facts)
-    if (serving := active_version(facts)) is not None:
-        facts, template = as_it_is(facts, serving), serving.set.template
     current = [pod for pod in facts.pods if pod.template == template]
     ready = [pod for pod in facts.pods if is_well(facts, pod)]
     is_updated = len(current) == len(facts.pods) == facts.spec.replicas
     # Of several started gateways, one must be active.
     is_answering = any(pod.acts for pod in ready) or facts.spec.replicas == 0
+    if ready and not outage:
+        outage = _silence(facts)
     is_ready = is_updated and len(ready) == facts.spec.replicas and is_answering and not outage
     of_pods = _claims(facts, ready, is_ready=is_ready, is_updated=is_updated, is_answering=is_answering)
     return StateMachineServiceStatus(
@@ -160,7 +185,7 @@ def _outage(facts: ServiceFacts) -> dict[str, Claim]:
     log = facts.log
     if log is not None and log.halt is not None:
         reason, text, is_total = "Stopped", describe_halt(facts, log.halt), log.is_halted
-    elif log is not None and not log.is_switching and lacks_replicas(facts):
+    elif log is not None and not log.is_switching and serving(facts) is None:
         reason, text, is_total = (
             "NoReplicas",
             f"Version {log.runner} has no replicas: see condition Canary.",
@@ -172,6 +197,23 @@ def _outage(facts: ServiceFacts) -> dict[str, Claim]:
         name: Claim(name, False, reason, text)
         for name in (("Ready", "Available") if is_total else ("Ready",))
     }
+
+
+def _silence(facts: ServiceFacts) -> dict[str, Claim]:
+    """Return the conditions that are false although pods are ready, because no leader confirms that they answer."""
+    log, ref = facts.log, facts.spec.cluster_ref
+    if facts.spec.kind is not ServiceKind.MACHINE or (log is not None and not log.is_down):
+        return {}
+    if facts.leader is None:
+        text = f"No leader of SequencerCluster {ref} answers the operator: see `kubectl describe seq {ref}`."
+    elif log is None:
+        text = "The log has no registration of the service yet. If this lasts, see the logs of the replicas."
+    else:
+        text = (
+            f"Too few working replicas of version {log.version} are connected to the leader. If this lasts, see "
+            f"`{service_command(facts, 'status')}`."
+        )
+    return {name: Claim(name, False, NOT_ANSWERING, text) for name in ("Ready", "Available")}
 
 
 def _cluster_claim(facts: ServiceFacts) -> Claim:

@@ -1,14 +1,16 @@
-"""Judges a request to return to the previous version, whose code the replicas of the active version then run.
+"""Judges a request to return to the version that the active one has continued.
 
 1. The annotation `sequencer.dev/return-from` names the version to leave. `sequencer.dev/return-options` may add the
-   identity of the request, and the consent of the user.
-2. Each replica of that version tries the return on a copy of its current state. It takes the target from the log.
-3. If all replicas name the same target for the current epoch, and none finds an obstacle, the operator writes the
-   switch. Otherwise it refuses: at once for an obstacle, and after `CHECK_S_MAX` if the checks do not end.
+   identity of the request, the epoch that the user has seen, and the consent of the user.
+2. The log names the target and its image. The operator starts that image as a standby, which rehearses the switch on
+   the current state. Replicas with the code of previous versions make the rehearsal themselves, and then run that code.
+3. If the rehearsal finds no obstacle, the operator writes the switch. Otherwise it refuses: at once for an obstacle,
+   and after `CHECK_S_MAX` if the checks do not end.
 
 Invariant: a request has at most one result. The status keeps it, so a refused request never takes effect later.
 """
 
+from dataclasses import replace
 from datetime import timedelta
 from typing import Final, Literal, NamedTuple
 
@@ -18,14 +20,30 @@ from sequencer_operator.api.common import Model
 from sequencer_operator.api.service import RollbackStatus, ServiceKind
 from sequencer_operator.plan.actions import Action, Reason, SwitchVersion
 from sequencer_operator.plan.conditions import MESSAGE_MAX, write_time
-from sequencer_operator.plan.facts import LoggedService, RollbackCheck, ServiceFacts
+from sequencer_operator.plan.facts import ServiceFacts
+from sequencer_operator.plan.log_facts import LoggedService, RollbackCheck
 from sequencer_operator.plan.names import RETURN_ANNOTATION, RETURN_OPTIONS_ANNOTATION
+from sequencer_operator.plan.service.approvals import image_of, is_first_after_restore, is_withdrawn
 from sequencer_operator.plan.service.halts import describe_halt
-from sequencer_operator.plan.service.versions import serving
+from sequencer_operator.plan.service.images import read_image
+from sequencer_operator.plan.service.verdicts import (
+    ALL,
+    switch_order,
+    unmet_by_pods,
+    unmet_by_verdict,
+    verdict_on,
+)
+from sequencer_operator.plan.service.versions import (
+    as_rollback,
+    is_released,
+    returns_by_transfer,
+    serving,
+    version_facts,
+)
 from sequencer_operator.plan.times import parse_time
 
 CHECK_S_MAX: Final = 300.0
-"""Time for the checks of all replicas, in s. It covers the restart of one, and the copy of a large state."""
+"""Time for the checks of all replicas, in s. It covers the start of an image, and the copy of a large state."""
 _FORWARD: Final = "Deploy corrected code as a higher spec.version instead."
 
 
@@ -35,6 +53,8 @@ class _Options(Model):
     leaves: str = ""
     """Value of the other annotation. Options that are left over from another request do not apply."""
     id: str = ""
+    epoch: int | None = None
+    """Epoch that was active when the user made the request."""
     may_lose: bool = False
     unchecked_to: int | None = None
 
@@ -51,6 +71,30 @@ def is_rollback_open(facts: ServiceFacts) -> bool:
     return RETURN_ANNOTATION in facts.owner.annotations and (
         known is None or known.phase in {"Checking", "Returning"}
     )
+
+
+def returning(facts: ServiceFacts) -> ServiceFacts | None:
+    """Return the facts of the older version that an open request needs replicas of; None if there is none."""
+    log, active = facts.log, serving(facts)
+    if log is None or active is None or not is_rollback_open(facts) or not returns_by_transfer(facts, active):
+        return None
+    if _logged_result(facts, log) or _why_impossible(facts, log) or _why_no_target(facts, log):
+        return None
+    last = log.last_switch
+    assert last is not None  # noqa: S101  # it names the target
+    logged = read_image(last.previous_image)
+    older = version_facts(facts, last.continues, logged)
+    assert older is not None and logged is not None  # noqa: S101  # the log names its image
+    if not logged.is_of(older.spec):
+        # Its StatefulSet is left over from a manifest with another image.
+        spec = older.spec.model_copy(update=logged.fields())
+        older = replace(older, spec=spec, pinned_image=logged.pinned)
+    return as_rollback(older)
+
+
+def accepted_losses(facts: ServiceFacts) -> tuple[str, ...]:
+    """Return the data whose loss the request accepts."""
+    return ALL if _options(facts).may_lose else ()
 
 
 def judge_rollback(facts: ServiceFacts) -> RollbackStatus | None:
@@ -83,6 +127,8 @@ def plan_rollback(facts: ServiceFacts) -> list[Action]:
         return []
     if found is None or found.phase != "Returning" or found.version is None:
         return []
+    if (older := returning(facts)) is not None and (active := serving(facts)) is not None:
+        return [switch_order(older, active, may_lose=accepted_losses(facts), request=_logged_request(facts))]
     return [
         SwitchVersion(
             leader=facts.leader,
@@ -108,6 +154,11 @@ def _request(facts: ServiceFacts) -> str:
     return _options(facts).id or facts.owner.annotations[RETURN_ANNOTATION]
 
 
+def _logged_request(facts: ServiceFacts) -> str:
+    """Return the identity of the request for the log. One without an id is not told from an earlier one there."""
+    return _options(facts).id[:64]
+
+
 def _known(facts: ServiceFacts) -> RollbackStatus | None:
     """Return what the status says about the present request."""
     known = facts.status.rollback
@@ -117,48 +168,135 @@ def _known(facts: ServiceFacts) -> RollbackStatus | None:
 
 
 def _judge(facts: ServiceFacts) -> _Verdict:
-    log, leaves = facts.log, facts.owner.annotations[RETURN_ANNOTATION]
+    log = facts.log
     if facts.spec.kind is not ServiceKind.MACHINE:
         return _Verdict("Refused", "A gateway has no versions. Set spec.image back instead.")
     if log is None:
         return _Verdict("Checking", "No leader answers that knows the service.")
-    if log.run_by is not None and str(log.run_by) == leaves:
-        text = f"Version {log.version} answers, run by the replicas of version {log.run_by}."
-        return _Verdict("Returned", text, log.version)
+    if result := _logged_result(facts, log):
+        return result
     if log.is_switching:
         return _Verdict("Checking", "Another switch of the version has not ended.")
-    if why := _why_impossible(facts, log, leaves):
+    if why := _why_impossible(facts, log):
         return _Verdict("Refused", why)
     active = serving(facts)
+    if active is not None and returns_by_transfer(facts, active):
+        older = returning(facts)
+        return (
+            _Verdict("Refused", _why_no_target(facts, log)) if older is None else _judge_standby(older, log)
+        )
+    if log.halt is not None:
+        # The switch would wait for ever for the last output of the halted version, and block all later switches.
+        return _Verdict("Refused", f"A rollback does not help. {describe_halt(facts, log.halt)}")
     if active is None or not active.lane.previous:
         return _Verdict(
             "Refused",
-            f"The replicas of version {leaves} do not have the code of an earlier version. {_FORWARD}",
+            f"The replicas of version {log.version} do not have the code of an earlier version. {_FORWARD}",
         )
     if facts.awaits_permissions:
         return _Verdict("Checking", "The members do not have the permissions of this service yet.")
     return _judge_reports(active, log)
 
 
-def _why_impossible(facts: ServiceFacts, log: LoggedService, leaves: str) -> str:
+def _logged_result(facts: ServiceFacts, log: LoggedService) -> _Verdict | None:
+    """Return what the log says about the request; None if it has no switch for it."""
+    leaves, known = facts.owner.annotations[RETURN_ANNOTATION], _known(facts)
+    if log.run_by is not None and str(log.run_by) == leaves:
+        text = f"Version {log.version} answers, run by the replicas of version {log.run_by}."
+        return _Verdict("Returned", text, log.version)
+    last = log.last_switch
+    if last is not None and last.is_rollback and str(last.continues) == leaves:
+        return _Verdict("Returned", f"Version {log.version} answers.", log.version)
+    newest = log.history[-1] if log.history else None
+    if newest is None or not newest.is_rollback or newest.outcome == "converted":
+        return None
+    image, request = read_image(newest.image), _logged_request(facts)
+    is_own = image is not None and image.request == request
+    if not is_own or not (request or (known is not None and known.phase == "Returning")):
+        return None
+    if newest.outcome == "pending":
+        return _Verdict("Returning", f"Version {newest.version} converts the state.", newest.version)
+    why = f"The switch to version {newest.version} has failed: {newest.reason.rstrip('.')}."
+    return _Verdict("Refused", f"{why} Version {log.version} still answers.")
+
+
+def _why_impossible(facts: ServiceFacts, log: LoggedService) -> str:
     """Return what forbids the return whatever the replicas report; empty if nothing does."""
+    leaves, epoch = facts.owner.annotations[RETURN_ANNOTATION], _options(facts).epoch
     if str(log.version) != leaves:
         return f"The request is for version {leaves}, but version {log.version} answers."
+    if epoch not in {None, log.epoch}:
+        return f"The request is for epoch {epoch}, but the service is in epoch {log.epoch}."
     if log.run_by is not None:
         return (
             f"The service has returned from version {log.run_by} to version {log.version} already. {_FORWARD}"
         )
-    if log.halt is not None:
-        # The switch would wait for ever for the last output of the halted version, and block all later switches.
-        return f"A rollback does not help. {describe_halt(facts, log.halt)}"
     if facts.spec.paused:
         return "The service is paused. Set spec.paused to false, and request the rollback again."
-    if facts.spec.version > log.version:
+    if facts.spec.version > log.version and not is_withdrawn(facts):
         return (
             f"Version {facts.spec.version} is on trial. Remove it with `kubectl sequencer abort {facts.owner.name}`, "
             "and request the rollback again."
         )
     return ""
+
+
+def _why_no_target(facts: ServiceFacts, log: LoggedService) -> str:
+    """Return why the log names no image that the operator may start; empty if it names one."""
+    last, name = log.last_switch, facts.owner.name
+    by_manifest = f"apply its manifest, and run `kubectl sequencer approve {name}`"
+    if last is None:
+        return f"The log names no version that version {log.version} has continued. {_FORWARD}"
+    if last.is_rollback:
+        return (
+            f"The service has returned from version {last.continues} to version {log.version} already. Deploy "
+            f"corrected code as a higher spec.version. For a still older version, {by_manifest}."
+        )
+    logged = read_image(last.previous_image)
+    if logged is None:
+        return f"The log does not name the image of version {last.continues}. To return to it, {by_manifest}."
+    if facts.spec.version == last.continues and not logged.is_of(facts.spec):
+        return (
+            f"The resource names version {last.continues} with other code than {logged.image}, which has answered. "
+            f"Return to that code with `kubectl sequencer approve {name}`, or correct the resource."
+        )
+    if _options(facts).epoch is None and is_first_after_restore(facts):
+        return f"The cluster was restored, so the request may be an old one. Use `kubectl sequencer rollback {name}`."
+    return ""
+
+
+def _judge_standby(older: ServiceFacts, log: LoggedService) -> _Verdict:
+    """Judge the replicas of the older version, which the operator has started for the request."""
+    target, name, verdict = older.spec.version, older.owner.name, verdict_on(older)
+    logged = read_image(log.last_switch.previous_image) if log.last_switch else None
+    running = image_of(older).digest
+    if logged is not None and logged.digest and running not in {"", logged.digest}:
+        return _Verdict(
+            "Refused",
+            f"{logged.image} is not the image any more with which version {target} has answered ({logged.digest}). "
+            f"Push that image again. Or apply a manifest of version {target}, and run "
+            f"`kubectl sequencer approve {name}`.",
+        )
+    if _options(older).unchecked_to not in {None, target}:
+        return _Verdict(
+            "Refused", f"Version {log.version} has continued version {target}. Omit --unchecked-to."
+        )
+    if verdict is not None and verdict.lost and not _options(older).may_lose:
+        return _Verdict("Refused", _loss(name, target, list(verdict.lost)))
+    unmet = unmet_by_pods(older) + unmet_by_verdict(older)
+    if is_released(older) or (verdict is not None and verdict.is_blocked):
+        return _Verdict("Refused", f"There is no way back: {'; '.join(unmet)}. {_FORWARD}")
+    if unmet or not running:
+        why = unmet[0] if unmet else "its pods do not show the digest of their image yet"
+        return _Verdict("Checking", f"Version {target} is not ready yet: {why}.", target)
+    return _Verdict("Returning", f"Version {target} answers once it has converted the state.", target)
+
+
+def _loss(name: str, target: int, lost: list[str]) -> str:
+    return (
+        f"Version {target} would lose {', '.join(lost)}. Accept this with `kubectl sequencer rollback {name} "
+        "--may-lose`, or deploy corrected code as a higher spec.version."
+    )
 
 
 def _judge_reports(active: ServiceFacts, log: LoggedService) -> _Verdict:
@@ -203,11 +341,7 @@ def _judge_reports(active: ServiceFacts, log: LoggedService) -> _Verdict:
         )
     lost = sorted({one for check in current.values() for one in check.lost})
     if lost and not options.may_lose:
-        return _Verdict(
-            "Refused",
-            f"Version {target} would lose {', '.join(lost)}. Accept this with `kubectl sequencer rollback {name} "
-            "--may-lose`, or deploy corrected code as a higher spec.version.",
-        )
+        return _Verdict("Refused", _loss(name, target, lost))
     return _Verdict(
         "Returning", f"Version {target} answers once version {log.version} has sent its last output.", target
     )

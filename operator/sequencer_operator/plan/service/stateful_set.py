@@ -11,6 +11,7 @@ from sequencer_operator.api.service import ServiceKind, StateType
 from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.names import (
     CLUSTER_LABEL,
+    CODE_ANNOTATION,
     PART_LABEL,
     PREVIOUS_ANNOTATION,
     SERVICE_LABEL,
@@ -33,8 +34,8 @@ from sequencer_operator.plan.service.command import (
     role_of,
     takeover_timeout_s,
 )
+from sequencer_operator.plan.service.lanes import CODE_PATH, code_containers, write_code, write_lane
 from sequencer_operator.plan.service.objects import gateway_config_name
-from sequencer_operator.plan.service.versions import CODE_PATH, code_containers, write_lane
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 from sequencer_operator.plan.template_fields import replica_fields
 
@@ -46,10 +47,12 @@ MEMBERS_PATH = "/var/lib/sequencer-members"
 
 def service_template_hash(facts: ServiceFacts) -> str:
     """Hash the fields that a replica's pod depends on; the version of the operator is not included."""
+    if facts.is_fixed and facts.set is not None:
+        return facts.set.template
     wanted: object = replica_fields(facts.spec)
     if facts.spec.kind is not ServiceKind.MACHINE:
         wanted = [wanted, takeover_timeout_s(facts)]
-    if facts.lane.previous:
+    if facts.lane.previous or facts.lane.start:
         wanted = [wanted, write_lane(facts.lane)]
     if facts.tls:
         wanted = [wanted, facts.tls]
@@ -68,7 +71,10 @@ def service_set(facts: ServiceFacts) -> JsonObject:
     if lane.name:
         labels |= {VERSION_LABEL: str(spec.version)}
         selector |= {VERSION_LABEL: str(spec.version)}
+    if lane.name or lane.start:
         annotations |= {PREVIOUS_ANNOTATION: write_lane(lane)}
+    if spec.kind is ServiceKind.MACHINE:
+        annotations |= {CODE_ANNOTATION: write_code(spec)}
     keep = spec.deletion_policy.value
     built: JsonObject = {
         "apiVersion": "apps/v1",
@@ -210,7 +216,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
 
     return {
         "name": "replica",
-        "image": spec.image,
+        "image": facts.pinned_image or spec.image,
         "imagePullPolicy": spec.image_pull_policy.value,
         "command": arguments(facts),
         "env": [

@@ -1,168 +1,147 @@
-"""Replicas of several versions of a service: one StatefulSet per version, with the code of earlier versions.
+"""The versions of a service that should have replicas: the one that answers, and the one that may answer next.
 
-A new version continues the state of the active one, so its replicas need the code of that version too. An init
-container of the previous image copies it into the pod. The annotation of a StatefulSet records what it was created
-from, so that later changes of the resource, which concern the next version, restart no replica.
+Each version has a StatefulSet of its own. The functions here return the facts of one version, as if the resource named
+that version, so the builders of objects need to know of only one.
+
+Invariant: the log alone says which version answers. If that version has no StatefulSet, its image comes from the log.
 """
 
-import json
 from dataclasses import replace
 from typing import Final
 
-from sequencer_operator.api.common import JsonObject
-from sequencer_operator.api.service import ExpectedDifference, OutsideGate, StateMachineServiceSpec
 from sequencer_operator.plan.facts import Lane, OtherVersion, PreviousVersion, ServiceFacts
-from sequencer_operator.plan.names import PREVIOUS_ANNOTATION
-from sequencer_operator.plan.pod_parts import amounts, locked_down
+from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS
+from sequencer_operator.plan.service.images import LoggedImage, read_image
+from sequencer_operator.plan.service.lanes import expected_arguments, gate_arguments, with_code
 
-CODE_PATH: Final = "/previous"
 REPLICAS_MAX: Final = 64
 """Largest number of replicas of a version; the numbers of the next version begin behind them."""
 
-_COPY: Final = """
-import importlib.util, os, pathlib, shutil, sys
-sys.path.insert(0, os.getcwd())
-target, *names = sys.argv[1:]
-for top in dict.fromkeys(name.partition(":")[0].partition(".")[0] for name in names):
-    spec = importlib.util.find_spec(top)
-    if spec is None:
-        sys.exit(f"the image has no module {top}")
-    places = list(spec.submodule_search_locations or ())
-    base = pathlib.Path(places[0] if places else spec.origin).parent
-    if "site-packages" in base.parts or "dist-packages" in base.parts:
-        found = [base / top] if places else [pathlib.Path(spec.origin)]
-    else:
-        found = [*base.glob("*.py"), *(path.parent for path in base.glob("*/__init__.py"))]
-    for path in found:
-        copy = shutil.copytree if path.is_dir() else shutil.copy
-        more = {"dirs_exist_ok": True} if path.is_dir() else {}
-        copy(path, pathlib.Path(target) / path.name, **more)
-"""
-"""Copies the modules of the entrypoints, with everything beside them unless they are installed packages."""
-
-
-def active_version(facts: ServiceFacts) -> OtherVersion | None:
-    """Return the version that answers if it is not the one in the resource."""
-    if facts.log is None or facts.log.runner == facts.spec.version:
-        return None
-    return next((one for one in facts.others if one.version == facts.log.runner), None)
-
 
 def serving(facts: ServiceFacts) -> ServiceFacts | None:
-    """Return the facts of the version whose replicas answer; None if it is unknown, or has no StatefulSet."""
-    if (active := active_version(facts)) is not None:
-        return as_it_is(facts, active)
-    is_own = facts.log is not None and facts.log.runner == facts.spec.version
-    return facts if is_own and facts.set is not None else None
+    """Return the facts of the version whose replicas answer, or should; None if it or its image is unknown."""
+    log = facts.log
+    if log is None:
+        return None
+    # After a return inside their process, the replicas run another image than that of the code that answers.
+    logged = read_image(log.image) if log.run_by is None else None
+    found = version_facts(facts, log.runner, logged)
+    if found is not None and log.runner == facts.spec.version and facts.set is not None:
+        # The user may have pushed a correction under the same tag.
+        return replace(found, pinned_image="")
+    return found
+
+
+def version_facts(facts: ServiceFacts, version: int, logged: LoggedImage | None) -> ServiceFacts | None:
+    """Return the facts of a version, with its code from the resource, else from its StatefulSet, else from the log.
+
+    Args:
+        logged: Image that the log names for this version. New pods get its digest if the names are equal.
+    """
+    other = next((one for one in facts.others if one.version == version), None)
+    if other is not None:
+        found = as_it_is(facts, other)
+    elif version == facts.spec.version:
+        found = replace(facts, others=(), lane=facts.lane if facts.set else _free_lane(facts, version))
+    elif logged is not None:
+        spec = facts.spec.model_copy(update={"version": version, **logged.fields()})
+        lane = _free_lane(facts, version)
+        found = replace(facts, spec=spec, set=None, pods=(), lane=lane, reports=(), others=())
+    else:
+        return None
+    return replace(found, pinned_image=logged.pinned) if logged and logged.is_of(found.spec) else found
 
 
 def as_it_is(facts: ServiceFacts, other: OtherVersion) -> ServiceFacts:
-    """Return the facts of another version, which has as many replicas as its StatefulSet says."""
-    spec = facts.spec.model_copy(update={"replicas": other.set.replicas, "version": other.version})
+    """Return the facts of another version than that of the resource. Replicas and resources follow the resource."""
+    if other.code is None:
+        known = {"image": other.image, "entrypoints": list(other.entrypoints), "replicas": other.set.replicas}
+        spec = facts.spec.model_copy(update={"version": other.version, **known})
+    else:
+        spec = with_code(facts.spec, other.code)
     return replace(
-        facts, spec=spec, set=other.set, pods=other.pods, lane=other.lane, reports=other.reports, others=()
+        facts,
+        spec=spec,
+        set=other.set,
+        pods=other.pods,
+        lane=other.lane,
+        reports=other.reports,
+        others=(),
+        is_fixed=other.code is None,
     )
 
 
-def lacks_replicas(facts: ServiceFacts) -> bool:
-    """Return whether the log names an active version that neither the resource nor a StatefulSet has."""
-    return facts.log is not None and facts.log.runner != facts.spec.version and active_version(facts) is None
+def can_transfer(facts: ServiceFacts) -> bool:
+    """Return whether the active version can hand its state to another one as data, as far as that is known."""
+    log = facts.log
+    return log is not None and facts.cluster_version >= VERSION_WITH_TRANSFERS and not log.is_released
 
 
-def next_lane(service: str, spec: StateMachineServiceSpec, active: OtherVersion) -> Lane:
-    """Choose names and numbers for the replicas of a new version."""
-    before = PreviousVersion(version=active.version, image=active.image, entrypoints=active.entrypoints)
-    return Lane(
-        name=f"{service}-v{spec.version}",
-        first_replica=active.lane.first_replica + REPLICAS_MAX,
-        previous=(*active.lane.previous, before),
-        expected=expected_arguments(spec.canary.expected),
-        gates=gate_arguments(spec.canary.gates),
-    )
+def _has_transferred(facts: ServiceFacts) -> bool:
+    """Return whether the log has a transfer. Replicas of earlier releases cannot compute the state behind it."""
+    history = () if facts.log is None else facts.log.history
+    return any(one.is_transfer and one.outcome == "converted" for one in history)
 
 
-def expected_arguments(expected: list[ExpectedDifference]) -> tuple[str, ...]:
-    """Return the declared differences as `sequencer service` expects them."""
-    return tuple(f"{one.message}{'.' if one.field else ''}{one.field}={one.reason}" for one in expected)
-
-
-def gate_arguments(gates: list[OutsideGate]) -> tuple[str, ...]:
-    """Return the other systems that must allow a promotion as `sequencer service` expects them."""
-    return tuple(f"{one.name}={one.url} {one.query}".rstrip() for one in gates)
-
-
-def write_lane(lane: Lane) -> str:
-    """Encode what cannot be derived from the resource later, for the annotation."""
-    previous = [
-        {"version": one.version, "image": one.image, "entrypoints": list(one.entrypoints)}
-        for one in lane.previous
-    ]
-    record = {"previous": previous, "expected": list(lane.expected)}
-    if lane.gates:
-        record["gates"] = list(lane.gates)
-    return json.dumps(record, sort_keys=True)
-
-
-def read_lane(found: JsonObject, service: str) -> Lane:
-    """Read the lane of an existing StatefulSet."""
-    metadata, spec = found["metadata"], found.get("spec", {})
-    record = json.loads((metadata.get("annotations") or {}).get(PREVIOUS_ANNOTATION, "{}"))
-    return Lane(
-        name="" if metadata["name"] == service else metadata["name"],
-        first_replica=int((spec.get("ordinals") or {}).get("start", 0)),
-        previous=tuple(
-            PreviousVersion(version=one["version"], image=one["image"], entrypoints=tuple(one["entrypoints"]))
-            for one in record.get("previous", ())
-        ),
-        expected=tuple(record.get("expected", ())),
-        gates=tuple(record.get("gates", ())),
-    )
-
-
-def version_of(found: JsonObject) -> tuple[int, str, tuple[str, ...]] | None:
-    """Return version, image and entrypoints of the replicas of a StatefulSet; None for a gateway."""
-    containers = found.get("spec", {}).get("template", {}).get("spec", {}).get("containers") or []
-    if not containers:
+def requested(facts: ServiceFacts) -> ServiceFacts | None:
+    """Return the facts of the version in the resource if it could follow the active one; otherwise None."""
+    active, log, version = serving(facts), facts.log, facts.spec.version
+    if active is None or log is None or version == log.runner:
         return None
-    command = [str(one) for one in containers[0].get("command") or ()]
-    if command[1:3] != ["service", "run"] or "--version" not in command:
-        return None
-    entrypoints = tuple(command[3 : command.index("--name")])
-    return int(command[command.index("--version") + 1]), str(containers[0]["image"]), entrypoints
+    own = version_facts(facts, version, None)
+    assert own is not None  # noqa: S101  # the resource names its code
+    if version < log.runner:
+        return as_rollback(own) if returns_by_transfer(facts, active) else None
+    canary = facts.spec.canary
+    lane = replace(own.lane, expected=expected_arguments(canary.expected), gates=gate_arguments(canary.gates))
+    if canary.recompute:
+        is_possible = facts.cluster_version >= VERSION_WITH_TRANSFERS
+        return replace(own, lane=replace(lane, previous=(), start="recompute")) if is_possible else None
+    if not _needs_previous_code(facts, own):
+        return replace(own, lane=replace(lane, previous=(), start="standby", released=""))
+    code = active.spec
+    before = PreviousVersion(version=code.version, image=code.image, entrypoints=tuple(code.entrypoints))
+    released = own.spec.image if is_released(own) else ""
+    previous = lane.previous or (*active.lane.previous, before)
+    return replace(own, lane=replace(lane, previous=previous, start="", released=released))
 
 
-def previous_arguments(facts: ServiceFacts) -> list[str]:
-    """Return the arguments with the code of previous versions."""
-    line = []
-    for one in facts.lane.previous:
-        line += ["--previous", f"{one.version}={CODE_PATH}/{one.version} {' '.join(one.entrypoints)}"]
-    return line
+def returns_by_transfer(facts: ServiceFacts, active: ServiceFacts) -> bool:
+    """Return whether a rollback starts the older image. Otherwise the active replicas run their copy of its code."""
+    return can_transfer(facts) and not active.lane.previous
 
 
-def version_arguments(facts: ServiceFacts) -> list[str]:
-    """Return the arguments for a canary: previous code, expected differences, and gates."""
-    line = previous_arguments(facts)
-    for text in facts.lane.expected:
-        line += ["--expect", text]
-    for text in facts.lane.gates:
-        line += ["--gate", text]
-    return line
+def as_rollback(older: ServiceFacts) -> ServiceFacts:
+    """Return an older version as a standby. Neither differences nor other systems prevent a rollback."""
+    lane = Lane(name=older.lane.name, first_replica=older.lane.first_replica, start="standby")
+    return replace(older, lane=lane, is_fixed=False)
 
 
-def code_containers(facts: ServiceFacts) -> list[JsonObject]:
-    """Build the init containers that copy the code of previous versions into the pod."""
-    resources = facts.spec.resources
-    return [
-        {
-            "name": f"version-{one.version}",
-            "image": one.image,
-            "imagePullPolicy": facts.spec.image_pull_policy.value,
-            "command": ["python3", "-c", _COPY, f"{CODE_PATH}/{one.version}", *one.entrypoints],
-            "resources": amounts(resources.cpu, resources.memory),
-            "securityContext": locked_down(),
-            "volumeMounts": [
-                {"name": "previous", "mountPath": f"{CODE_PATH}/{one.version}", "subPath": str(one.version)}
-            ],
-        }
-        for one in facts.lane.previous
-    ]
+def is_released(version: ServiceFacts) -> bool:
+    """Return whether the image of a version has turned out to be of a release before 0.3.0."""
+    image = version.spec.image
+    is_current = version.set is not None and image in {version.set.image, version.set.image.partition("@")[0]}
+    # Only a pod of the present template says anything about the present image.
+    pods = [pod for pod in version.pods if version.set is not None and pod.template == version.set.template]
+    return version.lane.released == image or (is_current and any(pod.rejects_standby for pod in pods))
+
+
+def _needs_previous_code(facts: ServiceFacts, own: ServiceFacts) -> bool:
+    assert facts.log is not None  # noqa: S101  # it names the active version
+    if facts.log.is_switching and own.set is not None:
+        return bool(own.lane.previous)
+    if _has_transferred(facts):
+        return False
+    if facts.log.is_released is None and own.lane.previous:
+        # No replica of the active version is connected, so nothing new is known.
+        return True
+    return not can_transfer(facts) or is_released(own)
+
+
+def _free_lane(facts: ServiceFacts, version: int) -> Lane:
+    """Choose a name and numbers for replicas that no other version has."""
+    lanes = [one.lane for one in facts.others] + ([] if facts.set is None else [facts.lane])
+    if not lanes:
+        return Lane()
+    first = max(lane.first_replica for lane in lanes) + REPLICAS_MAX
+    return Lane(name=f"{facts.owner.name}-v{version}", first_replica=first)

@@ -9,7 +9,7 @@ from sequencer import kubernetes
 from sequencer.cli.kubectl.options import KubectlOptions, WaitOption
 from sequencer.cli.output import make_table, print_table, print_text
 from sequencer.kubernetes import Kubectl, Service
-from sequencer.kubernetes._versions import WAIT_S
+from sequencer.kubernetes._versions import ROLLBACK_WAIT_S, WAIT_S
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of the StateMachineService.")]
 
@@ -41,6 +41,8 @@ def approve(
 ) -> None:
     """Promote the new version of a service as soon as it meets all conditions.
 
+    The command also approves an older manifest that does not roll back by itself, and a withdrawn version.
+
     Example: kubectl sequencer approve risk
     """
     kubectl = place.kubectl()
@@ -62,6 +64,8 @@ def abort(
     wait: WaitOption = WAIT_S,
 ) -> None:
     """Remove the new version of a service, which then has the code of the active version again.
+
+    The version stays withdrawn if its manifest is applied again.
 
     Example: kubectl sequencer abort risk
     """
@@ -92,9 +96,11 @@ def rollback(
             min=1,
         ),
     ] = None,
-    wait: WaitOption = WAIT_S,
+    wait: WaitOption = ROLLBACK_WAIT_S,
 ) -> None:
-    """Return to the version that answered before, which continues the state. The new replicas run its code.
+    """Return to the version that answered before, which continues the state, also after a halt.
+
+    The operator starts the image that the log names for that version, rehearses the switch, and makes it.
 
     Example: kubectl sequencer rollback risk
     """
@@ -105,6 +111,12 @@ def rollback(
         if wait
         else f"The rollback is requested. `kubectl sequencer canary {name}{kubectl.suffix}` shows its result."
     )
+    active = found.status.active
+    if wait and active is not None and active.run_by is None and found.spec.version != active.version:
+        print_text(
+            f"The resource still names version {found.spec.version}, which stays withdrawn. Revert its manifest, or "
+            "deploy corrected code as a higher version."
+        )
 
 
 def _answering(service: Service) -> str:
@@ -131,15 +143,33 @@ def _show(kubectl: Kubectl, service: Service) -> None:
         if is_shown:
             print_text("There is no new version.")
         return
-    columns = ("new version", "phase", "compared", "different", "expected", "id")
+    if trial.phase == "Withdrawn":
+        print_text(verdict.message)
+        return
+    columns = (
+        "older version" if trial.is_rollback else "new version",
+        "phase",
+        "compared",
+        "different",
+        "expected",
+        "id",
+    )
     row = (trial.version, trial.phase, trial.compared, trial.different, trial.expected, trial.id)
     print_table(make_table(columns, [row], right=columns[2:5]))
     _show_unmet(service)
     if trial.difference:
         print_text(f"First difference: {trial.difference}")
+    if trial.image_digest:
+        print_text(f"Image: {service.spec.image} ({trial.image_digest})")
+    if trial.pause_ms is not None:
+        print_text(f"The switch pauses the service for about {trial.pause_ms:,} ms.")
+    if trial.lost:
+        print_text(f"The switch drops {', '.join(trial.lost)}. spec.canary.mayLose must list these names.")
     if trial.phase == "AwaitingApproval":
+        why = f" It needs an approval, because {trial.needs_approval}." if trial.needs_approval else ""
+        approve = f"`kubectl sequencer approve {service.name}{kubectl.suffix}`"
         print_text(
-            f"It meets all conditions. Promote it with `kubectl sequencer approve {service.name}{kubectl.suffix}`."
+            f"It meets all conditions.{why} {'Roll back to' if trial.is_rollback else 'Promote'} it with {approve}."
         )
 
 

@@ -1,0 +1,202 @@
+"""Converts the JSON of nodes, replicas and the pod of the backup into facts.
+
+Fields that a release lacks have defaults. Each function raises `ValueError`, `KeyError` or `TypeError` for other JSON.
+"""
+
+import math
+from datetime import UTC, datetime
+
+from sequencer_operator.api.common import JsonObject
+from sequencer_operator.plan.facts import BackupFacts, Checkpoint, NodeFacts, StoredSnapshot
+from sequencer_operator.plan.log_facts import (
+    CanaryFacts,
+    Halt,
+    LoggedService,
+    LoggedSwitch,
+    NewerSchema,
+    RollbackCheck,
+    VerdictFacts,
+)
+
+
+def node_facts(status: JsonObject) -> NodeFacts:
+    """Convert the answer to `GET /v1/status`."""
+    leader, retention = status["leader"], status.get("retention") or {}
+    point, takeover_ns = status.get("checkpoint"), status.get("takeover_ns")
+    tls = status.get("tls") or {}
+    return NodeFacts(
+        id=int(status["node"]),
+        data=str(status["data"]),
+        role=str(status["role"]),
+        term=int(status["term"]),
+        leader=None if leader is None else int(leader),
+        is_voter=bool(status["is_voter"]),
+        is_caught_up=bool(status["is_caught_up"]),
+        commit=int((status.get("positions") or {}).get("commit", 0)),
+        members={int(one["id"]): one["role"] == "voter" for one in status.get("members", ())},
+        services=tuple(logged_service(one) for one in status.get("services", ())),
+        cluster_version=int(status.get("cluster_version", 1)),
+        supported_version=int(status.get("supported_version", 1)),
+        checkpoint=None
+        if point is None
+        else Checkpoint(end=(int(point["term"]), int(point["position"])), digest=str(point["digest"])),
+        takeover_ms=None if takeover_ns is None else math.ceil(takeover_ns / 1e6),
+        tls_digest=str(tls.get("digest", "")),
+        plain_members=int(tls.get("plain_members", 0)),
+        plain_programs=tuple(tls.get("plain_programs", ())),
+        is_disk_low=bool((status.get("disk") or {}).get("is_low")),
+        is_replaced=bool(retention.get("is_replaced")),
+        are_gateways_off=bool(retention.get("are_gateways_off")),
+    )
+
+
+def logged_service(found: JsonObject) -> LoggedService:
+    """Convert a service in the status of a node, or the fuller answer to `GET /v1/services/ID`."""
+    active = [one for one in found.get("connected") or () if one["is_active"]]
+    halts = [
+        Halt(position=int(one["halted_at"]), error=str(one["reason"]))
+        for one in active
+        if one.get("halted_at") is not None
+    ]
+    reporting = {one["replica"] for one in found.get("reports") or () if one.get("data")}
+    # A replica in a pod names its metrics port from release 0.3.0 on, and does so before its first report.
+    released = [one for one in active if not one.get("metrics_port") and one.get("replica") not in reporting]
+    withdrawn: dict[int, tuple[str, ...]] = {}
+    for one in found.get("withdrawn") or ():
+        withdrawn[int(one["version"])] = (*withdrawn.get(int(one["version"]), ()), str(one["image"]))
+    base, restored_at = found.get("base"), found.get("restored_at")
+    return LoggedService(
+        id=int(found["id"]),
+        name=str(found["name"]),
+        version=int(found["version"]),
+        run_by=None if found.get("run_by") is None else int(found["run_by"]),
+        epoch=int(found["epoch"]),
+        newest_epoch=int(found.get("newest_epoch", 0)),
+        is_open="until" in found and found["until"] is None,
+        halt=min(halts, key=lambda one: (one.position, one.error), default=None),
+        is_halted=bool(halts) and len(halts) == len(active),
+        stopped_earlier={
+            int(one["replica"]): str(one["reason"])
+            for one in found.get("connected") or ()
+            if not one["is_active"] and one.get("halted_at") is not None
+        },
+        is_down=found.get("down_s") is not None,
+        is_deleted=bool(found.get("is_deleted")),
+        active_replicas=len(active) - len(halts),
+        is_released=bool(released) if active else None,
+        history=tuple(_logged_switch(one) for one in found.get("history") or ()),
+        base_epoch=0 if base is None else int(base["epoch"]),
+        restored_at=None if restored_at is None else int(restored_at),
+        image=str(found.get("image") or ""),
+        withdrawn=withdrawn,
+    )
+
+
+def _logged_switch(found: JsonObject) -> LoggedSwitch:
+    return LoggedSwitch(
+        position=int(found["at"]),
+        epoch=int(found["epoch"]),
+        version=int(found["version"]),
+        continues=int(found["continues"]),
+        outcome=found["outcome"],
+        is_rollback=found["kind"] != "promotion",
+        is_transfer=found["method"] == "transfer",
+        at=datetime.fromtimestamp(found["time_ns"] / 1e9, UTC),
+        reason=str(found.get("text") or found.get("reason") or ""),
+        image=str(found["image"]),
+        previous_image=str(found["previous_image"]),
+    )
+
+
+def verdict_facts(found: JsonObject) -> VerdictFacts:
+    """Convert the answer to `GET /v1/services/ID/verdict`."""
+    unmet = tuple(map(str, found["unmet"]))
+    if found.get("run_by") is not None:
+        # The leader has judged a copy of the older code in the active replicas, because the standbys are not there yet.
+        unmet = (f"no replica of version {found['version']} has reported yet",)
+    elif not unmet and found["is_ready"] is not True:
+        raise ValueError("the verdict is not ready, and gives no reason")
+    trials = (one.get("canary") for one in found["reports"])
+    return VerdictFacts(
+        version=int(found["version"]),
+        epoch=int(found["epoch"]),
+        code=str(found["code"]),
+        unmet=unmet,
+        is_blocked=bool(found["is_blocked"]),
+        lost=tuple(map(str, found["lost"])),
+        pause_s=None if found["pause_s"] is None else float(found["pause_s"]),
+        reports=tuple(canary_facts({"report": one, "unmet": ()}) for one in trials if one is not None),
+    )
+
+
+def _rollback_check(found: JsonObject) -> RollbackCheck | None:
+    check, tried = found.get("rollback"), found["report"].get("way_back") or {}
+    if check is None:
+        return None
+    return RollbackCheck(
+        to=int(check["to"]),
+        epoch=int(check["epoch"]),
+        unmet=tuple(map(str, check["unmet"])),
+        is_final=any(reason in check["unmet"] for reason in tried.get("obstacles", ())),
+        lost=tuple(map(str, check["lost"])),
+    )
+
+
+def canary_facts(found: JsonObject) -> CanaryFacts:
+    """Convert the answer of a replica to `GET /canary`."""
+    report = found["report"]
+    counts = list(report["messages"].values())
+    differences = report["differences"]
+    return CanaryFacts(
+        state=str(report["state"]),
+        compared=sum(int(one["compared"]) for one in counts),
+        different=sum(int(one["differing"]) for one in counts),
+        expected=sum(int(one["expected"]) for one in counts),
+        unmet=tuple(str(reason) for reason in found["unmet"]),
+        difference=_difference(differences[0]) if differences else "",
+        newer=tuple(
+            NewerSchema(id=int(one["schema_id"]), name=str(one["name"]), version=int(one["version"]))
+            for one in report.get("newer", ())
+        ),
+        rollback=_rollback_check(found),
+    )
+
+
+def _difference(found: JsonObject) -> str:
+    """Describe a difference in one sentence."""
+
+    def show(answer: JsonObject | None) -> str:
+        if answer is None:
+            return "nothing"
+        fields = ", ".join(f"{name}={value}" for name, value in (answer["fields"] or {}).items())
+        return f"{answer['name'] or answer['schema_id']}({fields})"
+
+    if found["what"] == "stop":
+        return f"At position {found['position']}, {show(found['input'])} fails: {found['detail']}"
+    return (
+        f"At position {found['position']}, {show(found['input'])} gets {show(found['computed'])} instead of "
+        f"{show(found['logged'])}."
+    )
+
+
+def backup_facts(status: JsonObject) -> BackupFacts:
+    """Convert the answer to `GET /v1/backup`."""
+    commit = int(status["commit"])
+    stores = status["stores"]
+    return BackupFacts(
+        commit=commit,
+        position=min(int(one["position"]) for one in stores),
+        waiting_s=max(float(one["waiting_s"]) for one in stores),
+        is_restorable=any(one["is_restorable"] for one in stores),
+        trouble="; ".join(one["trouble"] for one in stores if one["trouble"]),
+        obstacle=next((str(one["obstacle"]) for one in stores if one.get("obstacle")), ""),
+        snapshots=tuple(
+            StoredSnapshot(
+                service=str(one["name"]),
+                version=one.get("version"),
+                lag_bytes=max(0, commit - int(one["position"])),
+                stored_at=datetime.fromisoformat(one["stored_at"]),
+            )
+            for one in status["services"]
+        ),
+    )

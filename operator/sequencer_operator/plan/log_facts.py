@@ -1,0 +1,166 @@
+"""What the nodes and the replicas say about a service, as frozen values. Times are in UTC."""
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Final, Literal
+
+VERSION_WITH_TRANSFERS: Final = 3
+"""Cluster version from which the state crosses a switch as data, and the log names images."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoggedSwitch:
+    """One switch in the history of a service."""
+
+    position: int = 0
+    """Position of its request."""
+    epoch: int
+    version: int
+    """Version whose code answers after it."""
+    continues: int
+    """Version whose code answered before it."""
+    outcome: Literal["pending", "converted", "void"] = "converted"
+    is_rollback: bool = False
+    is_transfer: bool = True
+    """The state has crossed as data."""
+    at: datetime | None = None
+    reason: str = ""
+    """Why it is void."""
+    image: str = ""
+    """Image of `version`, as `images` writes it; empty if the caller has named none."""
+    previous_image: str = ""
+    """Image of `continues`, in the same way."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Halt:
+    """Message that a replica of the active version cannot process."""
+
+    position: int
+    error: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoggedService:
+    """A service according to the log."""
+
+    id: int
+    name: str
+    version: int
+    """Version whose code answers."""
+    run_by: int | None
+    """Version whose replicas run this code, after a return."""
+    epoch: int
+    newest_epoch: int
+    """Newest announced epoch; 0 if the node does not support versions that continue the state of others."""
+    is_open: bool = False
+    """The leader says that no switch ends the current epoch. Newer epochs were cancelled then."""
+    halt: Halt | None = None
+    """Earliest message at which a replica of the active version has stopped."""
+    is_halted: bool = False
+    """All connected replicas of the active version have stopped."""
+    stopped_earlier: dict[int, str] = field(default_factory=dict)
+    """Errors of the other stopped replicas, by number; among them those that cannot reach the active epoch."""
+    is_down: bool = False
+    """Too few working replicas of the active version are connected to the leader."""
+    is_deleted: bool = False
+    active_replicas: int = 0
+    """Connected replicas of the active version that have not stopped."""
+    is_released: bool | None = None
+    """Whether a replica of the active version is of a release before 0.3.0; None while none is connected."""
+    history: tuple[LoggedSwitch, ...] = ()
+    """Newest switches, oldest first; empty before `VERSION_WITH_TRANSFERS`."""
+    base_epoch: int = 0
+    """Epoch of the newest state from which a replica can start without older code; 0 if there is none."""
+    restored_at: int | None = None
+    """Start of this cluster's log, if the cluster was restored with this service."""
+    image: str = ""
+    """Image of the version that answers, as `images` writes it; empty if the log names none."""
+    withdrawn: dict[int, tuple[str, ...]] = field(default_factory=dict)
+    """Images of the versions that were aborted, or left by a rollback."""
+
+    @property
+    def last_switch(self) -> LoggedSwitch | None:
+        """Switch that has made the present code active. A forced promotion of the active version changes no code."""
+        changes = [one for one in self.history if one.outcome == "converted" and one.version != one.continues]
+        return changes[-1] if changes and changes[-1].version == self.version else None
+
+    @property
+    def is_transferring(self) -> bool:
+        """Whether the log has a transfer that is neither converted nor void yet."""
+        return any(one.outcome == "pending" and one.is_transfer for one in self.history)
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether the log has a switch of any method that has not ended."""
+        is_pending = any(one.outcome == "pending" for one in self.history)
+        return is_pending or (self.newest_epoch > self.epoch and not self.is_open)
+
+    @property
+    def runner(self) -> int:
+        """Version whose replicas answer."""
+        return self.version if self.run_by is None else self.run_by
+
+
+@dataclass(frozen=True, kw_only=True)
+class NewerSchema:
+    """Output of a new version in a higher schema version, which other services may not know."""
+
+    id: int
+    name: str
+    version: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class RollbackCheck:
+    """Result of a rollback that one replica has tried on a copy of its current state."""
+
+    to: int
+    """Version that answered before the active one, according to the log; 0 if the replica does not know it."""
+    epoch: int
+    """Epoch that was checked."""
+    unmet: tuple[str, ...] = ()
+    """Why the rollback is not allowed now, as sentences without a full stop."""
+    is_final: bool = False
+    """The check has found an obstacle. Otherwise `unmet` may only say that the check has not ended."""
+    lost: tuple[str, ...] = ()
+    """Data that the older code would drop."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class CanaryFacts:
+    """Report of one replica of a new version."""
+
+    state: str
+    """`reading`, `comparing`, `failed`, `active` or `returned`."""
+    compared: int
+    different: int
+    expected: int
+    unmet: tuple[str, ...]
+    """Conditions that the replica does not meet, as sentences without a full stop."""
+    difference: str
+    """First difference, as a sentence; empty for none."""
+    newer: tuple[NewerSchema, ...] = ()
+    """Outputs in a higher schema version than before."""
+    rollback: RollbackCheck | None = None
+    """None unless a rollback is requested, and for replicas of release 0.2.0, which cannot check one."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class VerdictFacts:
+    """The leader's verdict on a switch."""
+
+    version: int
+    epoch: int
+    """Newest epoch at the time of the verdict."""
+    code: str = ""
+    """Digest of the code that the replicas of `version` run."""
+    unmet: tuple[str, ...] = ()
+    """What prevents the switch, as sentences without a full stop."""
+    is_blocked: bool = False
+    """Waiting does not help."""
+    lost: tuple[str, ...] = ()
+    """Data that the switch would drop, whether or not that is accepted."""
+    pause_s: float | None = None
+    """Time for which nobody would answer, according to the last rehearsal."""
+    reports: tuple[CanaryFacts, ...] = ()

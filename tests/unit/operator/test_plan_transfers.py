@@ -1,0 +1,427 @@
+"""The operator's plans from cluster version 3 on, where the state crosses a switch as data.
+
+Input: API objects that the plans themselves have made, and plain values for the log and the leader's verdict. Checked:
+which versions run, which switch needs an approval, and that no replicas are deleted that the service still needs.
+"""
+
+import json
+import subprocess
+import sys
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from sequencer_operator.observe.service_facts import read_service, verdict_path
+from sequencer_operator.plan import judge_service, plan_service
+from sequencer_operator.plan.actions import ApplyObject, DeleteObject, DeletePod, PatchObject, ServiceOrder
+from sequencer_operator.plan.facts import Identity, PodFacts
+from sequencer_operator.plan.log_facts import Halt, LoggedService, LoggedSwitch, VerdictFacts
+from sequencer_operator.plan.service.images import read_image, running_image
+from sequencer_operator.plan.service.lanes import COPY
+from support.fakes.kubernetes_api import FakeKubernetes, merged
+from support.operator.versions import condition, facts_of
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+PLURALS = {
+    "StatefulSet": "statefulsets",
+    "Service": "services",
+    "PodDisruptionBudget": "poddisruptionbudgets",
+}
+
+
+class Till:
+    """A service whose leader finds every version ready, and converts a switch at once."""
+
+    def __init__(self):
+        self.kube, self.now, self.annotations, self.status = FakeKubernetes(), NOW, {}, {}
+        self.log = LoggedService(
+            id=9,
+            name="till",
+            version=1,
+            run_by=None,
+            epoch=1,
+            newest_epoch=1,
+            is_open=True,
+            active_replicas=2,
+        )
+        self.verdict, self.outcome, self.moved, self.containers = {}, "converted", {}, {}
+        self.apply(1)
+
+    def apply(self, version, approval="Automatic", **spec):
+        self.spec = {"clusterRef": "main", "image": f"bank:{version}", "entrypoints": ["bank:Till"]}
+        self.spec = merged(self.spec | {"version": version, "canary": {"approval": approval}}, spec)
+        return self.settle()
+
+    def annotate(self, name, value):
+        self.annotations[f"sequencer.dev/{name}"] = value if isinstance(value, str) else json.dumps(value)
+        return self.settle()
+
+    def approve(self):
+        return self.annotate("approve", self.status["canary"]["id"])
+
+    def roll_back(self, **options):
+        leaves = str(self.log.version)
+        self.annotations["sequencer.dev/return-from"] = leaves
+        options = {"leaves": leaves, "id": f"request {self.now}", "epoch": self.log.epoch} | options
+        self.now += timedelta(seconds=1)
+        return self.annotate("return-options", options).status["rollback"]
+
+    def recreate(self):
+        self.kube, self.annotations, self.status = FakeKubernetes(), {}, {}
+        return self.settle()
+
+    def facts(self):
+        metadata = {"name": "till", "namespace": "trading", "uid": "u", "annotations": self.annotations}
+        objects = {kind: self.kube.all(plural) for kind, plural in (PLURALS | {"Pod": "pods"}).items()}
+        resource = {"metadata": metadata, "spec": self.spec, "status": self.status}
+        facts = read_service(
+            resource, objects=objects, now=self.now, identity=Identity(cluster="c", members=())
+        )
+        facts = replace(facts, log=self.log, leader=1, cluster_version=3)
+        if (path := verdict_path(facts)) is None or self.verdict is None:
+            return facts
+        version = int(path.partition("version=")[2].partition("&")[0])
+        return replace(
+            facts, verdict=VerdictFacts(version=version, epoch=self.log.newest_epoch, **self.verdict)
+        )
+
+    def settle(self):
+        for _ in range(30):
+            facts = self.facts()
+            self.status = judge_service(facts).model_dump(mode="json", by_alias=True, exclude_none=True)
+            if not (actions := plan_service(facts)):
+                return self
+            for action in actions:
+                self._do(action)
+            self.kube.run_pods()
+            for pod in self.kube.all("pods"):
+                tag, _, pinned = pod["spec"]["containers"][0]["image"].partition("@")
+                digest = pinned or f"sha256:{self.moved.get(tag, tag[-1])}"
+                container = {"started": True, "imageID": f"docker.io/library/bank@{digest}"}
+                pod["status"].setdefault("containerStatuses", [container | self.containers.get(tag, {})])
+        raise AssertionError(f"the plans do not end: {actions}")
+
+    def _do(self, action):
+        match action:
+            case ApplyObject(manifest=manifest):
+                key = (PLURALS[manifest["kind"]], "trading", manifest["metadata"]["name"])
+                known = {"uid": self.kube.objects[key]["metadata"]["uid"]} if key in self.kube.objects else {}
+                self.kube.put(key[0], merged(manifest, {"metadata": known}))
+            case PatchObject():
+                self.kube.put("statefulsets", merged(self.kube.get("statefulsets", action.name), action.body))
+            case DeleteObject() | DeletePod():
+                self.kube.remove(
+                    "pods" if isinstance(action, DeletePod) else PLURALS[action.kind], action.name
+                )
+            case ServiceOrder(route="image", body=body):
+                self.log = replace(self.log, image=body["image"])
+            case ServiceOrder(route="withdraw", body=body):
+                self._withdraw(body["version"], body["image"])
+            case ServiceOrder(route="switch", body=body):
+                self._switch(body)
+            case _:
+                raise AssertionError(action)
+
+    def _withdraw(self, version, image):
+        images = (*self.log.withdrawn.get(version, ()), image)
+        self.log = replace(self.log, withdrawn=self.log.withdrawn | {version: images})
+
+    def _switch(self, body):
+        log, version = self.log, body["version"]
+        assert (body["epoch"], log.is_switching) == (log.newest_epoch, False)
+        entry = LoggedSwitch(
+            position=1000 * (epoch := log.newest_epoch + 1),
+            epoch=epoch,
+            version=version,
+            continues=log.version,
+            outcome=self.outcome,
+            is_rollback=version < log.version,
+            at=self.now,
+            reason="KeyError",
+            image=body["image"],
+            previous_image=body["previous_image"],
+        )
+        self.log = replace(log, newest_epoch=epoch, history=(*log.history, entry))
+        if self.outcome == "converted":
+            withdrawn = {key: images for key, images in log.withdrawn.items() if key != version}
+            changes = {
+                "version": version,
+                "epoch": epoch,
+                "base_epoch": epoch,
+                "image": entry.image,
+                "halt": None,
+            }
+            self.log = replace(self.log, withdrawn=withdrawn, **changes)
+            if entry.is_rollback:
+                self._withdraw(log.version, entry.previous_image)
+
+    def sets(self):
+        """Return the pod of each StatefulSet, by its image without a digest."""
+        pods = (one["spec"]["template"]["spec"] for one in self.kube.all("statefulsets"))
+        return {pod["containers"][0]["image"].partition("@")[0]: pod for pod in pods}
+
+    def state(self):
+        return self.log.version, sorted(self.sets()), self.status.get("canary", {}).get("phase")
+
+
+def test_a_pod_is_the_same_after_many_versions():
+    till = Till().apply(2)
+    second = json.dumps(till.sets()["bank:2"])
+    for version in range(3, 10):
+        till.apply(version)
+    assert till.state() == (9, ["bank:9"], None)
+    assert json.dumps(till.sets()["bank:9"]).replace("bank:9", "bank:2").replace('"9"', '"2"') == second
+    assert ("--standby" in second, "initContainers" in second) == (True, False)
+
+
+def test_the_last_manifest_rolls_back_by_itself_and_the_withdrawn_one_does_not_come_back():
+    till = Till().apply(2).apply(1, "Manual")
+    assert till.state() == (1, ["bank:1"], None)
+    assert till.apply(2).recreate().state() == (1, ["bank:1"], "Withdrawn")
+    assert till.approve().state() == (2, ["bank:2"], None)
+
+
+def age(till):
+    till.now += timedelta(hours=25)
+
+
+def restore(till):
+    till.log = replace(till.log, restored_at=10**6)
+
+
+@pytest.mark.parametrize(
+    ("before", "spec", "why"),
+    [
+        (age, {}, "more than a day"),
+        (restore, {}, "first switch since the cluster was restored"),
+        (lambda till: till.apply(3), {}, "version 3 was not promoted from version 1"),
+        (lambda till: till.moved.update({"bank:1": "f"}), {}, "another image"),
+        (lambda till: None, {"entrypoints": ["bank:Other"]}, "other entrypoints"),
+    ],
+)
+def test_any_other_older_manifest_waits_for_an_approval(before, spec, why):
+    till = Till().apply(2)
+    before(till)
+    active = till.log.version
+    assert till.apply(1, **spec).state() == (active, ["bank:1", f"bank:{active}"], "AwaitingApproval")
+    assert why in condition(till.facts(), "Canary").message
+    assert till.approve().state() == (1, ["bank:1"], None)
+
+
+def test_only_the_first_promotion_after_a_restore_waits():
+    till = Till()
+    till.log = replace(till.log, restored_at=1500)
+    assert till.apply(2).state() == (1, ["bank:1", "bank:2"], "AwaitingApproval")
+    assert till.approve().apply(3).state() == (3, ["bank:3"], None)
+
+
+@pytest.mark.parametrize("change", ["digest", "epoch", "code"])
+def test_an_approval_applies_to_one_digest_one_epoch_and_one_code(change):
+    till = Till().apply(2, "Manual")
+    approval = till.status["canary"]["id"]
+    if change == "digest":
+        till.moved["bank:2"] = "f"
+    elif change == "epoch":
+        till.log = replace(till.log, newest_epoch=2)
+    till.apply(2, "Manual", restart="now", **({"args": ["--tick=1"]} if change == "code" else {}))
+    assert till.annotate("approve", approval).state() == (1, ["bank:1", "bank:2"], "AwaitingApproval")
+    assert till.approve().log.version == 2
+
+
+def test_a_failed_switch_is_not_repeated_without_a_person():
+    till = Till()
+    till.outcome = "void"
+    assert till.apply(2).state() == (1, ["bank:1", "bank:2"], "AwaitingApproval")
+    assert (len(till.log.history), "KeyError" in till.status["canary"]["needsApproval"]) == (1, True)
+    assert len(till.approve().log.history) == 2
+    till.outcome = "converted"
+    assert till.apply(2, image="bank:2a").log.version == 2
+
+
+def test_an_abort_outlives_the_resource_and_corrected_code_may_keep_its_number():
+    till = Till().apply(2, "Manual")
+    till.annotate("abort", {"version": 2, "image": "bank:2", "entrypoints": ["bank:Till"], "epoch": 1})
+    assert till.apply(2).recreate().state() == (1, ["bank:1"], "Withdrawn")
+    assert till.apply(2, image="bank:2a").state() == (1, ["bank:1", "bank:2a"], "AwaitingApproval")
+    assert till.approve().state() == (2, ["bank:2a"], None)
+
+
+def test_a_rollback_starts_the_image_that_the_log_names():
+    till = Till().apply(2).apply(1).apply(3, clientSchemas=[105])
+    till.moved["bank:1"] = "f"
+    till.log = replace(till.log, halt=Halt(position=80, error="KeyError"), is_halted=True)
+    assert "return to version 1 with `kubectl sequencer rollback" in condition(till.facts(), "Ready").message
+    assert till.roll_back()["phase"] == "Returned"
+    for _ in range(2):
+        assert till.state() == (1, ["bank:1"], "Withdrawn")
+        (container,) = till.sets()["bank:1"]["containers"]
+        assert (container["image"], "--client-schema" in container["command"]) == ("bank:1@sha256:1", False)
+        assert "already" in till.roll_back()["message"]
+        till.recreate()
+
+
+@pytest.mark.parametrize(
+    ("change", "why"),
+    [
+        ({"verdict": {"lost": ("Till.fees",), "unmet": ("it loses",)}}, "would lose Till.fees"),
+        ({"verdict": {"is_blocked": True, "unmet": ("a timer is pending",)}}, "a timer is pending"),
+        ({"outcome": "void"}, "has failed: KeyError"),
+        ({"containers": {"bank:1": {"imageID": "sha256:f"}}}, "is not the image any more"),
+    ],
+)
+def test_a_refused_rollback_leaves_nothing_behind_and_never_happens_later(change, why):
+    till = Till().apply(2)
+    vars(till).update(change)
+    result = till.roll_back()
+    assert (result["phase"], why in result["message"]) == ("Refused", True)
+    till.verdict, till.outcome, till.containers = {}, "converted", {}
+    assert till.settle().state() == (2, ["bank:2"], None)
+    assert till.roll_back()["phase"] == "Returned"
+
+
+def test_a_request_from_another_epoch_rolls_nothing_back():
+    assert "is for epoch 7" in Till().apply(2).roll_back(epoch=7)["message"]
+
+
+@pytest.mark.parametrize("verdict", [None, {"unmet": ("it lags",)}])
+def test_nothing_is_switched_without_the_verdict_of_the_leader(verdict):
+    till = Till()
+    till.verdict = verdict
+    assert till.apply(2).state() == (1, ["bank:1", "bank:2"], "Starting")
+
+
+def test_the_pause_is_shown_before_the_approval():
+    till = Till()
+    till.verdict = {"pause_s": 1.2345}
+    assert till.apply(2, "Manual").status["canary"]["pauseMs"] == 1300
+
+
+def test_no_version_is_deleted_or_restarted_while_a_switch_is_pending():
+    till = Till()
+    till.outcome = "pending"
+    pods = till.apply(2).kube.all("pods")
+    till.annotate("abort", {"version": 2, "image": "bank:2", "entrypoints": ["bank:Till"], "epoch": 1})
+    assert till.apply(1, restart="now").apply(3).kube.all("pods") == pods
+
+
+@pytest.mark.parametrize("lacking", [{"base_epoch": 0}, {"active_replicas": 1}])
+def test_the_old_version_stays_until_the_new_one_can_do_without_it(lacking):
+    till = Till().apply(2, "Manual")
+    till.annotations["sequencer.dev/approve"] = till.status["canary"]["id"]
+    (switch,) = plan_service(till.facts())
+    till._do(switch)
+    done, till.log = till.log, replace(till.log, **lacking)
+    assert till.apply(3, "Manual").state()[1] == ["bank:1", "bank:2", "bank:3"]
+    till.log = done
+    assert till.settle().state()[1] == ["bank:2", "bank:3"]
+
+
+def test_scale_and_resources_reach_the_active_version_and_its_code_does_not_change():
+    till = Till()
+    pods = till.kube.all("pods")
+    new = {"env": [{"name": "FEE"}], "clientSchemas": [105]}
+    assert till.apply(2, "Manual", **new).kube.all("pods")[:2] == pods
+    till.apply(2, "Manual", replicas=3, resources={"memory": "3Gi"}, **new)
+    (container,) = till.sets()["bank:1"]["containers"]
+    assert (till.status["ready"], container["resources"]["limits"]["memory"]) == ("3/3", "3Gi")
+    assert ("FEE" in json.dumps(container), "--client-schema" in container["command"]) == (False, False)
+
+
+def test_a_newer_operator_restarts_no_pod():
+    till = Till()
+    pods, held = till.kube.all("pods"), till.kube.get("statefulsets", "till")
+    del held["metadata"]["annotations"]["sequencer.dev/code"]
+    assert [type(one) for one in plan_service(till.facts())] == [PatchObject]
+    assert till.apply(2, "Manual", env=[{"name": "FEE"}]).kube.all("pods")[:2] == pods
+
+
+def test_a_restore_to_the_first_version_runs_its_image_whatever_the_manifest_names():
+    till = Till()
+    first = till.log
+    till.apply(2).apply(3).log = replace(first, restored_at=10**6)
+    assert till.recreate().state() == (1, ["bank:1", "bank:3"], "AwaitingApproval")
+
+
+def test_nothing_starts_before_the_log_has_named_the_active_version():
+    till = Till().apply(2)
+    till.kube = FakeKubernetes()
+    made = plan_service(replace(till.facts(), leader=None, log=None))
+    assert "StatefulSet" not in [one.manifest["kind"] for one in made]
+
+
+def test_a_first_version_that_never_registered_is_replaced():
+    till = Till()
+    till.spec |= {"version": 2, "image": "bank:2"}
+    till.log = None
+    assert till.settle().sets().keys() == {"bank:1"}, "a ready replica has read its registration"
+    for pod in till.kube.all("pods"):
+        pod["status"]["conditions"] = []
+    assert till.settle().sets().keys() == {"bank:2"}
+    assert "--standby" not in till.sets()["bank:2"]["containers"][0]["command"]
+
+
+@pytest.mark.parametrize("change", [{"leader": None, "log": None}, {"is_down": True}])
+def test_ready_pods_do_not_make_a_service_ready_that_does_not_answer(change):
+    facts = Till().facts()
+    assert condition(facts, "Ready").status == "True"
+    silent = replace(facts, **change) if "log" in change else replace(facts, log=replace(facts.log, **change))
+    assert [condition(silent, name).reason for name in ("Ready", "Available")] == ["NotAnswering"] * 2
+
+
+def test_recompute_reaches_the_replicas():
+    command = Till().apply(2, canary={"recompute": True}).sets()["bank:2"]["containers"][0]["command"]
+    assert ("--recompute" in command, "--standby" in command) == (True, False)
+
+
+REJECTS = {"lastState": {"terminated": {"exitCode": 2, "message": "│ No such option: --standby │\n╰──╯"}}}
+
+
+@pytest.mark.parametrize("released", ["active", "new"])
+def test_images_of_earlier_releases_get_the_code_of_the_previous_version(released):
+    till = Till()
+    till.log = replace(till.log, is_released=released == "active")
+    till.containers = {"bank:2": REJECTS} if released == "new" else {}
+    pod = till.apply(2).sets()["bank:2"]
+    assert [one["image"] for one in pod["initContainers"]] == ["bank:1"]
+    assert "--standby" not in pod["containers"][0]["command"]
+
+
+def test_an_image_of_an_earlier_release_cannot_follow_a_transfer():
+    till = Till().apply(2)
+    till.containers = {"bank:3": REJECTS}
+    assert till.apply(3).state() == (2, ["bank:2", "bank:3"], "Failed")
+    assert "build the image again" in till.status["canary"]["unmet"][0]
+
+
+@pytest.mark.parametrize(
+    ("image", "image_id", "pinned"),
+    [
+        ("bank:1", "docker.io/library/bank@sha256:a", "bank:1@sha256:a"),
+        (
+            "host:5000/team/bank",
+            "docker-pullable://host:5000/team/bank@sha256:a",
+            "host:5000/team/bank@sha256:a",
+        ),
+        ("bank@sha256:a", "docker.io/library/bank@sha256:a", ""),
+        ("localhost/bank:1", "sha256:a", ""),
+        ("localhost/bank:1", "docker.io/library/import-2026-01-01@sha256:a", ""),
+    ],
+)
+def test_only_a_digest_that_the_registry_knows_is_pulled(image, image_id, pinned):
+    spec = facts_of({"cluster_ref": "main", "image": image, "entrypoints": ["bank:Till"]}).spec
+    found = read_image(
+        running_image(spec, [PodFacts(name="", uid="", template="", image_id=image_id)]).write()
+    )
+    assert (found.digest, found.pinned) == ("sha256:a", pinned)
+
+
+@pytest.mark.parametrize("module", ["bank", "books.till"])
+def test_the_copy_of_previous_code_has_data_files_and_packages_without_init(tmp_path, module):
+    image, copy = tmp_path / "image", tmp_path / "copy"
+    files = ["bank.py", "books/till.py", "limits.json"]
+    for name in [*files, ".git/HEAD", "venv/pyvenv.cfg"]:
+        (image / name).parent.mkdir(parents=True, exist_ok=True)
+        (image / name).touch()
+    copy.mkdir()
+    subprocess.run([sys.executable, "-BS", "-c", COPY, copy, f"{module}:Till"], cwd=image, check=True)
+    assert sorted(str(one.relative_to(copy)) for one in copy.rglob("*") if one.is_file()) == files
