@@ -100,7 +100,7 @@ def _logged_switch(found: JsonObject) -> LoggedSwitch:
         continues=int(found["continues"]),
         outcome=found["outcome"],
         is_rollback=found["kind"] != "promotion",
-        is_transfer=found["method"] == "transfer",
+        is_transfer=found["method"] in {"transfer", "in_process"},
         at=datetime.fromtimestamp(found["time_ns"] / 1e9, UTC),
         reason=str(found.get("text") or found.get("reason") or ""),
         image=str(found["image"]),
@@ -114,7 +114,8 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
     if found.get("run_by") is not None:
         # The leader has judged a copy of the older code in the active replicas, because the standbys are not there yet.
         unmet = (f"no replica of version {found['version']} has reported yet",)
-    elif not unmet and found["is_ready"] is not True:
+        return VerdictFacts(version=int(found["version"]), epoch=int(found["epoch"]), unmet=unmet)
+    if not unmet and found["is_ready"] is not True:
         raise ValueError("the verdict is not ready, and gives no reason")
     trials = (one.get("canary") for one in found["reports"])
     return VerdictFacts(

@@ -22,7 +22,7 @@ class LoggedSwitch:
     outcome: Literal["pending", "converted", "void"] = "converted"
     is_rollback: bool = False
     is_transfer: bool = True
-    """The state has crossed as data."""
+    """The log decides whether the state was converted. Otherwise it is a switch by a frame, as in release 0.2.0."""
     at: datetime | None = None
     reason: str = ""
     """Why it is void."""

@@ -27,7 +27,11 @@ LEASE_S = 3.0
 WAIT_S = 120.0
 METRICS_PORT = 9464
 NUMBER = web.AppKey("number", int)
-READER = {"id": 10, "name": "audit", "version": 1, "run_by": None, "epoch": 1, "newest_epoch": 1}
+OTHERS = [
+    {"id": number, "name": name, "version": 1, "epoch": 1, "newest_epoch": 1}
+    for number, name in ((10, "audit"), (11, "risk"))
+]
+"""Registered services besides `till`."""
 HOSTS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
 
 
@@ -119,7 +123,7 @@ class Nodes:
                 "leader": self.leader,
                 "is_voter": True,
                 "is_caught_up": True,
-                "services": [self.service, READER],
+                "services": [self.service, *OTHERS],
             }
         )
 

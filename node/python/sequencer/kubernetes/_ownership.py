@@ -118,11 +118,15 @@ class Ownership:
             )
 
     def check_rewind(self, service: Service | None) -> None:
-        """Check that the promotion has failed: otherwise the operator deletes the replicas with the earlier state."""
-        if service is not None and service.condition("Canary").reason != "PromotionFailed":
+        """Check that the older version has replicas: the resource names it, or its successor's promotion has failed."""
+        if service is None or service.condition("Canary").reason == "PromotionFailed":
+            return
+        trial = service.status.canary
+        if trial is None or not trial.is_rollback or trial.phase == "Withdrawn":
             raise FailedError(
-                f"The operator keeps the earlier state of {service.name} only after a promotion that has failed. Let "
-                f"the older code continue the present state with {self._command(f'sequencer rollback {service.name}')}."
+                f"No replicas of an older version of {service.name} run. Let the older code continue the present state "
+                f"with {self._command(f'sequencer rollback {service.name}')}. To discard that state, apply the older "
+                "manifest first."
             )
 
     def check_cancellation(self, service: Service | None) -> None:

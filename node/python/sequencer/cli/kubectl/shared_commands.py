@@ -66,6 +66,7 @@ CHECKS: dict[str, Callable[[Ownership, Values], None]] = {
     "service run": lambda owner, given: owner.check_replica(_service(owner, given)),
     "service canary start": lambda owner, given: owner.check_replica(_service(owner, given)),
     "service canary promote": lambda owner, given: owner.check_switch(_service(owner, given), "approve"),
+    "service canary abort": lambda owner, given: owner.check_switch(_service(owner, given), "abort"),
     "service canary rollback": lambda owner, given: owner.check_switch(_service(owner, given), "rollback"),
     "service force-promote": lambda owner, given: owner.check_forced_promotion(
         _service(owner, given), given["version"]
