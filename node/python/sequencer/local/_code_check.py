@@ -19,7 +19,7 @@ from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.service import load_python_machines
 from sequencer.service.machine_loader import client_schemas_of, default_name
 from sequencer.state_machine import Kernel, schema_of
-from sequencer.testing._incident import UNKNOWN_VERSION
+from sequencer.state_machine.versions import UNKNOWN_VERSION
 from sequencer.types import service_id
 
 
