@@ -202,15 +202,15 @@ class NodeAdmin:
             logger.debug("the replica at %s answered with unknown schemas: %r", address, error)
             return {}
 
-    async def read_role(self, address: str) -> bool | None:
-        """Ask a gateway whether it is the active one; None if it does not say so.
+    async def read_role(self, address: str) -> tuple[bool | None, str]:
+        """Ask a gateway whether it is the active one, or None if it does not say so, and what it waits for as a canary.
 
         Args:
             address: Endpoint of the gateway's metrics, as host:port.
         """
-        found = await self._get(f"{address}/role", {})
-        is_active = None if found is None else found.get("is_active")
-        return is_active if isinstance(is_active, bool) else None
+        found = await self._get(f"{address}/role", {}) or {}
+        is_active = found.get("is_active")
+        return is_active if isinstance(is_active, bool) else None, str(found.get("waits_for") or "")
 
     async def _read(self, address: str, token: str) -> NodeFacts | None:
         found = await self.read_path(address, token, "/v1/status")

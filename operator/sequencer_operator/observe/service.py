@@ -92,7 +92,10 @@ async def observe_service(
     )
     addresses = {one["metadata"]["name"]: _metrics_address(one) for one in objects["Pod"]}
     if spec.kind is ServiceKind.GATEWAY:
-        facts = replace(facts, pods=await _with_roles(admin, facts.pods, addresses))
+        pods, extra = await asyncio.gather(
+            *(_with_roles(admin, one, addresses) for one in (facts.pods, facts.canary_pods))
+        )
+        facts = replace(facts, pods=pods, canary_pods=extra)
     own = service_identity(name)
     if cluster is not None and identity is not None and (tls := pod_tls(cluster.spec.tls, identity)):
         known = (
@@ -168,12 +171,13 @@ async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[s
 async def _with_roles(
     admin: NodeAdmin, pods: tuple[PodFacts, ...], addresses: dict[str, str]
 ) -> tuple[PodFacts, ...]:
-    """Ask the started pods of gateways which of them is active."""
+    """Ask the pods of gateways which of them is active, and what a canary waits for."""
 
     async def look(pod: PodFacts) -> PodFacts:
-        if not addresses[pod.name] or not pod.has_started:
+        if not addresses[pod.name] or pod.trouble:
             return pod
-        return replace(pod, is_active=await admin.read_role(addresses[pod.name]))
+        is_active, waits_for = await admin.read_role(addresses[pod.name])
+        return replace(pod, is_active=is_active, waits_for=waits_for)
 
     return tuple(await asyncio.gather(*map(look, pods)))
 

@@ -12,6 +12,7 @@ from sequencer_operator.api.service import ServiceKind, StateMachineService, Sta
 from sequencer_operator.node_answers import logged_service, verdict_facts
 from sequencer_operator.observe.objects import owner_of, pod_facts, set_facts
 from sequencer_operator.plan.facts import Identity, Lane, OtherVersion, PodFacts, ServiceFacts
+from sequencer_operator.plan.service.gateway_canary import canary_name
 from sequencer_operator.plan.service.lanes import read_code, read_lane, version_of
 from sequencer_operator.plan.service.switches import verdict_path
 
@@ -38,7 +39,8 @@ def read_service(
     owner, resource = owner_of("StateMachineService", found), StateMachineService.model_validate(found)
     spec, sets, pods = resource.spec, objects.get("StatefulSet", ()), objects.get("Pod", ())
     why = {one["metadata"]["name"]: _why_no_pods(one, pods, refused or {}) for one in sets}
-    held = next((one for one in sets if _is_own(one, spec)), None)
+    extra = next((one for one in sets if one["metadata"]["name"] == canary_name(owner.name)), None)
+    held = next((one for one in sets if one is not extra and _is_own(one, spec)), None)
     others = [
         OtherVersion(
             version=running[0],
@@ -67,6 +69,7 @@ def read_service(
         },
         set=None if held is None else set_facts(held, why[held["metadata"]["name"]]),
         pods=() if held is None else _pods_of(pods, held),
+        canary_pods=() if extra is None else _pods_of(pods, extra),
         lane=Lane() if held is None else read_lane(held, owner.name),
         others=tuple(others),
     )

@@ -113,6 +113,8 @@ class PodFacts:
     """Reason why its containers do not run, as a clause such as `ImagePullBackOff: no such image`; otherwise empty."""
     is_active: bool | None = None
     """Whether it is the active gateway; None if it does not say so, as gateways of the first release."""
+    waits_for: str = ""
+    """What a new version of a gateway still needs before it may get the role, in its own words; otherwise empty."""
     killed: str = ""
     """Reason why Kubernetes killed the last container, such as `OOMKilled`; empty if the process ended by itself."""
     image_id: str = ""
@@ -371,6 +373,8 @@ class ServiceFacts:
     """StatefulSet of the version in the resource."""
     pods: tuple[PodFacts, ...] = ()
     """Its pods."""
+    canary_pods: tuple[PodFacts, ...] = ()
+    """Extra pod in which a new image of a gateway is tried."""
     lane: Lane = Lane()
     pinned_image: str = ""
     """`spec.image` with the digest that the log names, for new pods; empty to use `spec.image`."""

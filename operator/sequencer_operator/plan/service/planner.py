@@ -2,7 +2,7 @@
 
 1. No object is created before the identity of the cluster is recorded, and its members know the permissions.
 2. The objects of the service are created or updated, among them a StatefulSet for each version that `switches` wants.
-3. Pods are replaced in the order of `service_rollout`.
+3. Pods are replaced in the order of `service_rollout`. A new image of a gateway must first pass in `gateway_canary`.
 4. Objects that are no longer used are deleted.
 5. The leader gets the requests of `switches`.
 
@@ -31,6 +31,11 @@ from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
 from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary
 from sequencer_operator.plan.service.drills import drill_claims
+from sequencer_operator.plan.service.gateway_canary import (
+    gateway_canary_claims,
+    is_unproved,
+    plan_gateway_canary,
+)
 from sequencer_operator.plan.service.halts import describe_halt, find_stop, service_command
 from sequencer_operator.plan.service.objects import gateway_config, service_objects
 from sequencer_operator.plan.service.rollback import judge_rollback
@@ -64,9 +69,10 @@ def plan_service(facts: ServiceFacts) -> list[Action]:
     config = gateway_config(facts)
     if config is not None and ("ConfigMap", config["metadata"]["name"]) not in facts.objects:
         actions.append(CreateObject(manifest=config, reason=Reason.MISSING))
+    actions += plan_gateway_canary(facts)
     wanted = wanted_versions(facts)
     for version in wanted:
-        actions += _plan_set(version)
+        actions += _plan_set(replace(version, is_fixed=True) if is_unproved(version) else version)
     kept = [as_it_is(facts, one) for one in facts.others] + ([] if facts.set is None else [facts])
     for version in kept:
         if all(version.spec.version != one.spec.version for one in wanted):
@@ -146,14 +152,15 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     While a new version is on trial, the status describes the replicas of the active one.
     """
     canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
-    claims, outage = canary_claims(facts), _outage(facts)
+    claims, outage = canary_claims(facts) + gateway_canary_claims(facts), _outage(facts)
     facts = serving(facts) or facts
     template = service_template_hash(facts)
     current = [pod for pod in facts.pods if pod.template == template]
     ready = [pod for pod in facts.pods if is_well(facts, pod)]
     is_updated = len(current) == len(facts.pods) == facts.spec.replicas
     # Of several started gateways, one must be active.
-    is_answering = any(pod.acts for pod in ready) or facts.spec.replicas == 0
+    acting = [pod for pod in (*facts.pods, *facts.canary_pods) if is_well(facts, pod) and pod.acts]
+    is_answering = bool(acting) or facts.spec.replicas == 0
     if ready and not outage:
         outage = _silence(facts)
     is_ready = is_updated and len(ready) == facts.spec.replicas and is_answering and not outage
@@ -165,7 +172,7 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         ready_replicas=len(ready),
         ready=f"{len(ready)}/{facts.spec.replicas}",
         selector=f"{SERVICE_LABEL}={facts.owner.name}",
-        active_gateway=next((pod.name for pod in ready if pod.acts), "")
+        active_gateway=next((pod.name for pod in acting), "")
         if facts.spec.kind is ServiceKind.GATEWAY
         else "",
         active=active,

@@ -230,9 +230,12 @@ def _container(facts: ServiceFacts) -> JsonObject:
             },
             *_stores(backup),
             # An image without this setting ignores it.
-            {"name": "SEQUENCER_CHECK_CODE", "value": "1"}
-            if spec.kind is ServiceKind.MACHINE
-            else {"name": "SEQUENCER_LINGER_S", "value": f"{LINGER_S:g}"},
+            {"name": "SEQUENCER_CHECK_CODE", "value": "1"},
+            *(
+                []
+                if spec.kind is ServiceKind.MACHINE
+                else [{"name": "SEQUENCER_LINGER_S", "value": f"{LINGER_S:g}"}]
+            ),
             *(_members(facts) if facts.data_path else []),
             *(
                 []
