@@ -126,7 +126,7 @@ def test_the_advice_for_a_stopped_service_works_from_outside_kubernetes(tmp_path
                 assert (log.version, log.is_switching, log.halt) == (2, False, None)
 
                 def plan_rollback():
-                    query = {"rollback": "true"}
+                    query = "rollback=true"
                     report = ask_as_operator(
                         cluster, lambda admin: admin.read_canary(metrics, query), "operator"
                     )

@@ -37,7 +37,11 @@ _DEADLINE_S: Final = DRILL_S_MAX + 600
 
 def drill_job(facts: ServiceFacts, backup: Backup, schedule: str) -> JsonObject:
     """Build the CronJob that tests the backup of a service. A version that is on trial has nothing in the log yet."""
-    facts = serving(facts) or facts
+    active, found = serving(facts), facts.objects.get(("CronJob", drill_name(facts.owner.name)))
+    if active is None and found is not None:
+        # The resource may name a version that has never answered.
+        return found
+    facts = active or facts
     owner, spec = facts.owner, facts.spec
     # Without the label of the service, so that these pods do not count as its replicas.
     labels = {**MANAGED_BY, PART_LABEL: "drill"}
