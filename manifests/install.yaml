@@ -1187,6 +1187,12 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  inProcess:
+                    default: false
+                    description: Also run the active version's code in the new replicas, so that the pause of the switch does
+                      not grow with the state. They need twice the CPU and memory. With other packages or another Python,
+                      the state is transferred.
+                    type: boolean
                   recompute:
                     default: false
                     description: Compute the state from the start of the log with the new rules, instead of continuing it.
@@ -1205,6 +1211,7 @@ spec:
                   expected: []
                   gates: []
                   mayLose: []
+                  inProcess: false
                   recompute: false
               replicas:
                 default: 2

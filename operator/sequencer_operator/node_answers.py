@@ -100,7 +100,7 @@ def _logged_switch(found: JsonObject) -> LoggedSwitch:
         continues=int(found["continues"]),
         outcome=found["outcome"],
         is_rollback=found["kind"] != "promotion",
-        is_transfer=found["method"] in {"transfer", "in_process"},
+        method=str(found["method"]),
         at=datetime.fromtimestamp(found["time_ns"] / 1e9, UTC),
         reason=str(found.get("text") or found.get("reason") or ""),
         image=str(found["image"]),

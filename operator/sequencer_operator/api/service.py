@@ -155,6 +155,9 @@ class Canary(Model):
     """Other systems that must allow the promotion."""
     may_lose: Annotated[list[Annotated[str, Field(min_length=1, max_length=256)]], Field(max_length=64)] = []
     """Data that the new version may drop, as `status.canary.lost` names it."""
+    in_process: bool = False
+    """Also run the active version's code in the new replicas, so that the pause of the switch does not grow with the
+    state. They need twice the CPU and memory. With other packages or another Python, the state is transferred."""
     recompute: bool = False
     """Compute the state from the start of the log with the new rules, instead of continuing it. Past messages that
     would have got other answers count as differences."""

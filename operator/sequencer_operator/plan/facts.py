@@ -319,6 +319,8 @@ class Lane:
     """Versions whose code the replicas have too, oldest first. Only switches without a transfer need it."""
     start: Literal["", "standby", "recompute"] = ""
     """Flag with which a new version without `previous` is started: it waits for a transfer, or computes its state."""
+    is_in_process: bool = False
+    """The standbys were started with the code of the version before them; see `ServiceFacts.copied`."""
     released: str = ""
     """Image that has turned out not to know `--standby`; empty for none."""
     expected: tuple[str, ...] = ()
@@ -378,6 +380,8 @@ class ServiceFacts:
     lane: Lane = Lane()
     pinned_image: str = ""
     """`spec.image` with the digest that the log names, for new pods; empty to use `spec.image`."""
+    copied: PreviousVersion | None = None
+    """Version whose code new pods need for a switch inside their process. Its removal restarts no pod."""
     is_fixed: bool = False
     """The spec of this version is not known any more, so its StatefulSet keeps its template."""
     others: tuple[OtherVersion, ...] = ()

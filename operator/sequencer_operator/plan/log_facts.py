@@ -21,8 +21,7 @@ class LoggedSwitch:
     """Version whose code answered before it."""
     outcome: Literal["pending", "converted", "void"] = "converted"
     is_rollback: bool = False
-    is_transfer: bool = True
-    """The log decides whether the state was converted. Otherwise it is a switch by a frame, as in release 0.2.0."""
+    method: str = "transfer"
     at: datetime | None = None
     reason: str = ""
     """Why it is void."""
@@ -30,6 +29,11 @@ class LoggedSwitch:
     """Image of `version`, as `images` writes it; empty if the caller has named none."""
     previous_image: str = ""
     """Image of `continues`, in the same way."""
+
+    @property
+    def is_transfer(self) -> bool:
+        """Whether the log decides on the conversion. Otherwise it is a switch by a frame, as in release 0.2.0."""
+        return self.method in {"transfer", "in_process"}
 
 
 @dataclass(frozen=True, kw_only=True)

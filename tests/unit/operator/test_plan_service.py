@@ -144,7 +144,7 @@ def test_nothing_is_done_while_it_may_not_be(blocked: dict[str, Any]) -> None:
 
 
 def test_gateways_are_replaced_one_at_a_time_and_the_one_that_acts_last() -> None:
-    facts = change(settled({**GATEWAY, "replicas": 3}), image="exchange:2")
+    facts = change(settled({**GATEWAY, "replicas": 3}), args=["--log-level=debug"])
     assert [pod.name for pod in facts.pods if pod.is_ready] == ["risk-0"]
     assert told(plan_service(facts)) == ["StatefulSet risk", "delete risk-1"]
     facts = carried_out(facts, plan_service(facts))

@@ -45,6 +45,7 @@ class Till:
             active_replicas=2,
         )
         self.verdict, self.outcome, self.moved, self.containers = {}, "converted", {}, {}
+        self.method = "transfer"
         self.apply(1)
 
     def apply(self, version, approval="Automatic", **spec):
@@ -137,6 +138,7 @@ class Till:
             outcome=self.outcome,
             is_rollback=version < log.version,
             at=self.now,
+            method=self.method,
             reason="KeyError",
             image=body["image"],
             previous_image=body["previous_image"],
@@ -152,6 +154,8 @@ class Till:
                 "halt": None,
             }
             self.log = replace(self.log, withdrawn=withdrawn, **changes)
+            if self.method != "transfer":
+                self.log = replace(self.log, base_epoch=log.base_epoch)
             if entry.is_rollback:
                 self._withdraw(log.version, entry.previous_image)
 
@@ -371,6 +375,18 @@ def test_ready_pods_do_not_make_a_service_ready_that_does_not_answer(change):
 def test_recompute_reaches_the_replicas():
     command = Till().apply(2, canary={"recompute": True}).sets()["bank:2"]["containers"][0]["command"]
     assert ("--recompute" in command, "--standby" in command) == (True, False)
+
+
+def test_a_switch_in_one_process_needs_one_init_container_until_the_base_has_moved():
+    def copies():
+        return [one["image"] for one in till.sets()["bank:3"].get("initContainers", ())]
+
+    till = Till().apply(2)
+    till.method = "in_process"
+    assert till.apply(3, canary={"inProcess": True}).state() == (3, ["bank:2", "bank:3"], None)
+    assert (copies(), till.recreate().state()[0], copies()) == (["bank:2@sha256:2"], 3, ["bank:2@sha256:2"])
+    pods, till.log = till.kube.all("pods"), replace(till.log, base_epoch=3)
+    assert (till.settle().kube.all("pods"), copies()) == (pods, [])
 
 
 REJECTS = {"lastState": {"terminated": {"exitCode": 2, "message": "│ No such option: --standby │\n╰──╯"}}}

@@ -99,7 +99,8 @@ def write_lane(lane: Lane) -> str:
         for one in lane.previous
     ]
     # The text is part of the template's hash, so keys of later releases appear only if they are set.
-    later = {"gates": list(lane.gates), "start": lane.start, "released": lane.released}
+    later: JsonObject = {"gates": list(lane.gates), "start": lane.start, "released": lane.released}
+    later |= {"inProcess": lane.is_in_process}
     record = {"previous": previous, "expected": list(lane.expected)}
     return json.dumps(record | {key: value for key, value in later.items() if value}, sort_keys=True)
 
@@ -116,6 +117,7 @@ def read_lane(found: JsonObject, service: str) -> Lane:
             for one in record.get("previous", ())
         ),
         start=record.get("start", ""),
+        is_in_process=record.get("inProcess", False),
         released=record.get("released", ""),
         expected=tuple(record.get("expected", ())),
         gates=tuple(record.get("gates", ())),
@@ -134,17 +136,23 @@ def version_of(found: JsonObject) -> tuple[int, str, tuple[str, ...]] | None:
     return int(command[command.index("--version") + 1]), str(containers[0]["image"]), entrypoints
 
 
+def copied_versions(facts: ServiceFacts) -> tuple[PreviousVersion, ...]:
+    """Return the versions whose code is copied into new pods, oldest first."""
+    return facts.lane.previous if facts.copied is None else (facts.copied,)
+
+
 def previous_arguments(facts: ServiceFacts) -> list[str]:
     """Return the arguments with the code of previous versions."""
     line = []
-    for one in facts.lane.previous:
+    for one in copied_versions(facts):
         line += ["--previous", f"{one.version}={CODE_PATH}/{one.version} {' '.join(one.entrypoints)}"]
     return line
 
 
 def version_arguments(facts: ServiceFacts) -> list[str]:
     """Return the arguments for a canary: how it gets its state, expected differences, and gates."""
-    line = [f"--{facts.lane.start}"] if facts.lane.start else previous_arguments(facts)
+    line = [f"--{facts.lane.start}"] if facts.lane.start else []
+    line += previous_arguments(facts)
     for text in facts.lane.expected:
         line += ["--expect", text]
     for text in facts.lane.gates:
@@ -167,5 +175,5 @@ def code_containers(facts: ServiceFacts) -> list[JsonObject]:
                 {"name": "previous", "mountPath": f"{CODE_PATH}/{one.version}", "subPath": str(one.version)}
             ],
         }
-        for one in facts.lane.previous
+        for one in copied_versions(facts)
     ]

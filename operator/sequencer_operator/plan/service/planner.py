@@ -125,6 +125,9 @@ def _is_wanted(facts: ServiceFacts, wanted: JsonObject) -> bool:
     """Compare the template by its hash, so that a new version of the operator updates no StatefulSet."""
     found = facts.objects.get(("StatefulSet", facts.lane.name or facts.owner.name), {}).get("spec", {})
     keys = ("replicas", "persistentVolumeClaimRetentionPolicy")
+    copies = found.get("template", {}).get("spec", {}).get("initContainers") or ()
+    if facts.log is not None and not facts.lane.previous and bool(copies) != (facts.copied is not None):
+        return False
     return (
         facts.set is not None
         and facts.set.template == service_template_hash(facts)

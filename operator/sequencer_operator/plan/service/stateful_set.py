@@ -34,7 +34,13 @@ from sequencer_operator.plan.service.command import (
     role_of,
     takeover_timeout_s,
 )
-from sequencer_operator.plan.service.lanes import CODE_PATH, code_containers, write_code, write_lane
+from sequencer_operator.plan.service.lanes import (
+    CODE_PATH,
+    code_containers,
+    copied_versions,
+    write_code,
+    write_lane,
+)
 from sequencer_operator.plan.service.objects import gateway_config_name
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 from sequencer_operator.plan.template_fields import replica_fields
@@ -162,7 +168,7 @@ def _pod(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
             {"name": "scratch", "emptyDir": {"sizeLimit": "64Mi"}},
         ],
     }
-    if facts.lane.previous:
+    if copied_versions(facts):
         pod["initContainers"] = code_containers(facts)
         pod["volumes"].append({"name": "previous", "emptyDir": {}})
     if spec.placement.node_selector:
@@ -200,7 +206,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
         {"name": "state", "mountPath": STATE_PATH},
         {"name": "scratch", "mountPath": "/tmp"},  # noqa: S108  # a volume of the pod's own
     ]
-    if facts.lane.previous:
+    if copied_versions(facts):
         mounts.append({"name": "previous", "mountPath": CODE_PATH, "readOnly": True})
     if spec.config is not None:
         mounts.append({"name": "config", "mountPath": CONFIG_PATH, "readOnly": True})

@@ -26,7 +26,13 @@ def serving(facts: ServiceFacts) -> ServiceFacts | None:
     # After a return inside their process, the replicas run another image than that of the code that answers.
     logged = read_image(log.image) if log.run_by is None else None
     found = version_facts(facts, log.runner, logged)
-    if found is not None and log.runner == facts.spec.version and facts.set is not None:
+    if found is None:
+        return None
+    last = log.last_switch
+    if last is not None and last.method == "in_process" and log.base_epoch < last.epoch:
+        # Until the base has moved, a new pod must make that switch again.
+        found = replace(found, copied=_as_previous(last.continues, last.previous_image))
+    if log.runner == facts.spec.version and facts.set is not None:
         # The user may have pushed a correction under the same tag.
         return replace(found, pinned_image="")
     return found
@@ -93,12 +99,15 @@ def requested(facts: ServiceFacts) -> ServiceFacts | None:
     if version < log.runner:
         return as_rollback(own) if returns_by_transfer(facts, active) else None
     canary = facts.spec.canary
-    lane = replace(own.lane, expected=expected_arguments(canary.expected), gates=gate_arguments(canary.gates))
+    expected, gates = expected_arguments(canary.expected), gate_arguments(canary.gates)
+    lane = replace(own.lane, expected=expected, gates=gates, is_in_process=False)
     if canary.recompute:
         is_possible = facts.cluster_version >= VERSION_WITH_TRANSFERS
         return replace(own, lane=replace(lane, previous=(), start="recompute")) if is_possible else None
     if not _needs_previous_code(facts, own):
-        return replace(own, lane=replace(lane, previous=(), start="standby", released=""))
+        copied = _as_previous(log.version, log.image) if canary.in_process and log.run_by is None else None
+        lane = replace(lane, previous=(), start="standby", released="", is_in_process=copied is not None)
+        return replace(own, lane=lane, copied=copied)
     code = active.spec
     before = PreviousVersion(version=code.version, image=code.image, entrypoints=tuple(code.entrypoints))
     released = own.spec.image if is_released(own) else ""
@@ -124,6 +133,15 @@ def is_released(version: ServiceFacts) -> bool:
     # Only a pod of the present template says anything about the present image.
     pods = [pod for pod in version.pods if version.set is not None and pod.template == version.set.template]
     return version.lane.released == image or (is_current and any(pod.rejects_standby for pod in pods))
+
+
+def _as_previous(version: int, logged: str) -> PreviousVersion | None:
+    found = read_image(logged)
+    if found is None:
+        return None
+    return PreviousVersion(
+        version=version, image=found.pinned or found.image, entrypoints=tuple(found.entrypoints)
+    )
 
 
 def _needs_previous_code(facts: ServiceFacts, own: ServiceFacts) -> bool:
