@@ -14,7 +14,16 @@ of the order. `OrderAccepted` contains this limit, and matching does not trade b
 
 from typing import Final
 
-from sequencer.state_machine import Context, Moment, Reject, StateMachine, answers, handles, validates
+from sequencer.state_machine import (
+    Context,
+    Moment,
+    Reject,
+    StateMachine,
+    answers,
+    handles,
+    invariant,
+    validates,
+)
 
 from exchange.accounts import Account, Hold, book_trade, set_hold
 from exchange.messages import (
@@ -220,6 +229,15 @@ class Risk(StateMachine):
         positions = [(key, it.quantity, it.held) for key, it in sorted(account.positions.items())]
         return Statement(
             query.account, account.cash, account.held, account.open_orders, account.last_number, positions
+        )
+
+    @invariant
+    def holds_are_covered(self) -> bool:
+        """Return whether open orders hold at most the cash and the lots that their accounts have."""
+        return all(
+            0 <= account.held <= account.cash
+            and all(0 <= position.held <= position.quantity for position in account.positions.values())
+            for account in self.accounts.values()
         )
 
     # Checks and calculations.
