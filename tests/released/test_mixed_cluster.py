@@ -94,7 +94,9 @@ def test_after_the_finalization_old_programs_go_on_but_no_member_of_the_first_re
         assert "supports cluster version 1, but not 2" in run_command(CURRENT, finalize).stderr
         cluster.replace(3, CURRENT)
         cluster.wait_until_caught_up(3)
-        run(CURRENT, *finalize)
+        # The member of 0.2.0 allows version 2, and no more.
+        assert "Cluster version 2 is finalized" in run(CURRENT, *finalize)
+        assert "supports cluster version 2, but not 3" in run_command(CURRENT, finalize).stderr
 
         def finalized() -> list[NodeStatus] | None:
             statuses = [cluster.admin(node).status() for node in cluster.configs]
@@ -107,5 +109,16 @@ def test_after_the_finalization_old_programs_go_on_but_no_member_of_the_first_re
         cluster.builds[3] = CURRENT
         cluster.start(3)
         cluster.hand_over(3)
+        found.wait_for_more()
+
+        cluster.replace(2, CURRENT)
+        cluster.wait_until_caught_up(2)
+        assert "Cluster version 3 is finalized" in run(CURRENT, *finalize)
+        cluster.wait_until_all_agree()
+        cluster.replace(2, latest)
+        assert cluster.wait_for_end(2) != ExitCode.OK
+        assert "hardstate has format version 3" in cluster.log_text(2)
+        cluster.builds[2] = CURRENT
+        cluster.start(2)
         found.wait_for_more()
         audit(cluster, found.stop(), found.payers, found.builds)

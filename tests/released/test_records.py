@@ -1,7 +1,7 @@
 """Records mean in the current build what they mean in 0.2.0, and both releases skip typed records.
 
-Processes, loopback sockets and files are real. No leader admits a typed record yet, so the test writes some into the
-log file of a stopped member, from where they reach all other processes in the usual way.
+Processes, loopback sockets and files are real. No released leader admits a typed record, so one test writes some into
+the log file of a stopped member, from where they reach all other processes in the usual way.
 """
 
 import contextlib
@@ -11,13 +11,27 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from released.build import Build
-from released.mixed_cluster import MixedCluster, run
+from released.build import CURRENT, Build
+from released.mixed_cluster import MixedCluster, run, run_command
 from released.scene import Scene, audit
 from released.stores import Store
 from released.tellers import Tellers
 from sequencer import _native
-from sequencer._bodies import read_record
+from sequencer._bodies import read_record, service_body
+from sequencer._switch_records import (
+    PART_BYTES_MAX,
+    Converted,
+    Exported,
+    ExportPart,
+    ExportPlace,
+    ExportPurpose,
+    ExportWanted,
+    Record,
+    SwitchKind,
+    SwitchMethod,
+    SwitchRecord,
+    encode,
+)
 from sequencer.cli.exits import ExitCode
 from sequencer.local.cluster import data_path
 from sequencer.node.config import Limits
@@ -59,7 +73,7 @@ print(json.dumps(commands))
 def test_the_vectors_are_the_bytes_that_the_latest_release_writes(tmp_path: Path, latest: Build) -> None:
     program = [str(latest.python), "-c", COMMANDS_OF_THE_RELEASE]
     commands = json.loads(subprocess.run(program, capture_output=True, check=True).stdout)
-    for case in VECTORS["requests"]:
+    for case in (case for case in VECTORS["requests"] if "type" not in case):
         assert commands[case["name"]] == [case["sequence"], case["hex"]], case["name"]
 
     with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), latest)) as cluster:
@@ -136,17 +150,78 @@ def test_all_programs_of_the_releases_skip_typed_records(
     run(latest, "backup", "restore", "--from", cluster.name, "--into", tmp_path / "restored", *store.option)
 
 
+def test_version_3_waits_for_the_archiver_and_released_programs_go_on_beside_a_transfer(
+    tmp_path: Path, builds: Sequence[Build], latest: Build
+) -> None:
+    store = Store(tmp_path / "store")
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT), limits=ONE_SEGMENT) as cluster:
+        finalize = ["finalize", *cluster.admin_access]
+        with contextlib.ExitStack() as stack:
+            scene, tellers = Scene(cluster, stack, builds, pause_s=0.1), Tellers(cluster)
+            teller = stack.enter_context(tellers.start(latest, latest.name))
+            scene.wait_for_more()
+            with store.copying(cluster, latest):
+                wait_for(
+                    lambda: cluster.admin(cluster.leader()).status().retention.archived,
+                    "the archiver's report",
+                )
+                assert "no archiver that supports cluster version 3" in run_command(CURRENT, finalize).stderr
+            with store.copying(cluster, CURRENT):
+                wait_for(lambda: run_command(CURRENT, finalize).returncode == 0 or None, "the finalization")
+                client = _native.Client(cluster.name, list(cluster.addresses.values()), role="operator")
+                transfer_another_service(client)
+                base = encode(ExportWanted(purpose=ExportPurpose.BASE, version=1))
+                assert ask(client, FrameKind.CLUSTER_VERSION, base)["refusal"] == "replica_outdated"
+                scene.wait_for_more()
+                tellers.wait_until_active(teller)
+                assert teller.stop() == ExitCode.OK
+                end = scene.stop()
+        audit(cluster, end, scene.payers, builds)
+
+
+def transfer_another_service(client: _native.Client) -> None:
+    """Write the records of a whole transfer, with a part of the largest size."""
+
+    def send(record: Record) -> int:
+        return command(client, FrameKind.CLUSTER_VERSION, encode(record), source_id=5)
+
+    body = service_body(name="other", version=1, hold_bytes=1, tick_ns=0, agree=1)
+    command(client, FrameKind.SERVICE_REGISTRATION, body, source_id=5)
+    at = send(
+        SwitchRecord(seen=1, version=2, continues=1, kind=SwitchKind.PROMOTION, method=SwitchMethod.TRANSFER)
+    )
+    send(ExportPart(request=at, replica=1, hash=9, offset=0, data=bytes(PART_BYTES_MAX)))
+    send(
+        Exported(
+            request=at,
+            replica=1,
+            epoch=1,
+            position=at,
+            k=0,
+            size=PART_BYTES_MAX,
+            hash=9,
+            place=ExportPlace.LOG,
+        )
+    )
+    send(Converted(request=at, epoch=2, version=2, start=at, digest=1))
+
+
 def command(client: _native.Client, kind: FrameKind, body: bytes, **header: int) -> int:
-    """Send a command about the bank, which the leader must admit; return the position of its frame."""
-    tag = client.command(kind, body, source_id=BANK, **header)
+    """Send a command that the leader must admit; return the position of its frame."""
+    answer = ask(client, kind, body, **header)
+    assert answer.get("outcome") == "admitted", answer
+    return int(answer["position"])
+
+
+def ask(client: _native.Client, kind: FrameKind, body: bytes, **header: int) -> dict[str, Any]:
+    """Send a command, by default about the bank, and return the answer."""
+    tag = client.command(kind, body, **{"source_id": BANK, **header})
 
     def look() -> dict[str, Any] | None:
         answers = (event[2] for event in client.poll(0.1) if event[:2] == ("answer", tag))
         return next(map(json.loads, answers), None)
 
-    answer = wait_for(look, f"the answer to a command of the kind {kind.name}")
-    assert answer.get("outcome") == "admitted", answer
-    return int(answer["position"])
+    return wait_for(look, f"the answer to a command of the kind {kind.name}")
 
 
 def decode(log: bytes) -> list[_native.Frame]:
@@ -166,7 +241,7 @@ def append_records(cluster: MixedCluster, node: int) -> list[int]:
     with segment_path(directory, segment.base).open("r+b") as file:
         file.seek(FRAMES_AT + at)
         for service, fields in ((0, b""), (BANK, bytes(range(255)) * 4)):
-            kind, _, body = _native.encode_record("unknown_record", record_type=1, needs=3, body=fields)
+            kind, _, body = _native.encode_record("unknown_record", record_type=99, needs=3, body=fields)
             places.append(int(at))
             frame = _native.encode_frame(
                 kind, body, at=at, term=last.term, source_id=service, timestamp_ns=last.timestamp_ns

@@ -30,6 +30,7 @@ enum OwnedAsk {
     Unsubscribe,
     Locate,
     ReadLocally,
+    Report(bool, Vec<u8>),
     Query([u32; 2], u64, bool, u16, Vec<u8>),
     Serve([u32; 2], u64, bool),
     QueryAnswer([u64; 3], u8, u16, String),
@@ -62,6 +63,7 @@ impl OwnedAsk {
             Self::Unsubscribe => Ask::Unsubscribe,
             Self::Locate => Ask::Locate,
             Self::ReadLocally => Ask::ReadLocally,
+            Self::Report(is_standby, data) => Ask::Report { is_standby: *is_standby, data },
             Self::Query([service, timeout_ms], at_least, is_latest, schema, payload) => Ask::Query(Query {
                 service: *service,
                 timeout_ms: *timeout_ms,
@@ -104,6 +106,7 @@ fn ask() -> impl Strategy<Value = OwnedAsk> {
         Just(OwnedAsk::Unsubscribe),
         Just(OwnedAsk::Locate),
         Just(OwnedAsk::ReadLocally),
+        (any::<bool>(), bytes()).prop_map(|(is_standby, data)| OwnedAsk::Report(is_standby, data)),
         (any::<[u32; 2]>(), any::<u64>(), any::<bool>(), any::<u16>(), bytes())
             .prop_map(|(a, b, c, d, e)| OwnedAsk::Query(a, b, c, d, e)),
         (any::<[u32; 2]>(), any::<u64>(), any::<bool>()).prop_map(|(a, b, c)| OwnedAsk::Serve(a, b, c)),

@@ -4,6 +4,7 @@
 //! and may be lost.
 
 mod client;
+mod conversion;
 mod gateway;
 mod member_changes;
 mod operator;
@@ -23,6 +24,7 @@ use crate::profile::Profile;
 use crate::stats::Stats;
 
 use client::Client;
+use conversion::Converting;
 use gateway::Gateway;
 use operator::{Operator, VERSIONS};
 pub(crate) use owned_request::{Asked, Control};
@@ -65,13 +67,16 @@ pub(crate) fn settle(profile: &Profile, rng: &mut SplitMix64) -> Vec<Box<dyn Act
     actors
 }
 
-/// Creates the actors of a service whose versions continue each other's state, in some seeds.
+/// Creates the actors of the services whose versions continue each other's state, in some seeds.
 pub(crate) fn settle_versions(seed: u64) -> Vec<Box<dyn Actor>> {
-    if !successor::has_versions(seed) {
-        return Vec::new();
+    let mut actors: Vec<Box<dyn Actor>> = Vec::new();
+    if successor::has_versions(seed) {
+        actors.push(Box::new(Switching));
+        actors.extend(Successor::all().map(|replica| Box::new(replica) as Box<dyn Actor>));
     }
-    let mut actors: Vec<Box<dyn Actor>> = vec![Box::new(Switching)];
-    actors.extend(Successor::all().map(|replica| Box::new(replica) as Box<dyn Actor>));
+    if Converting::is_in(seed) {
+        actors.push(Box::new(Converting::default()));
+    }
     actors
 }
 

@@ -80,6 +80,7 @@ impl World {
             |node: &usize| !self.is_outdated(*node) && self.nodes[*node].paused_until_ns <= self.now_ns;
         let Some(leader) = self.leader().filter(can_ask) else { return false };
         let answer = self.with_replica(leader, |replica, now, _| {
+            replica.note_archiver(ClusterVersion::NEWEST);
             (
                 replica.request(&Request::Finalize(ClusterVersion::NEWEST), now).result,
                 replica.core().members(),

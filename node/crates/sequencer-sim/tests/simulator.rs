@@ -92,6 +92,8 @@ fn a_few_hundred_seeds_break_no_rule_and_see_everything() {
         "upgrades finalized",
         "downgrades refused",
         "epochs abandoned",
+        "switches converted",
+        "switches void",
         "log truncations",
         "torn writes",
         "sectors lost",

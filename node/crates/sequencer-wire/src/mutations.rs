@@ -125,6 +125,12 @@ pub enum Bug {
     ForgetDeferredSyncs,
     /// Both copies of a watermark are stored at once, so a crash can damage both.
     MixCopies,
+    /// A switch that is already decided is made void once more.
+    DecideTwice,
+    /// The old version may send further outputs after it has exported its state.
+    AnswerAfterExport,
+    /// A service with a base no longer holds the log.
+    TrimAboveBase,
 }
 
 impl Bug {
@@ -188,6 +194,9 @@ impl Bug {
         Bug::AllowDowngrade,
         Bug::ForgetDeferredSyncs,
         Bug::MixCopies,
+        Bug::DecideTwice,
+        Bug::AnswerAfterExport,
+        Bug::TrimAboveBase,
     ];
 
     /// Returns the name for command lines and reports.
@@ -252,6 +261,9 @@ impl Bug {
             Bug::AllowDowngrade => "allow-downgrade",
             Bug::ForgetDeferredSyncs => "forget-deferred-syncs",
             Bug::MixCopies => "mix-copies",
+            Bug::DecideTwice => "decide-twice",
+            Bug::AnswerAfterExport => "answer-after-export",
+            Bug::TrimAboveBase => "trim-above-base",
         }
     }
 

@@ -164,7 +164,7 @@ class Limits(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             ge=0,
             le=2**62,
             description="Committed log to keep. The leader trims older parts that no retention hold covers; 0 "
-            "disables automatic trims. A registered service holds the log from its registration on, as far as "
+            "disables automatic trims. A registered service holds the log from its base or registration on, as far as "
             "no object store has it. `sequencer status` names the oldest hold, and `sequencer service delete` releases "
             "that of a service.",
         ),

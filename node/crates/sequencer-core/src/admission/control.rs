@@ -6,7 +6,6 @@ use sequencer_wire::{
 };
 
 use super::conversion::check_not_pending;
-use super::outputs::check_epoch;
 use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
@@ -52,7 +51,10 @@ impl Core {
                 let decoded = decode(kind, source_id, epoch, cause, body)?;
                 // A replica that has not read a rollback yet must not raise the schemas that the rollback has lowered.
                 if kind == FrameKind::SchemaRegistration && epoch != 0 {
-                    check_epoch(self.known_service(source_id)?, source_id, epoch)?;
+                    let current = self.known_service(source_id)?.current.epoch;
+                    if epoch < current {
+                        return Err(Refusal::EpochOver { service: source_id, found: epoch, current });
+                    }
                 }
                 self.admit_control(&decoded, now)
             }

@@ -11,6 +11,7 @@
 //! Votes are in the leader's memory; a new leader counts again. If an election truncates some of the frames that the leader appends for one request, the rest
 //! is safe: schemas stay lower than necessary until a replica registers them again, and a record that describes a missing `promote` frame has no effect.
 
+use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
     Body, Converted, FrameKind, LogVersion, Position, Record, Schema, SchemaLimit, SchemaOwner, StartState,
     SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason,
@@ -124,7 +125,9 @@ impl Core {
 
     pub(super) fn admit_void(&mut self, service: u32, void: &Void<'_>, now: Now) -> Ruling {
         let state = self.known_service(service)?;
-        if state.pending.is_none_or(|pending| pending.at != void.request) {
+        if state.pending.is_none_or(|pending| pending.at != void.request)
+            && !mutations::is_active(Bug::DecideTwice)
+        {
             return repeat_decision(state, service, void.request, |it| {
                 matches!(it, SwitchOutcome::Void { .. })
             });

@@ -102,7 +102,8 @@ impl ServiceState {
         let is_first = self.current.epoch == 1 && !mutations::is_active(Bug::TrustLocalSnapshots);
         let registered = if is_first { self.current.at } else { self.verified };
         let base = self.versions.base.filter(|_| self.switches.is_empty() && !self.versions.is_base_outdated);
-        (self.hold_bytes_max > 0).then_some(base.map_or(registered, |base| base.position))
+        let is_released = base.is_some() && mutations::is_active(Bug::TrimAboveBase);
+        (self.hold_bytes_max > 0 && !is_released).then_some(base.map_or(registered, |base| base.position))
     }
 }
 

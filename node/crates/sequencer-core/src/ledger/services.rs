@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{Position, Reporter};
 
 use super::versions::{PendingSwitch, SwitchEntry, Versions};
@@ -86,7 +87,11 @@ impl ServiceState {
         match &self.pending {
             None => self.current_until(),
             // Causes never go back, so this refuses every further output: the export has named the last one.
-            Some(PendingSwitch { exported: Some(_), .. }) => Some(self.last_cause),
+            Some(PendingSwitch { exported: Some(_), .. })
+                if !mutations::is_active(Bug::AnswerAfterExport) =>
+            {
+                Some(self.last_cause)
+            }
             Some(pending) => Some(pending.at),
         }
     }

@@ -398,7 +398,8 @@ fn a_rollback_lowers_the_schemas_of_clients_until_it_is_void() {
     let (kind, cause) = (FrameKind::SchemaRegistration, Position(0));
     let from_epoch = |epoch| Request::Encoded { kind, source_id: BANK, epoch, cause, body: &body };
     assert_eq!(refused(bank.desk.get(from_epoch(2))), "epoch_over");
-    admitted(bank.desk.get(from_epoch(4)));
+    // A version that ends the epoch of a halted one needs its schemas before its own epoch is open.
+    admitted(bank.desk.get(from_epoch(5)));
 }
 
 #[test]

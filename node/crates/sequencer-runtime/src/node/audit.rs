@@ -25,7 +25,8 @@ impl Audit {
         let Ok(kind) = FrameKind::try_from(command.kind) else { return };
         let is_typed = kind == FrameKind::ClusterVersion;
         let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0).filter(|_| is_typed);
-        let is_routine = kind == FrameKind::Progress || matches!(record, Some(Record::ExportPart(_)));
+        let is_routine = kind == FrameKind::Progress
+            || matches!(record, Some(Record::ExportWanted(_) | Record::ExportPart(_) | Record::Exported(_)));
         let (outcome, position, limit) = match result {
             Ok(Outcome::Admitted { at, .. }) if !is_routine => ("admitted", Some(at), ENTRIES_MAX),
             Err(refusal @ (Refusal::NotPermitted { .. } | Refusal::ReservedKind { .. })) => {

@@ -134,3 +134,35 @@ impl Permissions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use sequencer_wire::{ActiveImage, Encoded, NamedRequest, Position, Text, Void, VoidReason, Withdrawal};
+
+    use super::*;
+
+    #[test]
+    fn a_replica_may_answer_the_switches_of_its_own_service_but_not_administer_it() {
+        let json = r#"{"publish": null, "read": null, "ask": [], "sessions": "", "groups": [], "run": 7,
+            "register": [], "administer": false, "class": 1}"#;
+        let replica: Permissions = serde_json::from_str(json).expect("the permissions are valid");
+        let lacks = |source_id, Encoded { kind, body, .. }| {
+            let (kind, cause) = (kind as u8, Position(0));
+            let command = Command { kind, source_id, epoch: 0, sequence: 0, cause, replica: 1, body: &body };
+            match replica.check(&Ask::Command(command), &Ledger::new()) {
+                Err(Refusal::NotPermitted { permission, .. }) => Some(permission),
+                other => other.map(|()| None).expect("no other refusal"),
+            }
+        };
+        let void = Record::Void(Void { request: Position(8), reason: VoidReason::Failed, text: Text("") });
+        for allowed in [void.encode(), NamedRequest::FindBase.encode()] {
+            assert_eq!((lacks(7, allowed.clone()), lacks(8, allowed)), (None, Some("run")));
+        }
+        for record in [
+            Record::Withdrawal(Withdrawal { version: 2, is_withdrawn: 0, image: Text("") }),
+            Record::Image(ActiveImage { epoch: 1, image: Text("") }),
+        ] {
+            assert_eq!(lacks(7, record.encode()), Some("administer"));
+        }
+    }
+}

@@ -76,6 +76,7 @@ pub(crate) enum Control {
     Retain(Retention),
     Trim { floor: Position },
     Member(MemberChange),
+    Record { service: u32, replica: u32, envelope: Vec<u8> },
     Encoded { kind: FrameKind, source_id: u32, body: Vec<u8> },
 }
 
@@ -145,6 +146,9 @@ impl Control {
             Control::Retain(retention) => Request::Retain(retention),
             Control::Trim { floor } => Request::Trim { floor },
             Control::Member(change) => Request::Member(change),
+            Control::Record { service, replica, ref envelope } => {
+                Request::Record { service, replica, envelope }
+            }
             Control::Encoded { kind, source_id, ref body } => {
                 Request::Encoded { kind, source_id, epoch: 0, cause: Position(0), body }
             }

@@ -4,6 +4,7 @@
 //! They see each committed frame once, in order, and keep the whole history. The numbers in rule names are those of the page's invariants. Other modules
 //! check what the log does not show: votes of replicas, leases, and messages in flight.
 
+mod conversion;
 mod members;
 mod retention;
 mod roles;
@@ -14,7 +15,7 @@ mod switches;
 #[cfg(test)]
 mod tests;
 
-use sequencer_wire::{Body, Frame, MemberRole, NodeId, Position, SchemaOwner};
+use sequencer_wire::{Body, Frame, MemberRole, NodeId, Position, Record, SchemaOwner};
 
 use super::Verdict;
 use crate::actors::Told;
@@ -93,7 +94,11 @@ impl Rules {
                 self.holds.on_retention(&retention);
                 Ok(())
             }
-            Body::Tick | Body::ClusterVersion(_) => Ok(()),
+            Body::Tick => Ok(()),
+            Body::ClusterVersion(_) => match Record::of(&body, frame.fields.epoch, 0) {
+                None | Some(Record::Unknown(_)) => Ok(()),
+                Some(record) => self.services.on_record(frame, &record),
+            },
             other => self.services.on_frame(frame, &other),
         }
     }

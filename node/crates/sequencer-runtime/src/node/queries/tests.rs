@@ -11,7 +11,10 @@ use sequencer_protocol::{
     Tell, decode_tell, peek_message,
 };
 use sequencer_storage::{Durability, Log, Options, SimDisk};
-use sequencer_wire::{ClusterId, ClusterVersion, NodeId, Position, Service};
+use sequencer_wire::{
+    ClusterId, ClusterVersion, Converted, ExportPlace, Exported, NodeId, Position, Record, Service,
+    SwitchKind, SwitchMethod, SwitchRecord, Text,
+};
 
 use super::{CLIENT_QUERIES_MAX, Outlet, PATIENCE_NS, Place, QUERIES_MAX, Queries, REPLICA_QUERIES_MAX};
 use crate::host::Host;
@@ -262,6 +265,58 @@ fn only_the_version_in_charge_is_asked() {
     // The log does not contain this service. A majority has to confirm that before the refusal.
     assert_eq!(desk.ask_of(client, 2, |query| query.service = 77), None);
     assert_eq!((desk.answers.len(), desk.queries.len()), (1, 0));
+}
+
+#[test]
+fn a_replica_that_skips_typed_records_is_not_asked_in_an_epoch_that_they_have_begun() {
+    let mut desk = LeaderRequests::new();
+    let (client, outdated, now) = (desk.client(1), desk.client(2), desk.now());
+    let serve = Serve { service: SERVICE, replica: 2, version: 2, is_open: true, metrics_port: 0 };
+    desk.queries.serve(outdated, serve, None, ClusterVersion(2));
+    assert!(desk.replica.request(&Request::Finalize(ClusterVersion::NEWEST), now).result.is_ok());
+    let (request, none) = (desk.replica.status().end.position, Text(""));
+    let transfer = [
+        Record::Switch(SwitchRecord {
+            seen: 1,
+            kind: SwitchKind::Promotion,
+            method: SwitchMethod::Transfer,
+            votes: 1,
+            version: 2,
+            continues: 1,
+            timeout_ns: 1000 * MS,
+            code: none,
+            image: none,
+            previous_image: none,
+            may_lose: none,
+            schemas: &[],
+        }),
+        Record::Exported(Exported {
+            request,
+            replica: 1,
+            epoch: 1,
+            position: request,
+            k: 0,
+            digest: 0,
+            size: 1,
+            hash: 1,
+            seconds_ns: 0,
+            place: ExportPlace::Store,
+            problem: none,
+        }),
+        Record::Converted(Converted { request, epoch: 2, version: 2, start: request, digest: 0 }),
+    ];
+    for record in transfer {
+        let record = Request::Record { service: SERVICE, replica: 1, envelope: &record.encode().body };
+        desk.replica.request(&record, now).result.expect("it is admitted");
+        desk.turn();
+    }
+    desk.ask(client, 1);
+    desk.turn();
+    assert_eq!(desk.told(client), [refused(1, "no_replica")]);
+    let current = desk.offer(3, 2);
+    desk.ask(client, 2);
+    desk.turn();
+    assert_eq!((desk.wanted(outdated).len(), desk.wanted(current).len()), (0, 1));
 }
 
 #[test]

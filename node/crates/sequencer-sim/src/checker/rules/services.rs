@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sequencer_wire::{Body, Frame, Position, SnapshotStep};
+use sequencer_wire::{Body, Frame, Position, Record, SnapshotStep};
 
+use super::conversion::Conversion;
 use super::switches::Switches;
 use crate::checker::Verdict;
 
@@ -15,7 +16,7 @@ const READS_ARCHIVE: u64 = 1 << 63;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Need {
     pub(super) service: u32,
-    /// Position of the registration.
+    /// Position of the base, or else of the registration.
     pub(super) from: Position,
     pub(super) reads_archive: bool,
 }
@@ -28,6 +29,7 @@ pub(crate) type Listed = (u32, u64, Position, u64, bool);
 pub(crate) struct ServiceModel {
     /// Position of the registration.
     pub(crate) registered_at: Position,
+    pub(crate) conversion: Conversion,
     switches: Switches,
     outputs: Vec<Listed>,
     /// Last output sequence of the current epoch, and cause of the last output.
@@ -47,6 +49,11 @@ impl ServiceModel {
     /// Highest epoch that was ever announced.
     pub(crate) fn newest_epoch(&self) -> u32 {
         self.switches.newest()
+    }
+
+    /// The current epoch, and the sequence of its last output.
+    pub(crate) fn last_output(&self) -> (u32, u64) {
+        (self.switches.current().number, self.last_k)
     }
 
     /// Version of the newest epoch that was not cancelled.
@@ -98,12 +105,12 @@ impl Services {
         Err(("services are registered first", format!("{id} at {} is not registered", frame.at)))
     }
 
-    /// The log that services need, each from its registration on, whatever snapshots it has. Only services registered with a hold of 0 need nothing.
+    /// The log that services need, each from its base or its registration on, whatever snapshots it has. Only services registered with a hold of 0 need nothing.
     pub(super) fn needs(&self) -> Vec<Need> {
         let holders = self.models.iter().filter(|(_, model)| !model.holds_nothing());
         let need = |(id, model): (&u32, &ServiceModel)| Need {
             service: *id,
-            from: model.registered_at,
+            from: model.conversion.base.unwrap_or(model.registered_at),
             reads_archive: model.reads_archive(),
         };
         holders.map(need).collect()
@@ -124,6 +131,7 @@ impl Services {
         }
         let Some(model) = self.models.get_mut(&fields.source_id) else { return Ok(()) };
         model.check_next(frame)?;
+        model.conversion.on_output(frame)?;
         let due = model.switches.answers(fields.cause)?;
         if due.number != fields.epoch {
             return Err((
@@ -135,6 +143,21 @@ impl Services {
             ));
         }
         model.note(frame, hash(payload), false);
+        Ok(())
+    }
+
+    pub(super) fn on_record(&mut self, frame: &Frame<'_>, record: &Record<'_>) -> Verdict {
+        self.check_known(frame.fields.source_id, frame)?;
+        let Some(model) = self.models.get_mut(&frame.fields.source_id) else { return Ok(()) };
+        model.conversion.on_record(
+            record,
+            frame.at,
+            &mut model.switches,
+            (model.last_k, model.last_cause),
+        )?;
+        if let Record::Converted(_) = record {
+            model.last_k = 0;
+        }
         Ok(())
     }
 
@@ -212,6 +235,7 @@ impl ServiceModel {
     fn new(version: u64, at: Position) -> Self {
         Self {
             registered_at: at,
+            conversion: Conversion::default(),
             switches: Switches::new(version, at),
             outputs: Vec::new(),
             last_k: 0,

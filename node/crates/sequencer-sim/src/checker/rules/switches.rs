@@ -18,7 +18,7 @@ pub(super) struct Epoch {
 
 /// All epochs that were not cancelled, in order.
 ///
-/// Invariant: numbers and positions ascend strictly.
+/// Invariant: numbers ascend strictly. So do positions, except that a version may halt at its first input and be replaced there.
 #[derive(Debug, Clone)]
 pub(super) struct Switches {
     epochs: Vec<Epoch>,
@@ -62,6 +62,35 @@ impl Switches {
             ));
         };
         self.begin(Epoch { number, version, from: wanted.max(at) }, at)
+    }
+
+    /// Uses up a number for a `switch` record.
+    pub(super) fn reserve(&mut self, number: u32, at: Position) -> Verdict {
+        if number != self.newest + 1 || !self.waiting().is_empty() {
+            return Err((
+                "epochs of a service increase by one and are never reused",
+                format!(
+                    "a switch to epoch {number} at {at} follows {}, with {:?}",
+                    self.newest,
+                    self.waiting()
+                ),
+            ));
+        }
+        self.newest = number;
+        Ok(())
+    }
+
+    /// Begins the epoch of the newest `switch` record.
+    pub(super) fn convert(&mut self, number: u32, version: u64, from: Position) -> Verdict {
+        if number != self.newest || from < self.current().from {
+            return Err((
+                "switches have increasing positions",
+                format!("epoch {number} from {from} follows {:?}", self.current()),
+            ));
+        }
+        self.current = self.epochs.len();
+        self.epochs.push(Epoch { number, version, from });
+        Ok(())
     }
 
     fn begin(&mut self, epoch: Epoch, at: Position) -> Verdict {
