@@ -14,7 +14,6 @@ Invariants:
 2. A reader gets the bytes only if their size and hash are those in the `exported` record.
 """
 
-import hashlib
 import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -30,7 +29,7 @@ from sequencer._switch_records import (
     Record,
     SwitchRecord,
 )
-from sequencer.backup._origin import line_of
+from sequencer.backup import export_name, hash_of, line_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
@@ -45,14 +44,6 @@ _REHEARSALS_KEPT: Final = 3
 """Standbys may still fetch an export while the next ones are made."""
 _OPEN_MAX: Final = 8
 """Unanswered requests that a reader remembers. Nobody answers older ones any more."""
-
-
-def hash_of(parts: Iterable[bytes]) -> int:
-    """Return the hash of an export, as the records contain it."""
-    digest = hashlib.sha256()
-    for part in parts:
-        digest.update(part)
-    return int.from_bytes(digest.digest()[:8], "little")
 
 
 def place_for(size: int, *, has_stores: bool) -> ExportPlace:
@@ -96,8 +87,8 @@ class ExportStores:
         Raises:
             SequencerError: No store has it; this is the error of the last one.
         """
-        folder = self._folder(self._cluster, _LASTING if is_lasting else _REHEARSALS)
-        name, errors = f"{folder}/{_file_name(exported)}", []
+        name = export_name(self._cluster, self._service, exported, _LASTING if is_lasting else _REHEARSALS)
+        errors = []
         for store in self._stores:
             try:
                 store.upload(name, path)
@@ -111,7 +102,7 @@ class ExportStores:
                 errors.append(error)
             else:
                 if not is_lasting:
-                    _thin(store, folder)
+                    _thin(store, name.rpartition("/")[0])
         if len(errors) == len(self._stores):
             raise errors[-1]
 
@@ -140,20 +131,13 @@ class ExportStores:
     def _load_from(self, store: ObjectStore, exported: Exported) -> bytes | None:
         for cluster, _ in line_of(store, self._cluster):
             for kind in (_LASTING, _REHEARSALS):
-                name = f"{self._folder(cluster, kind)}/{_file_name(exported)}"
+                name = export_name(cluster, self._service, exported, kind)
                 try:
                     data = b"".join(store.download(name, exported.size))
                 except StorageError:
                     continue
                 return _verified(data, exported, str(store.location))
         return None
-
-    def _folder(self, cluster: str, kind: str) -> str:
-        return f"clusters/{cluster}/services/{self._service}/{kind}"
-
-
-def _file_name(exported: Exported) -> str:
-    return f"{exported.request:020d}-{exported.hash:016x}.data"
 
 
 def _thin(store: ObjectStore, folder: str) -> None:

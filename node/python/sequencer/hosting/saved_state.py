@@ -113,19 +113,26 @@ class SavedState:
             check_belongs(snapshot, cluster=self._cluster, service=self._owner.id)
             yield snapshot
 
-    def restore(self, load: Callable[[Snapshot], T | None], *, at_most: Position | None = None) -> T | None:
+    def restore(
+        self,
+        load: Callable[[Snapshot], T | None],
+        *,
+        at_least: Position | None = None,
+        at_most: Position | None = None,
+    ) -> T | None:
         """Offer snapshots to `load`, newest first, and return its first result that is not None.
 
         Object stores are used only if `load` takes no snapshot of the directory.
 
         Args:
-            at_most: Newest position of a snapshot that is worth a download.
+            at_least: Oldest position of a snapshot that is worth a download.
+            at_most: Newest such position.
 
         Raises:
             ConfigError: As for `snapshots`.
             StorageError: The directory cannot be written.
         """
-        downloads = self.downloads.fetch(at_most=at_most)
+        downloads = self.downloads.fetch(at_least=at_least, at_most=at_most)
         while (found := self.restore_local(load)) is None:
             if next(downloads, None) is None:
                 break

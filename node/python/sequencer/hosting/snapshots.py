@@ -36,6 +36,7 @@ _KEPT = 2
 _PREFIX = "snapshot-"
 _MARKED = "-marker"
 _TEMPORARY = "new-snapshot"
+_EXPORT = "outgoing-export-"
 _DOUBTFUL = "doubtful-"
 
 
@@ -51,6 +52,10 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     """Schemas registered in the log up to there. By id: newest version, kind of the owner, owner."""
     inherited: int = 0
     """Position up to which another version has computed the state; 0 if there is none."""
+    epoch: int = 0
+    """Epoch of the service at `position`; 0 if it is not recorded."""
+    secured_epoch: int = 0
+    """Newest epoch with a snapshot at a marker that the replica has passed on to its stores, or written without any."""
     digest: int | None = None
     """Digest of the state, if the snapshot was taken at a marker; equal for all replicas of the version."""
 
@@ -84,7 +89,7 @@ class SnapshotDirectory:
             self.path.mkdir(parents=True, exist_ok=True)
             self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            for incomplete in self.path.glob(f"{_TEMPORARY}*"):
+            for incomplete in [*self.path.glob(f"{_TEMPORARY}*"), *self.path.glob(f"{_EXPORT}*")]:
                 incomplete.unlink()
         except BlockingIOError:
             self._let_go()
@@ -138,6 +143,10 @@ class SnapshotDirectory:
     def temporary(self) -> Path:
         """Path for a snapshot that is still incomplete."""
         return self.path / "fetched-snapshot"
+
+    def export_path(self, request: int) -> Path:
+        """Return the path of an export on its way to the log or the stores. The next start deletes it."""
+        return self.path / f"{_EXPORT}{request}"
 
     def path_of(self, position: Position) -> Path:
         """Return the path of a snapshot that is not taken at a marker."""

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sequencer._bodies import read_divergence
+from sequencer._switch_records import Converted
 from sequencer.errors import SequencerError
 from sequencer.state_machine import Diverged, Divergence, Input
 from sequencer.state_machine.inputs import CAUSE, EPOCH, PAYLOAD, SEQUENCE
@@ -58,6 +59,19 @@ def changed_code_error(divergence: Divergence) -> DivergenceError:
         f"{_what(divergence)}. It has sent nothing. Return to the previous code, or give the new code a higher "
         "version, which then takes over at one position.",
         divergence,
+    )
+
+
+def converted_error(converted: Converted, digest: int, *, replica: int) -> DivergenceError:
+    """Return the error for a replica that converts the state at a switch with another result than the log has."""
+    return DivergenceError(
+        f"This replica ({replica}) has converted the state at {converted.start}, where epoch {converted.epoch} begins, "
+        f"and its digest is {digest:#018x}, but the log has {converted.digest:#018x}. It has sent nothing. Start it "
+        "with the code that was promoted, or from a snapshot of another replica.",
+        position=Position(converted.start),
+        replica=replica,
+        expected=digest,
+        actual=converted.digest,
     )
 
 

@@ -6,37 +6,44 @@ Each turn has three steps:
 3. New outputs go to the client. Progress, reports, registrations, answers to queries and snapshots follow when they are
    due.
 
-All of this runs in one thread. What the replica may send follows from its mode: see `_mode`. A poison message does not
-end the process: see `_stops`.
+All of this runs in one thread. What the replica may send follows from its mode: see `_mode`. `_follower` takes the
+frames to the kernel, and `_switches` acts on the typed records between them.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from sequencer import _native
+from sequencer._switch_records import read_records
 from sequencer.backup import ArchivedLog, LogArchive
+from sequencer.canary import Expectation, OutsideGate
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.environment import SYSTEM, Environment
-from sequencer.errors import SubscriptionEndedError
+from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
-from sequencer.service._epoch_takeover import EpochTakeover, Restart
+from sequencer.service._exporter import Exporter
+from sequencer.service._follower import Follower, Listener
+from sequencer.service._identity import Identity
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
-from sequencer.service._markers import cut_frames
 from sequencer.service._missing_log import ended_error
-from sequencer.service._mode import DIFFERING, Mode, mode_of
+from sequencer.service._mode import DIFFERING, Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._output_sender import OutputSender, facts_of
 from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._queries import QueryQueue
 from sequencer.service._readiness import Observation, Readiness, ReadyState
+from sequencer.service._record_sender import RecordSender
+from sequencer.service._replica_reports import ReplicaReports
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._starting_point import StartingPoint
 from sequencer.service._status_reports import StatusReports
-from sequencer.service._stops import StopResolver
+from sequencer.service._switches import Switches
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.state_machine import Kernel, StoppedError
 from sequencer.types import Position, Term
@@ -48,6 +55,10 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 WAIT_S_MAX = 0.1
 """Maximum wait in one turn; a signal may be noticed this late."""
+_CANARY_WAIT_S = 0.01
+"""Maximum wait while a worker of the canary is about to answer."""
+_UNCHECKED = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
+"""Modes in which changed code is accepted at the end of the log. Without a state, there is nothing to compare."""
 
 
 class Host:
@@ -62,20 +73,22 @@ class Host:
         clock: Monotonic clock in seconds, instead of that of the environment.
         connect: Creates the client for the connections to the nodes, instead of the environment's transport.
         environment: Clock, transport and executor; the same as for the snapshots.
+        standby, recomputes, expectations, outside: As for `run_service`.
 
     Attributes:
-        kernel: Kernel that runs the state machines.
-        reads: Newest schema version that they can read, by schema id.
+        identity: Digests of the replica's code and environment.
+        reads: Newest schema version that the state machines can read, by schema id.
         snapshots: Snapshots on disk and in object stores.
         requests: Requests to the leader.
         reader: Source of the log.
+        records: Typed records on their way to the leader.
+        switches: Its part in switches of versions.
         timing: Processing times of messages.
         sending: Queue of outputs.
         queries: Queue of queries.
         outputs: Number of outputs sent so far, repeats included.
-        inputs: Number of inputs applied so far.
         term: Term of the leader that accepts outputs; 0 while there is none.
-        canary: Comparison with the active version; None if this version does not continue another one.
+        canary: Comparison with the active version; None if the replica has been neither a canary nor a standby.
         metrics_port: Port of its metrics and reports, which the leader shows to commands; 0 for none. Set it before
             the first turn.
     """
@@ -91,36 +104,73 @@ class Host:
         clock: Callable[[], float] | None = None,
         connect: Callable[[ServiceSettings], _native.Client] | None = None,
         environment: Environment = SYSTEM,
+        standby: bool = False,
+        recomputes: bool = False,
+        expectations: Sequence[Expectation] = (),
+        outside: Sequence[OutsideGate] = (),
     ) -> None:
         self.settings = settings
         self.environment = environment
+        self._machines = machines
         self._clock = clock or environment.clock.monotonic
+        self.identity = Identity.of(machines, expectations)
         self.snapshots = keeper
         if uploads is not None:
             keeper.store_with(uploads)
-        self.kernel = keeper.begin()
-        self._native = (connect or self._connect)(settings)
+        native = self._native = (connect or self._connect)(settings)
         self._connection_errors = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
-        self.requests = LeaderRequests(self._native, settings, handled=self.reads, schemas=keeper.schemas)
+        self.requests = LeaderRequests(native, settings, handled=self.reads, schemas=keeper.schemas)
+        self.records = RecordSender(native, settings)
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores]
         )
         read_at = environment.transport.nearest(settings.read_at, settings.addresses)
-        self.reader = LogReader(self._native, settings, self.requests, archived, read_at=read_at)
-        self._stops = StopResolver(self._native, settings)
-        self.sending = OutputSender(self._native, self.kernel, resend_s=settings.resend_s)
-        self.queries = QueryQueue(self._native, self.kernel, clock=environment.clock.monotonic)
-        self._takeover = EpochTakeover(self._native, settings, keeper)
+        self.reader = LogReader(native, settings, self.requests, archived, read_at=read_at)
         self.timing = ProcessingTimes(environment.clock.monotonic)
+        self._follower = Follower(
+            native,
+            settings,
+            StartingPoint(settings.version, keeper.previous, is_canary=standby, recomputes=recomputes),
+            snapshots=keeper,
+            reader=self.reader,
+            requests=self.requests,
+            timing=self.timing,
+            listener=Listener(self._on_kernel, self._on_applied, self._on_passed),
+        )
+        self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
+        self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
+        self._exporter = Exporter(native, settings, keeper, environment)
+        self.switches = Switches(
+            settings,
+            self._follower,
+            snapshots=keeper,
+            reader=self.reader,
+            records=self.records,
+            exporter=self._exporter,
+            environment=environment,
+            code=self.identity.code,
+            queries=self.queries.sample,
+            on_export=self._on_export,
+        )
         self._bad_inputs = BadInputLog()
         self._readiness = Readiness(self._clock())
-        self._reports = StatusReports(self._native, settings, self.requests, self._clock())
+        self._reports = StatusReports(native, settings, self.requests, self._clock(), keeper.previous)
+        self._replica_reports = ReplicaReports(native, self, recomputes=recomputes)
         self.outputs = 0
-        self.inputs = 0
         self.term = Term(0)
-        self.canary: Canary | None = None
         self.metrics_port = 0
+        self._new_canary = partial(
+            Canary,
+            self,
+            machines,
+            keeper.previous,
+            expectations,
+            outside,
+            recomputes=recomputes,
+            standby=standby,
+        )
+        self.canary: Canary | None = self._new_canary() if standby or recomputes or keeper.previous else None
 
     def _connect(self, settings: ServiceSettings) -> _native.Client:
         return self.environment.transport.connect(
@@ -147,12 +197,12 @@ class Host:
             self.turn()
         if self.kernel.stopped is None:
             self.save()
-        if self.canary is not None and isinstance(self.kernel, Kernel):
-            self.canary.write(self.kernel, self._clock(), lag_bytes=self.commit - self.kernel.position)
-        _LOG.info("stopped", extra={"facts": {"position": self.kernel.position}})
+        if self.canary is not None:
+            self.canary.write(self._clock())
+        _LOG.info("stopped", extra={"facts": {"position": self.position}})
 
     def begin(self) -> None:
-        """Open the stream for outputs, and subscribe to the log; `turn` does the rest."""
+        """Open the stream for outputs, and ask the leader where to begin; `turn` does the rest."""
         settings = self.settings
         self._native.open_outputs(
             settings.service, replica=settings.replica, window_bytes=settings.window_bytes
@@ -161,54 +211,123 @@ class Host:
             _LOG.warning(
                 "the number of replicas is not set, so no replica halts when another one diverges: set --replicas"
             )
-        self.reader.subscribe(self.kernel.position)
-        _LOG.info("following the log", extra={"facts": {"position": self.kernel.position}})
+        self._follower.begin(self._clock())
 
     def turn(self) -> None:
         """Run one turn; it waits for an event, but at most `WAIT_S_MAX`."""
-        self.reader.is_replaced = False
+        follower, reader = self._follower, self.reader
+        reader.is_replaced = False
         for event in self._native.poll(self._wait_s(), idle=self.settings.idle):
             self._on_event(event)
-        if self.reader.reads_store:
+        if reader.reads_store:
             self._read_stored()
         now_s = self._clock()
-        if (missing := self.reader.find_beginning(now_s)) is not None:
-            self._on_missing_log(missing)
+        follower.turn(now_s, is_current=reader.has_read_all and self.term > 0)
         mode = self.mode
         self._send(mode, now_s)
-        self._reports.turn(self.kernel, mode, now_s, has_read_all=self.reader.has_read_all)
-        is_current = self.reader.has_read_all and self.term > 0
-        if (restart := self._takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
-            self._begin_again(restart)
-            mode = self.mode
+        if follower.stage.has_state:
+            self._reports.turn(self.kernel, mode, now_s, has_read_all=reader.has_read_all)
+        elif reader.has_read_all and mode is not Mode.WAITING:
+            self._reports.stand_by(self.epoch, self.position)
         self._readiness.turn(self._observe(mode), now_s)
-        # Invariant: only code that has computed the whole log is accepted.
-        if (
-            mode is Mode.CHECKING
-            and self.reader.has_read_all
-            and self._readiness.state(now_s) is ReadyState.READY
-        ):
-            self.snapshots.code.accept()
-            mode = self.mode
+        if self.snapshots.code.is_new:
+            mode = self._check_code(mode, now_s)
+        is_current = reader.has_read_all and self.term > 0
+        self.switches.turn(now_s, mode, is_current=is_current)
         self._bad_inputs.turn(self.kernel, now_s)
-        if self.canary is not None and isinstance(self.kernel, Kernel):
-            self.canary.turn(self.kernel, now_s, lag_bytes=max(0, self.commit - self.kernel.position))
-        self._reports.offer(
-            self.kernel, mode, has_read_all=self.reader.has_read_all, metrics_port=self.metrics_port
-        )
-        if self.kernel.stopped is not None and self.reader.has_read_all:
-            self._stops.report(self.kernel, self.kernel.stopped)
+        if self.canary is not None:
+            self.canary.turn(now_s)
+        self.records.turn(now_s)
+        self._report(mode, now_s)
         self.queries.turn(now_s, mode)
         self.snapshots.turn(reported_at=self.requests.reported_at)
         if self.snapshots.unreported:
             self._report_markers()
-        if is_current and self.kernel.is_in_charge and self.snapshots.wants_marker(now_s):
+        if (
+            is_current
+            and mode is Mode.RUNNING
+            and self.kernel.is_in_charge
+            and self.snapshots.wants_marker(now_s)
+        ):
             self.requests.request_marker()
+
+    def save(self) -> None:
+        """Take the last snapshot, before the replica stops."""
+        self.snapshots.save()
+
+    def close(self) -> None:
+        """End the copies of the process that export or rehearse."""
+        self._exporter.close()
+        if self.canary is not None:
+            self.canary.close()
+
+    def read_again(self, position: Position) -> bool:
+        """Read the log again from a position, for the canary; return False if the replica cannot do that now."""
+        is_idle = self._follower.stage is Stage.STANDING_BY or self.kernel.stopped is not None
+        if (
+            not is_idle
+            or self.kernel.is_in_charge
+            or self.switches.is_pending
+            or position > self.reader.position
+        ):
+            return False
+        self.reader.subscribe(position)
+        return True
+
+    # The state of the replica. Other threads may read all of it except `active_version`.
+
+    @property
+    def kernel(self) -> Kernel | NativeKernel:
+        """Kernel that runs the state machines; a blank one in a standby."""
+        return self._follower.kernel
 
     @property
     def mode(self) -> Mode:
-        """What the replica does at the moment, and so what it may do; thread-safe."""
-        return mode_of(self.kernel, is_code_new=self.snapshots.code.is_new, replicas=self.settings.replicas)
+        """What the replica does at the moment, and so what it may do."""
+        return self._follower.mode
+
+    @property
+    def is_standby(self) -> bool:
+        """Whether the replica has no state."""
+        return not self._follower.stage.has_state
+
+    @property
+    def halt(self) -> StoppedError | None:
+        """Error of the input at which the replica has stopped; None while it runs."""
+        return self._follower.halt
+
+    @property
+    def problem(self) -> str:
+        """Why the replica lacks the state of its own epoch; empty unless it does."""
+        return self._follower.problem
+
+    @property
+    def position(self) -> Position:
+        """Position up to which the log is applied, or, in a standby, read."""
+        return self._follower.read_to if self.is_standby else self.kernel.position
+
+    @property
+    def epoch(self) -> int:
+        """Epoch of the service at `position`; 0 before its registration."""
+        return self._follower.epoch
+
+    @property
+    def active_version(self) -> int:
+        """Number of the version that answers in that epoch, as `LogVersion.read` takes it."""
+        return self._follower.active_version
+
+    @property
+    def answering_machines(self) -> Machines:
+        """State machines with which this replica answers, or would: older ones after a return to them."""
+        kernel = self.kernel
+        if isinstance(kernel, Kernel) and kernel.is_in_charge:
+            return self.snapshots.previous.get(kernel.acting.version, self._machines)
+        return self._machines
+
+    @property
+    def inputs(self) -> int:
+        """Number of inputs applied so far."""
+        return self._follower.inputs
 
     @property
     def commit(self) -> Position:
@@ -216,34 +335,42 @@ class Host:
         return self.reader.commit
 
     @property
+    def lag_bytes(self) -> int:
+        """Committed log that is not processed yet. Behind a kernel that stands still, it only has to be read."""
+        follower = self._follower
+        is_applying = follower.stage is Stage.APPLYING and follower.kernel.stopped is None
+        read_to = follower.kernel.position if is_applying else max(self.reader.position, follower.read_to)
+        return max(0, self.reader.commit - read_to)
+
+    @property
     def ready_state(self) -> ReadyState:
-        """Readiness of the replica; thread-safe."""
+        """Readiness of the replica."""
         return self._readiness.state(self._clock())
 
     def _observe(self, mode: Mode) -> Observation:
-        kernel = self.kernel
         return Observation(
             # Changed code is accepted once it is ready, so the digests of what it has read must be compared by then.
             has_begun=self._reports.ready_epoch > 0
             and not self.snapshots.awaits_digest(self._reports.ready_at),
-            lag_bytes=max(0, self.commit - kernel.position),
-            is_stopped=kernel.stopped is not None,
+            lag_bytes=self.lag_bytes,
+            is_stopped=self._follower.halt is not None,
             differs=mode in DIFFERING,
             is_connected=self.term > 0 and self.reader.is_connected,
+            lacks_state=mode is Mode.WAITING,
         )
 
-    def save(self) -> None:
-        """Take the last snapshot, before the replica stops."""
-        self.snapshots.save()
-
-    def _read_stored(self) -> None:
-        """Apply the next part of the log from a store."""
-        piece = self.reader.read_stored()
-        if piece is not None and piece.frames:
-            # The nodes have more of the log.
-            self._on_frames(piece.at, Position(max(self.commit, piece.end + 1)), piece.frames)
-        elif piece is not None and self.kernel.stopped is None:
-            self.kernel.pass_over(piece.end)
+    def _check_code(self, mode: Mode, now_s: float) -> Mode:
+        """Accept changed code if it has passed its check, and return the mode then."""
+        ahead = self._follower.ahead
+        # Invariant: only code that has computed the whole log is accepted.
+        if (
+            mode in _UNCHECKED
+            and self.reader.has_read_all
+            and self._readiness.state(now_s) is ReadyState.READY
+            and (ahead is None or not ahead.differs)
+        ):
+            self.snapshots.code.accept()
+        return self.mode
 
     # Received events.
 
@@ -256,6 +383,8 @@ class Host:
             case ("outputs_wanted", term):
                 self.term = term
                 self.sending.on_wanted(self._clock())
+                self.records.on_leader()
+                self._exporter.on_leader()
                 _LOG.info("a leader accepts outputs", extra={"facts": {"term": term}})
             case ("outputs_refused", k, why):
                 self._on_refused(k, why)
@@ -264,9 +393,10 @@ class Host:
                 self.queries.on_wanted(query_id, at_least, timeout_ms, query, self._clock())
             case ("answer", tag, answer):
                 self.requests.on_answer(tag, answer, self._clock())
-                self._takeover.on_answer(tag, answer)
+                self._on_answer(tag, answer)
             case ("answer_lost", tag):
                 self.requests.on_lost(tag, self._clock())
+                self._on_answer(tag, None)
             case ("connected", purpose, _, address):
                 self.reader.has_node |= purpose == "reader"
                 self._connection_errors.connected(address)
@@ -279,81 +409,37 @@ class Host:
                 if (lasting := self._connection_errors.lasting()) is not None:
                     raise lasting
             case ("subscription_ended", "trimmed", position):
-                self._on_trimmed(position)
+                self._follower.on_trimmed(position)
             case ("subscription_ended", reason, position):
-                raise ended_error(self.settings, self.kernel.position, reason, position)
+                raise ended_error(self.settings, self.reader.position, reason, position)
             case _:
                 pass
 
-    def _on_trimmed(self, start: Position) -> None:
-        """Continue from a stored snapshot or with stored log, because the log of the nodes begins at `start`."""
-        if self._takeover.restart.upto is None and self.snapshots.recover(start):
-            self._begin_again()
-        elif not self.reader.bridge(start, has_state=self.kernel.position > 0):
-            self._on_missing_log(ended_error(self.settings, self.kernel.position, "trimmed", start))
+    def _on_answer(self, tag: int, answer: bytes | None) -> None:
+        now_s = self._clock()
+        self._follower.on_answer(tag, answer)
+        self.records.on_answer(tag, answer, now_s)
+        self._exporter.on_answer(tag, answer, now_s)
 
-    def _on_missing_log(self, error: SubscriptionEndedError) -> None:
-        """End with the error, unless only a takeover needed that part of the log."""
-        if not self._takeover.give_up():
-            raise error
-        self._begin_again()
+    def _read_stored(self) -> None:
+        """Apply the next part of the log from a store."""
+        piece = self.reader.read_stored()
+        if piece is not None and piece.frames:
+            # The nodes have more of the log.
+            self._on_frames(piece.at, Position(max(self.commit, piece.end + 1)), piece.frames)
+        elif piece is not None:
+            self._follower.pass_over(piece.end)
 
     def _on_frames(self, at: Position, commit: Position, frames: bytes) -> None:
         self.reader.advance(at, commit, len(frames))
         if not frames:
             return
-        now_s = self._clock()
-        if not self._apply_frames(self.kernel, frames, at, now_s):
-            return
-        if self.canary is not None and isinstance(self.kernel, Kernel):
-            self.canary.read(self.kernel, frames, at)
-        if (restart := self._takeover.read(self.kernel, frames, at)) is not None:
-            self._begin_again(restart)
+        if records := read_records(frames, at, service=self.settings.service):
+            self.switches.read(frames, at, records)
+        else:
+            self._follower.read(frames, at)
         self._choose_outputs()
-        self._send(self.mode, now_s)
-
-    def _apply_frames(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position, now_s: float) -> bool:
-        """Apply a part of the log; return False if the kernel has stopped or restarts."""
-        active, inputs = kernel.active, kernel.inputs
-        if kernel.stopped is None:
-            try:
-                for piece in cut_frames(frames, at, service=self.settings.service):
-                    for body in self.timing.apply_frames(kernel, piece.frames, piece.at):
-                        self.requests.read_schema(body)
-                    self.snapshots.is_paused = self._stops.has_early_change(kernel)
-                    if piece.is_wanted:
-                        self.snapshots.mark()
-                        self._report_markers()
-            except StoppedError:
-                self._stops.begin(kernel)
-        if kernel.stopped is not None:
-            if self._stops.read_ahead(kernel, frames, at):
-                self._begin_again()
-            return False
-        self.snapshots.read(frames, at)
-        self.queries.applied(kernel.newest_frame)
-        self.inputs += kernel.inputs - inputs
-        if kernel.active != active:
-            self._reports.on_input(now_s)
-        return True
-
-    def _begin_again(self, restart: Restart | None = None) -> None:
-        """Restart the kernel from the snapshot that `restart` selects; by default, as the current takeover needs."""
-        skips = frozenset(self.kernel.skips)
-        restart = restart or self._takeover.restart
-        self.kernel = self.snapshots.begin(skips, upto=restart.upto, is_doubtful=restart.is_doubtful)
-        self._stops.restarted(self.kernel)
-        self._takeover.restarted(self.kernel)
-        if self.canary is not None:
-            self.canary.trial.restart()
-        self._choose_outputs()
-        self.queries.replace(self.kernel)
-        self.reader.subscribe(self.kernel.position)
-
-    def _choose_outputs(self) -> None:
-        """Send the remaining outputs of a halted version, or, once its epoch has ended, those of the kernel."""
-        remainder = self._takeover.remainder
-        self.sending.replace(self.kernel if remainder is None else remainder)
+        self._send(self.mode, self._clock())
 
     def _on_refused(self, k: int, why: "Why") -> None:
         kind, message, _, _ = why
@@ -375,7 +461,40 @@ class Host:
             _LOG.error("an output was refused permanently", extra={"facts": facts})
             raise error
 
+    # News from the follower and from switches.
+
+    def _on_kernel(self) -> None:
+        self.switches.on_kernel()
+        self._choose_outputs()
+        self.queries.replace(self.kernel)
+        if self.canary is not None:
+            self.canary.restart()
+        elif self._follower.stage is Stage.STANDING_BY:
+            self.canary = self._new_canary()
+
+    def _on_applied(self, frames: bytes, at: Position, has_inputs: bool) -> None:  # a callback
+        self.queries.applied(self.kernel.newest_frame)
+        if has_inputs:
+            self._reports.on_input(self._clock())
+        if self.snapshots.unreported:
+            self._report_markers()
+        if self.canary is not None:
+            self.canary.read(frames, at)
+
+    def _on_passed(self, frames: bytes, at: Position) -> None:
+        if self.canary is not None:
+            self.canary.read(frames, at)
+
+    def _on_export(self, export: LoggedExport) -> None:
+        if self.canary is not None:
+            self.canary.on_export(export)
+
     # Sent data.
+
+    def _choose_outputs(self) -> None:
+        """Send the remaining outputs of a halted version, or, once its epoch has ended, those of the kernel."""
+        remainder = self._follower.takeover.remainder
+        self.sending.replace(self.kernel if remainder is None else remainder)
 
     def _send(self, mode: Mode, now_s: float) -> None:
         if mode.sends_outputs:
@@ -387,9 +506,21 @@ class Host:
         while unreported and self.mode.reports_progress:
             self.requests.tell_progress(unreported.popleft())
 
+    def _report(self, mode: Mode, now_s: float) -> None:
+        """Keep the offer, the report of a stop, and the report for verdicts up to date."""
+        kernel, has_read_all = self.kernel, self.reader.has_read_all
+        self._reports.offer(kernel, mode, has_read_all=has_read_all, metrics_port=self.metrics_port)
+        if kernel.stopped is not None and has_read_all:
+            self._follower.stops.report(kernel, kernel.stopped)
+        if (offered := self._reports.offered) is not None:
+            self._replica_reports.turn(mode, now_s, offered=offered)
+
     def _wait_s(self) -> float:
-        mode = self.mode
+        mode, now_s = self.mode, self._clock()
         if self.reader.reads_store or self.queries.is_due(mode):
             return 0.0
-        due_s = self.sending.due_s(self._clock()) if mode.sends_outputs else None
-        return WAIT_S_MAX if due_s is None else min(WAIT_S_MAX, due_s)
+        wait_s = min(self._follower.due_s, self.switches.due_s, self.records.due_s) - now_s
+        if mode.sends_outputs and (due_s := self.sending.due_s(now_s)) is not None:
+            wait_s = min(wait_s, due_s)
+        is_canary_busy = self.canary is not None and self.canary.is_busy
+        return max(0.0, min(wait_s, _CANARY_WAIT_S if is_canary_busy else WAIT_S_MAX))

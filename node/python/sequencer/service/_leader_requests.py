@@ -1,7 +1,8 @@
 """Requests of a host to the leader, without outputs: registrations, progress and divergence reports.
 
 1. The service is registered if the whole log has been read without its registration. A schema is registered if an
-   output was refused because the schema is unknown, or if the settings assign it to clients.
+   output was refused because the schema is unknown, or if the settings assign it to clients. Only the active version
+   registers schemas of clients, so they send nothing that it cannot read.
 2. If the beginning of the log was trimmed, a new replica asks where the service was registered: it needs no frame
    before that.
 3. Progress is sent once and not repeated, because the next report replaces it. A divergence report is repeated until it
@@ -36,6 +37,8 @@ from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 _ASK_AGAIN_S = 0.5
+_SWITCHING = frozenset({"switch_pending", "epoch_over", "epoch_not_open"})
+"""Refusals of a schema because of a switch that the replica has not read yet, or that is not finished."""
 
 
 class _Request(Enum):
@@ -54,6 +57,7 @@ class LeaderRequests:
         handled: Versions of the handled schemas, by schema id.
 
     Attributes:
+        handled: As above, for the code that answers; it is replaced after a return to older code.
         schemas: Owners of schemas, according to the log read so far.
         is_reported: Whether the leader has acknowledged the divergence report.
         reported_at: Newest position whose digest entered the log by a report of this replica.
@@ -69,7 +73,7 @@ class LeaderRequests:
     ) -> None:
         self._native = native
         self._settings = settings
-        self._handled = handled
+        self.handled = handled
         self._asked: dict[int, tuple[_Request, int]] = {}
         self._progress: dict[int, Position] = {}
         self._not_before_s: dict[tuple[_Request, int], float] = {}
@@ -105,8 +109,12 @@ class LeaderRequests:
         if found is not None:
             self.schemas[found[0]] = found[1]
 
-    def register(self, now_s: float, *, is_registered: bool) -> bool:
+    def register(self, now_s: float, *, is_registered: bool, epoch: int = 0) -> bool:
         """After the whole log has been read, register the service and the schemas that it lacks.
+
+        Args:
+            epoch: Epoch in which this version is active. The leader refuses a schema once it is over, because a
+                rollback may have lowered it. With 0, the leader does not check.
 
         Returns:
             Whether nothing is missing.
@@ -130,10 +138,12 @@ class LeaderRequests:
             )
             self._asked[tag] = (_Request.READER, 0)
         for schema_id in settings.client_schemas:
-            known, version = self.schemas.get(schema_id), self._handled[schema_id]
+            known, version = self.schemas.get(schema_id), self.handled.get(schema_id)
+            if version is None:
+                continue
             if known is None or (known.kind is OwnerKind.CLASS and known.version < version):
                 owner = known.owner if known else settings.client_class
-                self._register_schema(schema_id, version, OwnerKind.CLASS, owner, now_s)
+                self._register_schema(schema_id, version, OwnerKind.CLASS, owner, now_s, epoch)
                 is_known = False
         return is_known
 
@@ -223,7 +233,7 @@ class LeaderRequests:
             self.is_reported |= asked is _Request.REPORT
             # The registration appears in the log in a moment, unless it was lost with its leader.
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
-        elif reply.get("is_retryable"):
+        elif reply.get("is_retryable") or (asked is _Request.SCHEMA and refusal in _SWITCHING):
             self._not_before_s[key] = now_s + _ASK_AGAIN_S
         elif asked is _Request.MARKER:
             self._may_mark = False
@@ -247,18 +257,31 @@ class LeaderRequests:
             _LOG.warning("the cluster keeps the whole log for this service", extra={"facts": facts})
 
     def _register_schema(
-        self, schema_id: int, version: int, kind: OwnerKind, owner: int, now_s: float
+        self, schema_id: int, version: int, kind: OwnerKind, owner: int, now_s: float, epoch: int = 0
     ) -> None:
         body = schema_body(schema_id=schema_id, version=version, owner_kind=kind, owner=owner)
-        self._ask((_Request.SCHEMA, schema_id), FrameKind.SCHEMA_REGISTRATION, body, now_s, 0)
+        self._ask(
+            (_Request.SCHEMA, schema_id),
+            FrameKind.SCHEMA_REGISTRATION,
+            body,
+            now_s,
+            self._settings.service if epoch else 0,
+            epoch,
+        )
 
     def _ask(
-        self, key: tuple[_Request, int], kind: FrameKind, body: bytes, now_s: float, source: int
+        self,
+        key: tuple[_Request, int],
+        kind: FrameKind,
+        body: bytes,
+        now_s: float,
+        source: int,
+        epoch: int = 0,
     ) -> None:
         if now_s < self._not_before_s.get(key, 0.0):
             return
         self._not_before_s[key] = float("inf")
-        self._asked[self._native.command(kind, body, source_id=source)] = key
+        self._asked[self._native.command(kind, body, source_id=source, epoch=epoch)] = key
         _LOG.info("registering", extra={"facts": {"what": key[0].name.lower(), "id": key[1] or source}})
 
     def _refused(self, asked: _Request, which: int, reply: dict[str, Any]) -> SequencerError:

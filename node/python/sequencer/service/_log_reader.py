@@ -26,6 +26,7 @@ class LogReader:
         commit: Newest known commit position of the log.
         has_read_all: Whether the last part reached the commit position.
         is_replaced: Whether the rest of the current poll belongs to a previous subscription.
+        subscriptions: Number of times that reading has begun at a position, or has ended.
         has_node: Whether a connection for reading is open, beside the one to the leader.
     """
 
@@ -48,6 +49,7 @@ class LogReader:
         self.commit = Position(0)
         self.has_read_all = False
         self.is_replaced = False
+        self.subscriptions = 0
         self.has_node = False
 
     @property
@@ -62,10 +64,20 @@ class LogReader:
 
     def subscribe(self, position: Position) -> None:
         """Read from a node, from a position on."""
+        self._forget()
+        self.position = position
+        self._native.subscribe(position, at=self._read_at)
+
+    def unsubscribe(self) -> None:
+        """Read nothing until the next `subscribe`."""
+        self._forget()
+        self._native.unsubscribe()
+
+    def _forget(self) -> None:
         self._archived.close()
         self._trimmed_to = None
-        self.position, self.has_read_all, self.is_replaced = position, False, True
-        self._native.subscribe(position, at=self._read_at)
+        self.has_read_all, self.is_replaced = False, True
+        self.subscriptions += 1
 
     def advance(self, at: Position, commit: Position, size: int) -> None:
         """Record that a part of the log has been read.

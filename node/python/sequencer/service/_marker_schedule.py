@@ -1,4 +1,4 @@
-"""Requests markers, at which all replicas take a snapshot of the same position, after a certain amount of log."""
+"""Requests markers, at which all replicas take a snapshot of the same position, after an amount of log or a switch."""
 
 from typing import Final
 
@@ -9,6 +9,8 @@ _SPREAD_S: Final = 2.0
 _GOLDEN_RATIO: Final = 0.618034
 """The fractions of its multiples lie far apart for neighbouring numbers."""
 _AGAIN_S: Final = 30.0
+_AFTER_SWITCH_S: Final = 0.5
+"""Time for the messages that have waited during a switch, before a fork delays them again."""
 
 
 class MarkerSchedule:
@@ -21,7 +23,7 @@ class MarkerSchedule:
     """
 
     def __init__(self, every_bytes: int, last: Position, *, replica: int) -> None:
-        self._every_bytes = every_bytes
+        self.every_bytes = every_bytes
         self._last = last
         self._delay_s = _SPREAD_S * (replica * _GOLDEN_RATIO % 1)
         self._due_s: float | None = None
@@ -30,12 +32,16 @@ class MarkerSchedule:
         """Note that the log contains a marker at a position."""
         self._last, self._due_s = position, None
 
-    def is_due(self, position: Position, now_s: float) -> bool:
-        """Return whether to request a marker now, after the log was applied up to a position."""
-        if self._every_bytes == 0 or position - self._last < self._every_bytes:
+    def is_due(self, position: Position, now_s: float, *, is_needed: bool = False) -> bool:
+        """Return whether to request a marker now, after the log was applied up to a position.
+
+        Args:
+            is_needed: Whether a marker is wanted whatever the amount of log.
+        """
+        if not is_needed and (self.every_bytes == 0 or position - self._last < self.every_bytes):
             return False
         if self._due_s is None:
-            self._due_s = now_s + self._delay_s
+            self._due_s = now_s + self._delay_s + (_AFTER_SWITCH_S if is_needed else 0.0)
         if now_s < self._due_s:
             return False
         self._due_s = now_s + _AGAIN_S

@@ -24,10 +24,12 @@ class MarkerUploads:
 
     Attributes:
         uploads: Takes them to the stores.
+        epoch: Epoch of the newest snapshot that `uploads` has got; 0 for none.
     """
 
     def __init__(self, uploads: Uploads, *, service: int, version: int) -> None:
         self.uploads = uploads
+        self.epoch = 0
         self._service = service
         self._version = version
         self._marked: tuple[Progress, Path] | None = None
@@ -68,6 +70,8 @@ class MarkerUploads:
                 is_added = self.uploads.add(
                     path, position, version=self._version, digest=digest, is_deferred=True
                 )
+                if is_added:
+                    self.epoch = epoch
                 if is_added or not is_writing:
                     self._marked = None
             elif in_log is not None:

@@ -8,10 +8,14 @@ RUNNING  <--> STOPPED            the code stops at an input; the log skips the i
        `----> DIVERGED           the replica differs from the log
 
 any of the first four <--> HALTED    half of the replicas report a divergence; the next epoch begins
+
+RUNNING --> HOLDING --> STANDBY      a switch begins; it is converted. After void, the replica runs again.
+STANDBY --> CONVERTING --> RUNNING   a switch to its version begins; it is converted. After void, it stands by again.
+WAITING --> RUNNING                  it has no usable snapshot, and gets the state from the base
 ```
 
-The mode is a function of the kernel and of the record of the code, and `mode_of` is the only place that chooses it. So
-a restart from a snapshot leads to the same mode again.
+The mode is a function of the kernel, of the replica's place in a switch, and of the record of the code. `mode_of` is
+the only place that chooses it. So a restart from a snapshot leads to the same mode again.
 
 Invariant: nothing that may be wrong leaves a replica. It sends outputs and digests only if its code is checked, it
 agrees with the log, and its service does not halt. It answers queries only if it has not stopped either. Unchecked code
@@ -21,12 +25,36 @@ Which version answers is a separate question, which the kernel decides for each 
 runs, but has no outputs or answers.
 """
 
-from enum import Enum, unique
+from enum import Enum, auto, unique
 from typing import Final
 
 from sequencer.service._divergence import halt_error
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
+
+
+class Stage(Enum):
+    """What happens to the next frames that a replica reads."""
+
+    APPLYING = auto()
+    """The kernel applies them, or has stopped at an input while the replica reads ahead."""
+    HOLDING = auto()
+    """The kernel stands in front of a switch, and the replica reads ahead for the decision."""
+    RETRACING = auto()
+    """The kernel applies the log up to a stop once more, so that the state in front of it can be exported."""
+    STANDING_BY = auto()
+    """There is no state. The replica waits for a switch to its version."""
+    CONVERTING = auto()
+    """There is no state, or only a converted one that does not count yet. A switch to this version is pending."""
+    RESTORING = auto()
+    """There is no state. The replica reads from the base up to the export that belongs to it."""
+    LACKING = auto()
+    """There is no state, although this version is active. The replica waits for a base."""
+
+    @property
+    def has_state(self) -> bool:
+        """Whether the kernel counts; otherwise it is blank."""
+        return self not in _WITHOUT_STATE
 
 
 @unique
@@ -39,22 +67,35 @@ class Mode(Enum):
         takes_snapshots: Whether it may save its state.
         reports_progress: Whether it sends digests of its state, which other replicas compare with theirs.
         reports_divergence: Whether it reports that it differs from the log.
+        exports: Whether it exports its state, if its version is active.
     """
 
     CHECKING = "checks its changed code", "snapshots"
     """The code has changed since the last start, and computes the log again to be compared with it."""
-    CHECK_STOPPED = "has stopped at an input with unchecked code", ""
-    """Changed code cannot handle an input, so its check waits until the log skips that input."""
+    CHECK_STOPPED = "has stopped at an input with unchecked code", "exports"
+    """Changed code cannot handle an input, so its check waits until the log skips that input.
+
+    It exports only if it agrees with all that the log has of its epoch. A halted replica that has lost its directory
+    is in this mode, and the rollback of its version depends on it.
+    """
     REJECTED = "has changed code that differs from the log", ""
     """Changed code has failed its check; the replica ends, and the others continue."""
-    RUNNING = "runs", "outputs queries snapshots progress"
+    RUNNING = "runs", "outputs queries snapshots progress exports"
     """The replica applies the log, and knows of nothing that is wrong."""
-    STOPPED = "has stopped at an input", "outputs progress"
+    HOLDING = "holds in front of a switch", "outputs queries snapshots progress exports"
+    """The replica sends what it had computed before the switch, and waits for the decision."""
+    STOPPED = "has stopped at an input", "outputs progress exports"
     """The code cannot handle an input; the replica still sends what it had computed before that input."""
     DIVERGED = "differs from the log and is about to stop", "divergence"
     """An output or a digest differs from the log; the replica reports this, and ends."""
     HALTED = "halts, because too many other replicas have diverged", "snapshots"
     """Nobody knows which replicas are correct; this one ends unless the rest of the log begins a new epoch."""
+    STANDBY = "is a standby", ""
+    """Another version is active, and the replica has no state."""
+    CONVERTING = "waits for the decision on a switch to its version", "queries"
+    """The leader may send queries before the replica has read `converted`; they wait for the state."""
+    WAITING = "waits for the state of its version", ""
+    """The replica needs a state, and gets it from the base."""
 
     def __init__(self, description: str, allowed: str) -> None:
         self.description = description
@@ -63,19 +104,32 @@ class Mode(Enum):
         self.takes_snapshots = "snapshots" in allowed
         self.reports_progress = "progress" in allowed
         self.reports_divergence = "divergence" in allowed
+        self.exports = "exports" in allowed
 
 
 DIFFERING: Final = (Mode.REJECTED, Mode.DIVERGED, Mode.HALTED)
 """Modes in which the replica or its service differs from the log, so that the replica is about to end."""
 
 
-def mode_of(kernel: Kernel | NativeKernel, *, is_code_new: bool, replicas: int) -> Mode:
+_WITHOUT_STATE: Final = {
+    Stage.STANDING_BY: Mode.STANDBY,
+    Stage.CONVERTING: Mode.CONVERTING,
+    Stage.RESTORING: Mode.WAITING,
+    Stage.LACKING: Mode.WAITING,
+}
+
+
+def mode_of(
+    kernel: Kernel | NativeKernel, *, is_code_new: bool, replicas: int, stage: Stage = Stage.APPLYING
+) -> Mode:
     """Return the mode of a replica.
 
     Args:
         is_code_new: Whether the code has changed, and has not passed its check yet.
         replicas: Number of replicas; 0 if it is not configured.
     """
+    if stage is not Stage.APPLYING and not stage.has_state:
+        return _WITHOUT_STATE[stage]
     if kernel.divergence is not None:
         return Mode.REJECTED if is_code_new else Mode.DIVERGED
     if (
@@ -84,6 +138,8 @@ def mode_of(kernel: Kernel | NativeKernel, *, is_code_new: bool, replicas: int) 
         and halt_error(kernel.reported, replica=kernel.replica, replicas=replicas) is not None
     ):
         return Mode.HALTED
-    if kernel.stopped is not None:
+    if kernel.stopped is not None or stage is Stage.RETRACING:
         return Mode.CHECK_STOPPED if is_code_new else Mode.STOPPED
-    return Mode.CHECKING if is_code_new else Mode.RUNNING
+    if is_code_new:
+        return Mode.CHECKING
+    return Mode.RUNNING if stage is Stage.APPLYING else Mode.HOLDING

@@ -199,6 +199,11 @@ class ProcessCopies:
         """Return whether a copy of the state at this position, or at an earlier one, is still running."""
         return any(copy.position <= position for copy in self._running)
 
+    def kill(self) -> None:
+        """End all copies; `wait` returns their outcomes."""
+        for copy in self._running:
+            os.kill(copy.process, signal.SIGKILL)
+
     def wait(self) -> list[CopyOutcome]:
         """Wait until all copies have ended, and return their outcomes."""
         for copy in self._running:
@@ -225,7 +230,9 @@ class ProcessCopies:
             self._running.append(_Copy(process, reader, position))
             return "original"
         try:
-            self._writer = _prepare_copy(writer, replica)
+            self._writer = prepare_copy(writer, replica)
+            gc.disable()
+            os.nice(10)
         except BaseException:  # noqa: BLE001  # a copy must not continue as a replica
             os._exit(1)
         self._position, self._began_s = position, time.thread_time()
@@ -240,7 +247,7 @@ class ProcessCopies:
             os._exit(1)
 
 
-def _prepare_copy(writer: int, replica: int) -> int:
+def prepare_copy(writer: int, replica: int) -> int:
     """Separate a copy from its replica; return the new descriptor of the pipe."""
     if hasattr(libc := ctypes.CDLL(None), "prctl"):
         libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -258,6 +265,4 @@ def _prepare_copy(writer: int, replica: int) -> int:
             # The descriptor with which the folder was read is closed already.
             with contextlib.suppress(OSError):
                 os.close(number)
-    gc.disable()
-    os.nice(10)
     return writer

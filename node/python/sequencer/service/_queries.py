@@ -10,6 +10,7 @@ previous version keeps applying messages behind a promotion, with its own rules.
 """
 
 import heapq
+from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -18,6 +19,7 @@ from sequencer.errors import RejectedError
 from sequencer.service._mode import Mode
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
+from sequencer.state_machine.exports import Query
 from sequencer.types import Position
 
 WAITING_MAX: Final = 256
@@ -27,6 +29,8 @@ TURN_S: Final = 0.002
 """Time per turn after which outputs continue; a single answer may take longer."""
 _SENTENCE_CHARACTERS: Final = 500
 _ALIGNMENT: Final = 8
+_SAMPLES_MAX: Final = 64
+_SAMPLE_BYTES_MAX: Final = 4096
 
 
 class _WaitingQuery(NamedTuple):
@@ -35,7 +39,7 @@ class _WaitingQuery(NamedTuple):
     """Number of its arrival: queries for the same position are answered in this order."""
     deadline_s: float
     id: int
-    query: tuple[int, int, bytes]
+    query: Query
 
 
 class QueryQueue:
@@ -59,11 +63,16 @@ class QueryQueue:
         self._clock = clock
         self._waiting: list[_WaitingQuery] = []
         self._arrived = 0
+        self._recent: deque[Query] = deque(maxlen=_SAMPLES_MAX)
         self.outcomes: dict[str, int] = {}
         self.replace(kernel)
 
     def __len__(self) -> int:
         return len(self._waiting)
+
+    def sample(self) -> list[Query]:
+        """Return different queries that have arrived recently, so that a canary can compare their answers."""
+        return list(dict.fromkeys(self._recent))
 
     def replace(self, kernel: Kernel | NativeKernel) -> None:
         """Continue with a restored kernel."""
@@ -75,14 +84,14 @@ class QueryQueue:
         # If it is unknown, a position inside of that frame replaces it.
         self._newest = Position(max(0, self._kernel.position - _ALIGNMENT)) if newest is None else newest
 
-    def on_wanted(
-        self, query_id: int, at_least: int, timeout_ms: int, query: tuple[int, int, bytes], now_s: float
-    ) -> None:
+    def on_wanted(self, query_id: int, at_least: int, timeout_ms: int, query: Query, now_s: float) -> None:
         """Queue a query from the leader."""
         if len(self._waiting) >= WAITING_MAX:
             self._refuse(query_id, "replica_busy", f"this replica already has {WAITING_MAX} pending queries")
             return
         self._arrived += 1
+        if len(query[2]) <= _SAMPLE_BYTES_MAX:
+            self._recent.append(query)
         one = _WaitingQuery(at_least, self._arrived, now_s + timeout_ms / 1000, query_id, query)
         heapq.heappush(self._waiting, one)
 

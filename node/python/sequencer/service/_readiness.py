@@ -24,13 +24,15 @@ class ReadyState(StrEnum):
     """State of a replica: ready, or the reason against it."""
 
     READY = "ready"
-    """The replica has caught up. It sends outputs if its version is active."""
+    """The replica has caught up. It sends outputs if its version is active; a standby could take part in a switch."""
     READING = "reading the log"
     """The replica has not caught up since its start."""
     BEHIND = "behind"
     """The replica had caught up, but has lagged for too long."""
     STOPPED = "stopped in front of an input"
     """The replica cannot handle an input, and waits until the log skips it."""
+    WITHOUT_STATE = "waiting for the state"
+    """The replica needs a state, and has not got it from the base yet."""
     DIFFERS = "differs"
     """The replica differs from the log, or others do and the correct one is unknown."""
     LOST = "without a cluster"
@@ -50,6 +52,7 @@ class Observation(NamedTuple):
     differs: bool
     is_connected: bool
     """The replica has a node to read from, and a leader that accepts outputs."""
+    lacks_state: bool = False
 
 
 class Readiness:
@@ -69,6 +72,8 @@ class Readiness:
             self._connected_s = now_s
         if look.is_stopped:
             self._state = ReadyState.STOPPED
+        elif look.lacks_state:
+            self._state = ReadyState.WITHOUT_STATE
         elif look.differs:
             self._state = ReadyState.DIFFERS
         elif now_s - self._connected_s > LOST_S_MAX:

@@ -8,7 +8,6 @@ from sequencer.canary import Expectation, OutsideGate
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError, StorageError
 from sequencer.hosting.snapshots import SnapshotDirectory
-from sequencer.service._canary import Canary
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._settings import ServiceSettings
@@ -29,6 +28,7 @@ def run_service(
     expectations: Sequence[Expectation] = (),
     outside: Sequence[OutsideGate] = (),
     recomputes: bool = False,
+    standby: bool = False,
     on_start: Callable[[Host], None] = lambda _: None,
     environment: Environment = SYSTEM,
 ) -> None:
@@ -41,6 +41,8 @@ def run_service(
         expectations: Intended differences between this version and the active one.
         outside: Conditions for the promotion that other systems decide.
         recomputes: Whether to compare a version without `previous`, which computes its state from the start of the log.
+        standby: Whether the replica is a canary that gets its state by a transfer, and computes none before. Once its
+            version is active, this changes nothing.
         on_start: Called with the host before it starts, for monitoring.
         environment: Clock, transport and executor.
 
@@ -56,6 +58,7 @@ def run_service(
         expectations=expectations,
         outside=outside,
         recomputes=recomputes,
+        standby=standby,
         environment=environment,
     ) as host:
         on_start(host)
@@ -71,6 +74,7 @@ def open_replica(
     expectations: Sequence[Expectation] = (),
     outside: Sequence[OutsideGate] = (),
     recomputes: bool = False,
+    standby: bool = False,
     environment: Environment = SYSTEM,
 ) -> Iterator[Host]:
     """Lock the state directory and restore a replica, for a caller that drives it with `Host.begin` and `Host.turn`.
@@ -94,15 +98,22 @@ def open_replica(
             ReplicaSnapshots(settings, machines, directory, previous=previous, environment=environment)
         ) as snapshots,
     ):
-        host = Host(settings, machines, snapshots, environment=environment)
-        if (previous or recomputes) and isinstance(host.kernel, Kernel):
-            host.canary = Canary(host, python_machines(machines), previous, expectations, outside)
+        host = Host(
+            settings,
+            machines,
+            snapshots,
+            environment=environment,
+            standby=standby,
+            recomputes=recomputes,
+            expectations=expectations,
+            outside=outside,
+        )
         try:
             yield host
         except StorageError:
             raise
         except SequencerError as error:
-            if isinstance(error, DivergenceError) and isinstance(host.kernel, Kernel):
+            if isinstance(error, DivergenceError) and isinstance(host.kernel, Kernel) and not host.is_standby:
                 save_diverged_state(settings.state, host.kernel)
                 if outputs := host.kernel.describe_divergence():
                     error.args = (f"{error} It computed {outputs}.",)
@@ -111,5 +122,4 @@ def open_replica(
             host.save()
             raise
         finally:
-            if host.canary is not None:
-                host.canary.close()
+            host.close()

@@ -4,12 +4,14 @@
    Without either, the kernel starts at the beginning of the log.
 2. Changed code starts from an older snapshot, so that it has outputs and digests to compare with the log.
 3. A takeover limits the position, because state that another version has computed may be wrong behind it.
+4. Snapshots from before the base, or of an earlier epoch, are ignored: their state has not led to the present one.
 """
 
 import logging
 from typing import NamedTuple, TypedDict
 
 from sequencer._bodies import OwnerKind, SchemaOwner
+from sequencer._switch_records import Base
 from sequencer.errors import CorruptionError, RejectedError, UnavailableError, UnsupportedError
 from sequencer.hosting.saved_state import SavedState
 from sequencer.hosting.snapshots import Snapshot
@@ -18,6 +20,7 @@ from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, native_of, python_machines
 from sequencer.state_machine import BadInputPolicy, Kernel
+from sequencer.state_machine.exports import Continued
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -46,6 +49,8 @@ class Loaded(NamedTuple):
     """Size of the snapshot; 0 without one."""
     newest: Position = Position(0)
     """Position of the newest valid snapshot, which may lie ahead of the kernel."""
+    secured_epoch: int = 0
+    """See `SnapshotHead`."""
 
 
 class SnapshotLoader:
@@ -65,18 +70,25 @@ class SnapshotLoader:
         self._checked_to: Position | None = None
         """Position of the newest snapshot, if the first start used an older one to check the code."""
 
-    def load(self, skips: frozenset[int], *, upto: Position | None, is_doubtful: bool) -> Loaded:
+    def check_again(self) -> None:
+        """Let the next `load` begin the check of changed code, as the first one does."""
+        self._checked_to = None
+
+    def load(
+        self, skips: frozenset[int], *, upto: Position | None, is_doubtful: bool, base: Base | None
+    ) -> Loaded:
         """Create a kernel; `ReplicaSnapshots.begin` describes the arguments."""
         if self._saved.code.is_new and upto is None and self._checked_to is None:
-            earlier = self._load_for_check(skips)
+            earlier = self._load_for_check(skips, base)
             if earlier is not None:
                 return earlier
-        return self._load_newest(skips, upto, is_doubtful=is_doubtful, uses_stores=True)
+        return self._load_newest(skips, upto, base, is_doubtful=is_doubtful, uses_stores=True)
 
     def recover(self, at_least: Position) -> bool:
         """Fetch a snapshot of this position or a later one; see `ReplicaSnapshots.recover`."""
         if self._checked_to is not None and self._checked_to >= at_least:
-            # The next start uses the newest snapshot.
+            # The next start uses the newest snapshot. It may be unusable, so this is tried once.
+            self._checked_to = Position(0)
             return True
         downloads = self._saved.downloads
         if next(downloads.fetch(at_least=at_least), None) is not None:
@@ -88,7 +100,7 @@ class SnapshotLoader:
             ) from trouble
         return False
 
-    def _load_for_check(self, skips: frozenset[int]) -> Loaded | None:
+    def _load_for_check(self, skips: frozenset[int], base: Base | None) -> Loaded | None:
         """Create a kernel that computes a part of the log again, because the code has changed."""
         directory = self._saved.directory
         positions = directory.positions()
@@ -97,11 +109,16 @@ class SnapshotLoader:
             return None
         # A replica that lacks the code of previous versions may need the state in its snapshots.
         can_compute = self._settings.version == 1 or bool(self._previous)
-        if can_compute and self._checked_to <= self._settings.snapshot_bytes:
-            loaded = Loaded(self._kernel(None, skips), {}, newest=self._checked_to)
+        if base is not None:
+            is_near = self._checked_to - base.position <= self._settings.snapshot_bytes
+            oldest = min((one for one in positions if one >= base.position), default=Position(0))
+            upto = Position(0) if is_near else max(oldest, directory.distant() or oldest)
+            loaded = self._load_newest(skips, upto, base, is_doubtful=False, uses_stores=False)
+        elif can_compute and self._checked_to <= self._settings.snapshot_bytes:
+            loaded = Loaded(self.kernel(None, skips), {}, newest=self._checked_to)
         else:
             upto = directory.distant() or positions[-1]
-            loaded = self._load_newest(skips, upto, is_doubtful=False, uses_stores=False)
+            loaded = self._load_newest(skips, upto, None, is_doubtful=False, uses_stores=False)
             if loaded.size == 0:
                 return None
         facts = {"begin": loaded.kernel.position, "end": self._checked_to}
@@ -109,30 +126,43 @@ class SnapshotLoader:
         return loaded
 
     def _load_newest(
-        self, skips: frozenset[int], upto: Position | None, *, is_doubtful: bool, uses_stores: bool
+        self,
+        skips: frozenset[int],
+        upto: Position | None,
+        base: Base | None,
+        *,
+        is_doubtful: bool,
+        uses_stores: bool,
     ) -> Loaded:
         """Create a kernel from the newest usable snapshot up to a position, or without a snapshot."""
         newest = Position(0)
+        oldest, epoch = (None, 0) if base is None else (base.position, base.epoch)
 
         def load(snapshot: Snapshot) -> Loaded | None:
             nonlocal newest
+            if snapshot.head.position < (oldest or 0) or 0 < snapshot.head.epoch < epoch:
+                return None
             if upto is None or snapshot.head.position <= upto:
-                return self._load_one(snapshot, skips)
+                loaded = self._load_one(snapshot, skips)
+                return loaded if loaded is not None and loaded.kernel.epoch >= epoch else None
             if is_doubtful and self._inherited(snapshot) > upto:
                 self._saved.directory.set_aside(snapshot.path)
             else:
                 newest = max(newest, Position(snapshot.head.position))
             return None
 
-        loaded = self._saved.restore(load, at_most=upto) if uses_stores else self._saved.restore_local(load)
-        loaded = loaded or Loaded(self._kernel(None, skips), {})
+        saved = self._saved
+        loaded = (
+            saved.restore(load, at_least=oldest, at_most=upto) if uses_stores else saved.restore_local(load)
+        )
+        loaded = loaded or Loaded(self.kernel(None, skips), {})
         return loaded._replace(newest=max(newest, loaded.kernel.position))
 
     def _load_one(self, snapshot: Snapshot, skips: frozenset[int]) -> Loaded | None:
         """Create a kernel from a snapshot; log the reason and return None if it cannot be used."""
         settings, head = self._settings, snapshot.head
         try:
-            kernel = self._kernel(snapshot.kernel, skips)
+            kernel = self.kernel(snapshot.kernel, skips)
         except (CorruptionError, UnsupportedError, RejectedError) as error:
             _LOG.error("a snapshot is skipped", extra={"facts": {"path": snapshot.path, "why": str(error)}})
             return None
@@ -150,15 +180,17 @@ class SnapshotLoader:
             for number, (version, kind, owner) in head.schemas.items()
         }
         _LOG.info("snapshot loaded", extra={"facts": {"position": kernel.position}})
-        return Loaded(kernel, schemas, self._inherited(snapshot), len(snapshot.kernel))
+        return Loaded(
+            kernel, schemas, self._inherited(snapshot), len(snapshot.kernel), secured_epoch=head.secured_epoch
+        )
 
     def _inherited(self, snapshot: Snapshot) -> Position:
         head = snapshot.head
         return Position(head.inherited if head.version == self._settings.version else head.position)
 
-    def _kernel(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
+    def _options(self, skips: frozenset[int]) -> _KernelOptions:
         settings = self._settings
-        options = _KernelOptions(
+        return _KernelOptions(
             service=settings.service,
             version=settings.version,
             replica=settings.replica,
@@ -166,6 +198,24 @@ class SnapshotLoader:
             bad_input=settings.bad_input,
             skips=skips,
         )
+
+    def continue_from(
+        self, export: bytes, *, epoch: int | None, number: int | None, skips: frozenset[int]
+    ) -> Continued[Kernel] | Continued[NativeKernel]:
+        """Convert an export; see `Kernel.continue_from`."""
+        options = self._options(skips)
+        if (native := native_of(self._machines)) is not None:
+            return NativeKernel.continue_from(export, [native], epoch=epoch, number=number, **options)
+        machines = python_machines(self._machines)
+        continued = Kernel.continue_from(
+            export, machines, epoch=epoch, number=number, previous=self._previous, **options
+        )
+        continued.kernel.name = self._settings.name
+        return continued
+
+    def kernel(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
+        """Create a kernel from the bytes of a snapshot, or a blank one."""
+        options = self._options(skips)
         if (native := native_of(self._machines)) is not None:
             return NativeKernel([native], snapshot=snapshot, **options)
         machines = python_machines(self._machines)
@@ -174,5 +224,5 @@ class SnapshotLoader:
             if snapshot is None
             else Kernel.restore(snapshot, machines, previous=self._previous, **options)
         )
-        kernel.name = settings.name
+        kernel.name = self._settings.name
         return kernel

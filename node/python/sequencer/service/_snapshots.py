@@ -3,6 +3,8 @@
 A replica takes a snapshot after a certain amount of log, at each marker in the log, and before it ends. It does so
 between two parts of the log. `_snapshot_loader` chooses the snapshot from which it starts, `_snapshot_writer` encodes
 and writes them, and `_marker_uploads` passes those at markers on to the object stores.
+
+Behind each switch, the active replicas request a marker. So the new state is compared, and stored.
 """
 
 import logging
@@ -14,6 +16,7 @@ from typing import Final
 import msgspec
 
 from sequencer._bodies import SchemaOwner
+from sequencer._switch_records import Base
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
@@ -27,6 +30,7 @@ from sequencer.service._snapshot_loader import SnapshotLoader
 from sequencer.service._snapshot_writer import SnapshotWriter
 from sequencer.service.machine_loader import Machines, Previous
 from sequencer.state_machine import Kernel, Progress
+from sequencer.state_machine.exports import Continued
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -41,6 +45,8 @@ class ReplicaSnapshots:
         previous: State machines of previous versions, by version, whose state this one continues.
 
     Attributes:
+        directory: As above.
+        previous: As above.
         stores: Object stores that the settings name.
         code: Record of the code that has computed the state.
         schemas: Owners of schemas, according to the log read so far; each snapshot contains them.
@@ -72,11 +78,15 @@ class ReplicaSnapshots:
         )
         self._loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._writer = SnapshotWriter(directory, environment)
-        self._markers = MarkerSchedule(
-            settings.store_bytes, directory.last_marker(), replica=settings.replica
-        )
+        self._markers = MarkerSchedule(0, directory.last_marker(), replica=settings.replica)
         self._storing: MarkerUploads | None = None
         self._has_begun = False
+        self._began_at = Position(0)
+        self._marked_epoch = self._secured_epoch = 0
+        """Newest epochs with a marker that this kernel has passed, and with a snapshot there that is safe."""
+        self._is_marker_demanded = False
+        self.directory = directory
+        self.previous = previous
         self.unreported: deque[Progress] = deque(maxlen=_UNREPORTED_MAX)
         self.stores = self._saved.stores
         self.code = self._saved.code
@@ -111,11 +121,17 @@ class ReplicaSnapshots:
     def store_with(self, uploads: Uploads) -> None:
         """Pass the snapshots at markers to these uploads."""
         self._storing = MarkerUploads(uploads, service=self._settings.service, version=self._settings.version)
+        self._markers.every_bytes = self._settings.store_bytes
 
     # Starting.
 
     def begin(
-        self, skips: frozenset[int] = frozenset(), *, upto: Position | None = None, is_doubtful: bool = False
+        self,
+        skips: frozenset[int] = frozenset(),
+        *,
+        upto: Position | None = None,
+        is_doubtful: bool = False,
+        base: Base | None = None,
     ) -> Kernel | NativeKernel:
         """Create a kernel from the newest usable snapshot, or a new one.
 
@@ -123,6 +139,7 @@ class ReplicaSnapshots:
             skips: Known positions of inputs that the log skips.
             upto: Newest allowed position of a snapshot.
             is_doubtful: Whether later snapshots with state of another version must never be used again.
+            base: Export from which the state must descend. Without such a snapshot, the kernel is blank.
 
         Raises:
             ConfigError: The snapshot belongs to another service or another cluster.
@@ -132,15 +149,50 @@ class ReplicaSnapshots:
         if upto is None and self.code.is_new and self._has_begun and self._kernel.stopped is not None:
             # Changed code must not start from a snapshot behind its stop, or the log before that stays unchecked.
             upto = self._kernel.stopped.position
-        loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful)
-        if not self._has_begun:
-            # After a restart, the replica already knows the schemas of a later position.
-            self.schemas.update(loaded.schemas)
-        self._kernel, self.inherited, self._has_begun = loaded.kernel, loaded.inherited, True
-        self.marked = None
-        self.unreported.clear()
-        self._writer.follow(loaded.kernel, newest=loaded.newest, size=loaded.size)
+        loaded = self._loader.load(skips, upto=upto, is_doubtful=is_doubtful, base=base)
+        # The leader, or the log before a restart, may have named the schemas of a later position.
+        self.schemas.update(loaded.schemas | self.schemas)
+        self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
+        self._secured_epoch = loaded.secured_epoch
         return loaded.kernel
+
+    def follow(self, kernel: Kernel | NativeKernel) -> None:
+        """Continue with a kernel from an export or a conversion. Snapshots that are being written are not awaited."""
+        self._use(kernel, Position(0), newest=min(self.position, kernel.position), size=self.size_bytes)
+
+    def release(self) -> Kernel | NativeKernel:
+        """Continue without a state, and return a blank kernel."""
+        self._use(
+            self._loader.kernel(None, frozenset()), Position(0), newest=self.position, size=self.size_bytes
+        )
+        return self._kernel
+
+    def _use(
+        self, kernel: Kernel | NativeKernel, inherited: Position, *, newest: Position, size: int
+    ) -> None:
+        self._kernel, self.inherited, self._has_begun = kernel, inherited, True
+        self.marked, self.is_paused, self._began_at, self._marked_epoch = None, False, kernel.position, 0
+        self.unreported.clear()
+        self._writer.follow(kernel, newest=newest, size=size)
+
+    def check_again(self) -> None:
+        """Let the next `begin` start from an older snapshot if the code has changed, as the first one does."""
+        self._loader.check_again()
+
+    def restore(self, snapshot: bytes, skips: frozenset[int] = frozenset()) -> Kernel | NativeKernel:
+        """Create another kernel from the bytes of a snapshot; see `Kernel.restore`."""
+        return self._loader.kernel(snapshot, skips)
+
+    def continue_from(
+        self,
+        export: bytes,
+        *,
+        epoch: int | None = None,
+        number: int | None = None,
+        skips: frozenset[int] = frozenset(),
+    ) -> Continued[Kernel] | Continued[NativeKernel]:
+        """Create another kernel that continues an export; see `Kernel.continue_from`. It uses no file and no thread."""
+        return self._loader.continue_from(export, epoch=epoch, number=number, skips=skips)
 
     def recover(self, at_least: Position) -> bool:
         """Fetch a snapshot of this position or a later one, which the next `begin` uses.
@@ -174,6 +226,9 @@ class ReplicaSnapshots:
         kernel = self._kernel
         _LOG.info("the log requests a snapshot", extra={"facts": {"position": kernel.position}})
         self._markers.passed(kernel.position)
+        self._is_marker_demanded = False
+        if self._head() is not None and kernel.is_in_charge:
+            self._marked_epoch = kernel.epoch
         if self._storing is not None:
             self._storing.expect(kernel.epoch, kernel.position)
         if self._writer.mark_in_copy(kernel, self._head()):
@@ -196,15 +251,26 @@ class ReplicaSnapshots:
         kernel, writer = self._kernel, self._writer
         for found in writer.turn(kernel):
             self._on_marked(found)
-        is_due = kernel.position - max(writer.position, writer.failed_at) >= self._settings.snapshot_bytes
+        is_due = (
+            kernel.position - max(writer.position, writer.failed_at, self._began_at)
+            >= self._settings.snapshot_bytes
+        )
         if is_due and not writer.is_busy and (head := self._head()) is not None:
             writer.save(kernel, head)
         if self._storing is not None:
             self._storing.turn(reported_at=reported_at, is_writing=writer.is_busy)
 
     def wants_marker(self, now_s: float) -> bool:
-        """Return whether to request a marker now, because the stores are due for a snapshot."""
-        return self._storing is not None and self._markers.is_due(self._kernel.position, now_s)
+        """Return whether to request a marker now, after a switch or because the stores are due for a snapshot."""
+        kernel = self._kernel
+        is_needed = self._is_marker_demanded or (
+            kernel.epoch > max(1, self._marked_epoch, self._secured_epoch) and kernel.awaited is None
+        )
+        return self._markers.is_due(kernel.position, now_s, is_needed=is_needed)
+
+    def demand_marker(self) -> None:
+        """Request a marker soon, so that the replicas compare their states."""
+        self._is_marker_demanded = True
 
     def awaits_digest(self, upto: Position) -> bool:
         """Return whether changed code may still turn out to differ from the log, by a digest up to this position."""
@@ -236,7 +302,13 @@ class ReplicaSnapshots:
             return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
         return msgspec.structs.replace(
-            self._saved.head(kernel.position), inherited=self.inherited, schemas=schemas
+            self._saved.head(kernel.position),
+            inherited=self.inherited,
+            schemas=schemas,
+            epoch=kernel.epoch,
+            secured_epoch=max(
+                self._secured_epoch, self._marked_epoch if self._storing is None else self._storing.epoch
+            ),
         )
 
     # Ending.

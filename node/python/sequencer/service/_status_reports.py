@@ -12,6 +12,7 @@ from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._mode import DIFFERING, Mode
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
+from sequencer.service.machine_loader import Previous, handled_schemas
 from sequencer.state_machine import Kernel
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
@@ -24,21 +25,32 @@ REPORT_S_MAX: Final = 5.0
 class StatusReports:
     """Reports of one replica. Times are in seconds of a monotonic clock.
 
+    Args:
+        previous: State machines of previous versions. After a return to one of them, its schemas count.
+
     Attributes:
+        offered: Number of the version in the replica's offer; None before the first one.
         ready_epoch: Newest epoch in which the replica has read the whole log and found its registration; 0 for none.
         ready_at: Position at which it first did so in that epoch.
     """
 
     def __init__(
-        self, native: _native.Client, settings: ServiceSettings, requests: LeaderRequests, now_s: float
+        self,
+        native: _native.Client,
+        settings: ServiceSettings,
+        requests: LeaderRequests,
+        now_s: float,
+        previous: Previous,
     ) -> None:
+        self._handled = {version: handled_schemas(machines) for version, machines in previous.items()}
+        self._handled[settings.version] = dict(requests.handled)
         self._native = native
         self._settings = settings
         self._requests = requests
         self._idle_since_s: float | None = now_s
         """None once the progress after the last input has been reported."""
         self._diverged_s: float | None = None
-        self._offered: int | None = None
+        self.offered: int | None = None
         self.ready_epoch = 0
         self.ready_at = Position(0)
 
@@ -53,20 +65,27 @@ class StatusReports:
 
         The leader counts a replica with an offer as working. So the first offer waits until the replica has caught up.
         """
-        if self._offered is None and (mode is Mode.CHECKING or not has_read_all):
+        if self.offered is None and (mode is Mode.CHECKING or not has_read_all):
             return
         number = self._settings.version
         if isinstance(kernel, Kernel) and not kernel.is_observer:
             number = kernel.acting.number
-        if number != self._offered:
-            self._offered = number
+        if number != self.offered:
+            self.offered = number
             self._native.open_queries(number, metrics_port=metrics_port)
             _LOG.info(
                 "this replica runs %s", LogVersion.read(number), extra={"facts": {"epoch": kernel.epoch}}
             )
 
+    def stand_by(self, epoch: int, position: Position) -> None:
+        """Note that a replica without state has read the whole log. It registers and reports nothing."""
+        if epoch != self.ready_epoch:
+            self.ready_epoch, self.ready_at = epoch, position
+            facts = {"epoch": epoch, "position": position}
+            _LOG.info("ready: another version is active, this one stands by", extra={"facts": facts})
+
     def turn(self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool) -> None:
-        """Tell the leader of registrations, progress or a divergence.
+        """Tell the leader of registrations, progress or a divergence, for a replica with a state.
 
         Raises:
             DivergenceError: The replica must end.
@@ -75,7 +94,7 @@ class StatusReports:
             self._on_difference(kernel, mode, now_s, has_read_all=has_read_all)
             return
         if has_read_all and kernel.stopped is None:
-            self._register(kernel, now_s)
+            self._register(kernel, mode, now_s)
         progress = kernel.progress()
         if (
             progress is None
@@ -87,12 +106,15 @@ class StatusReports:
         if progress is not None and mode.reports_progress:
             self._requests.tell_progress(progress)
 
-    def _register(self, kernel: Kernel | NativeKernel, now_s: float) -> None:
-        # An observer registers nothing: clients must not send newer messages than the active version can read.
-        if isinstance(kernel, Kernel) and kernel.is_observer:
+    def _register(self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float) -> None:
+        # Invariant: clients cannot send newer messages than the active version reads, also during a rollback.
+        is_observer = isinstance(kernel, Kernel) and kernel.is_observer
+        if is_observer or mode is Mode.HOLDING or (kernel.is_registered and not kernel.is_in_charge):
             is_known = kernel.is_registered
         else:
-            is_known = self._requests.register(now_s, is_registered=kernel.is_registered)
+            if isinstance(kernel, Kernel) and len(self._handled) > 1:
+                self._requests.handled = self._handled[kernel.acting.version]
+            is_known = self._requests.register(now_s, is_registered=kernel.is_registered, epoch=kernel.epoch)
         if is_known and kernel.epoch != self.ready_epoch:
             self.ready_epoch, self.ready_at = kernel.epoch, kernel.position
             _LOG.info(

@@ -6,7 +6,8 @@ The replica reads ahead until one of two frames decides, and then restarts the k
 - The frame that abandons the epoch, if the replica runs that epoch's code as an observer: the next version continues
   the state in front of the input. This is an *early change*; each epoch has at most one.
 
-If the log contains neither, the replica reports the stop, with the step that helps.
+If the log contains neither, the replica reports the stop, with the step that helps. A switch ends a stop as well: see
+`_switches`.
 
 Invariant: the earlier of the two frames wins, however the log is divided into parts. Otherwise replicas would compute
 different states. So the kernel never learns of a skip before all earlier frames that abandon an epoch are processed.
@@ -96,12 +97,13 @@ class StopResolver:
         )
         return True
 
-    def restarted(self, kernel: Kernel | NativeKernel) -> None:
-        """Pass the early changes to a new kernel, and withdraw the report of the stop."""
+    def restarted(self, kernel: Kernel | NativeKernel, *, is_resolved: bool) -> None:
+        """Pass the early changes to a new kernel, and withdraw the report of the stop if it is resolved."""
         if isinstance(kernel, Kernel):
             for position, number in self._early.values():
                 kernel.continue_early(position, number)
-        self._native.report_halt(0, "")
+        if is_resolved:
+            self._native.report_halt(0, "")
 
     def has_early_change(self, kernel: Kernel | NativeKernel) -> bool:
         """Return whether the code changes within the kernel's epoch; a snapshot would not say where."""

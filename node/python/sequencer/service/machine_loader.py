@@ -91,6 +91,18 @@ def handled_schemas(machines: Machines) -> dict[int, int]:
     return found
 
 
+def handled_messages(machines: Machines) -> dict[int, tuple[str, int]]:
+    """Return name and newest version of the handled messages, without queries, by id. Those in Rust have no names."""
+    if (native := native_of(machines)) is not None:
+        return {schema_id: ("", version) for schema_id, version in native.handled()[0]}
+    found = {}
+    for machine in python_machines(machines):
+        for message in machine._spec.handlers:
+            schema = schema_of(message, machine.__qualname__)
+            found[schema.schema_id] = message.__name__, schema.version
+    return found
+
+
 def client_schemas_of(machines: Machines) -> list[int]:
     """Return the handled schemas, except those that the state machines visibly emit themselves."""
     return sorted(handled_schemas(machines).keys() - sent_schemas(python_machines(machines)).keys())

@@ -42,18 +42,26 @@ class ServiceCollector(Collector):
         host, kernel = self._host, self._host.kernel
         epoch, k = kernel.admitted
         yield self._gauge(
-            "position_bytes", "Position up to which the replica has applied the log.", kernel.position
+            "position_bytes", "Position up to which the replica has applied the log.", host.position
         )
         yield self._gauge(
             "lag_bytes",
             "Committed log that the replica has not applied yet.",
-            max(0, host.commit - kernel.position),
+            max(0, host.commit - host.position),
         )
         yield self._gauge("time_seconds", "Timestamp of the newest applied frame.", kernel.time_ns / 1e9)
-        yield self._gauge("epoch", "Epoch of the service at the applied position.", kernel.epoch)
+        yield self._gauge("epoch", "Epoch of the service at the applied position.", host.epoch)
         yield self._gauge("is_in_charge", "Whether this version is active.", kernel.is_in_charge)
+        yield self._gauge("is_stopped", "Whether the replica has stopped at an input.", host.halt is not None)
         yield self._gauge(
-            "is_stopped", "Whether the replica has stopped at an input.", kernel.stopped is not None
+            "is_standby",
+            "Whether the replica has no state, and waits for a switch to its version.",
+            host.is_standby,
+        )
+        yield self._gauge(
+            "is_switching",
+            "Whether the replica waits for the decision on a switch.",
+            host.switches.is_pending,
         )
         yield self._gauge(
             "is_ready",

@@ -17,7 +17,8 @@ from sequencer.errors import ConfigError
 from sequencer.service.machine_loader import Previous, load_python_machines
 from sequencer.state_machine import StateMachine
 
-_PREFIX = "previous_version_"
+PACKAGE_PREFIX = "previous_version_"
+"""Start of the names under which the modules of previous versions are imported."""
 
 
 def load_previous(options: Sequence[str], names: Sequence[str]) -> Previous:
@@ -59,7 +60,7 @@ def load_from(directory: Path, names: Sequence[str], version: int) -> list[type[
         raise ConfigError(
             f"There is no directory {str(directory)!r} with version {version}.", path="previous"
         )
-    scope = _Scope(directory.resolve(), f"{_PREFIX}{version}")
+    scope = _Scope(directory.resolve(), f"{PACKAGE_PREFIX}{version}")
     return load_python_machines([f"{scope.package}.{scope.module_name(name)}" for name in names])
 
 

@@ -1,5 +1,6 @@
 """A replica as a program of its own: loads the code that it is told by name, and runs until a signal arrives."""
 
+import logging
 import signal
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,6 +16,8 @@ from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Machines, Previous, load_machines, native_of
 from sequencer.service.previous_code import load_previous
 
+_LOG = logging.getLogger(__name__)
+
 
 @dataclass(frozen=True)
 class ReplicaCode:
@@ -24,42 +27,61 @@ class ReplicaCode:
         machines: State machines of the replica's version, in the order in which they handle each input.
         previous: State machines of the previous versions whose state this one continues, by version.
         recomputes: Whether this version computes its state from the start of the log, and reports other answers.
+        is_standby: Whether this version gets its state by a transfer. With `previous`, that is the fallback.
 
     Raises:
-        ConfigError: The version both continues and recomputes the state, or is in Rust and does either.
+        ConfigError: The version both continues and recomputes the state, or is in Rust and runs previous code or
+            recomputes.
     """
 
     machines: Machines
     previous: Previous
     recomputes: bool = False
+    is_standby: bool = False
 
     def __post_init__(self) -> None:
         is_native = native_of(self.machines) is not None
         if self.previous and is_native:
             raise ConfigError(
-                "A state machine in Rust cannot continue the state of another version. Start it without --previous, "
-                "and promote it with `sequencer service force-promote`.",
+                "A state machine in Rust cannot run the code of another version. Start it with `sequencer service "
+                "canary start`, without --previous: it then gets the state by a transfer.",
                 path="previous",
             )
-        if self.recomputes and (self.previous or is_native):
+        if self.recomputes and (self.previous or is_native or self.is_standby):
             raise ConfigError(
-                "--recompute is for state machines in Python, and without --previous: a new version either continues "
-                "the state, or computes it again.",
+                "--recompute is for state machines in Python, and without --previous or --standby: a new version "
+                "either continues the state, or computes it again.",
                 path="recompute",
             )
 
     @classmethod
-    def load(cls, names: Sequence[str], *, previous: Sequence[str] = (), recomputes: bool = False) -> Self:
+    def load(
+        cls,
+        names: Sequence[str],
+        *,
+        previous: Sequence[str] = (),
+        recomputes: bool = False,
+        is_standby: bool = False,
+    ) -> Self:
         """Import the code.
 
         Args:
             names: State machines, each as `module:Class`.
-            previous: Previous versions, each as `VERSION=DIRECTORY` or `VERSION=module:Class`.
+            previous: Previous versions, each as `VERSION=DIRECTORY` or `VERSION=module:Class`. A standby does without
+                them if they cannot be imported, for example because a dependency has changed.
 
         Raises:
             ConfigError: A name is invalid, or its code cannot be imported.
         """
-        return cls(load_machines(names), load_previous(previous, names), recomputes)
+        machines = load_machines(names)
+        try:
+            return cls(machines, load_previous(previous, names), recomputes, is_standby)
+        except ConfigError as error:
+            if not is_standby or not previous:
+                raise
+            text = "the previous version cannot run in this process, so the state crosses by a transfer"
+            _LOG.warning(text, extra={"facts": {"why": str(error)}})
+            return cls(machines, {}, recomputes, is_standby)
 
 
 def run_until_signal(
@@ -95,5 +117,6 @@ def run_until_signal(
             expectations=expectations,
             outside=outside,
             recomputes=code.recomputes,
+            standby=code.is_standby,
             on_start=on_start,
         )

@@ -1,0 +1,179 @@
+"""Takes one export from its file into the log or the object stores, and then sends its `exported` record.
+
+1. Parts follow each other without waiting for answers, up to a window, and `exported` follows the last one.
+2. All replicas of the version try it, and the leader takes the parts of the first. The others begin again if that one
+   falls silent. Everybody begins again with a new leader.
+3. If no store takes the export, it crosses in the log if it fits. So an outage of the stores prevents no rollback.
+"""
+
+import contextlib
+import logging
+import math
+from concurrent.futures import Future
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from sequencer import _native
+from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, PART_BYTES_MAX, Exported, ExportPart, ExportPlace
+from sequencer.environment import Environment
+from sequencer.hosting.exports import ExportStores
+from sequencer.service._record_sender import BUSY_S, VOTE_AGAIN_S, read_answer, send_record
+from sequencer.service._settings import ServiceSettings
+
+_LOG = logging.getLogger(__name__)
+_WINDOW_PARTS: Final = 20
+"""Parts that wait for their answers; a little more than the largest export that always crosses in the log."""
+_OTHER_SENDER_S: Final = 2.0
+"""Time for which the leader waits for a sender of parts that is silent."""
+
+
+def failed(exported: Exported, problem: str) -> Exported:
+    """Return the record that says why an export has failed."""
+    return replace(exported, place=ExportPlace.NONE, size=0, hash=0, problem=problem)
+
+
+class ExportDelivery:
+    """One export on its way. Times are in seconds of a monotonic clock.
+
+    Args:
+        path: File with the export, which `close` deletes. It need not exist if the export has no place.
+        is_lasting: Whether a switch or the base needs the export.
+
+    Attributes:
+        exported: The record that ends the delivery.
+        due_s: Time from which on `turn` sends; infinite while it waits for an answer, or has finished.
+    """
+
+    def __init__(
+        self,
+        native: _native.Client,
+        settings: ServiceSettings,
+        exported: Exported,
+        path: Path,
+        *,
+        stores: ExportStores,
+        is_lasting: bool,
+        environment: Environment,
+    ) -> None:
+        self._native = native
+        self._settings = settings
+        self._path = path
+        self._clock = environment.clock
+        self._began_s = self._clock.monotonic()
+        self._upload: Future[None] | None = None
+        self._asked: dict[int, int | None] = {}
+        """End of the part that each tag belongs to; None for the `exported` record."""
+        self._sent = self._admitted = 0
+        self._is_second = False
+        """Whether another replica sends the parts."""
+        self._has_voted = False
+        self.exported = exported
+        self.due_s = 0.0
+        if exported.place is ExportPlace.STORE:
+            # An executor of its own: an earlier upload that hangs must not delay this one.
+            executor = environment.executor("exports", 1)
+            self._upload = executor.submit(stores.save, path, exported, is_lasting=is_lasting)
+            self.due_s = math.inf
+
+    @property
+    def is_uploading(self) -> bool:
+        """Whether the executor still works."""
+        return self._upload is not None
+
+    def turn(self, now_s: float, *, wait_s: float = 0.0) -> None:
+        """Send what is due, after waiting up to `wait_s` for the upload."""
+        if (upload := self._upload) is not None and (wait_s > 0 or upload.done()):
+            with contextlib.suppress(TimeoutError):
+                self._on_uploaded(upload.exception(wait_s))
+        if now_s < self.due_s:
+            return
+        self.due_s = math.inf
+        if self.exported.place is ExportPlace.LOG and not self._is_second:
+            try:
+                if not self._send_parts():
+                    return
+            except OSError as error:
+                self.exported = failed(self.exported, f"{self._path} cannot be read: {error.strerror}")
+        if None not in self._asked.values():
+            self._asked[send_record(self._native, self._settings, self.exported)] = None
+
+    def _on_uploaded(self, error: BaseException | None) -> None:
+        self._upload, self.due_s, exported = None, 0.0, self.exported
+        seconds_ns = exported.seconds_ns + round((self._clock.monotonic() - self._began_s) * 1e9)
+        self.exported = replace(exported, seconds_ns=seconds_ns)
+        if error is not None and exported.size <= LOG_EXPORT_BYTES_MAX:
+            self.exported = replace(self.exported, place=ExportPlace.LOG)
+        elif error is not None:
+            self.exported = failed(exported, f"no object store takes the state: {error}")
+
+    def _send_parts(self) -> bool:
+        """Fill the window; return whether all parts are sent."""
+        exported = self.exported
+        with self._path.open("rb") as file:
+            file.seek(self._sent)
+            while len(self._asked) < _WINDOW_PARTS and (data := file.read(PART_BYTES_MAX)):
+                part = ExportPart(
+                    request=exported.request,
+                    replica=exported.replica,
+                    hash=exported.hash,
+                    offset=self._sent,
+                    data=data,
+                )
+                self._sent += len(data)
+                self._asked[send_record(self._native, self._settings, part)] = self._sent
+        return self._sent >= exported.size
+
+    def on_part(self, part: ExportPart) -> None:
+        """Note a part in the log. Once another replica has sent the last one, the own record may be a missing vote."""
+        own = self.exported
+        if part.replica != own.replica and (part.hash, part.offset + len(part.data)) == (own.hash, own.size):
+            self._begin_again(0, 0.0)
+            self._is_second = True
+
+    def on_leader(self) -> None:
+        """Repeat a vote, because a new leader knows none."""
+        if self._has_voted and not self._asked:
+            self.due_s = 0.0
+
+    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
+        """Process an answer; None if it was lost."""
+        if tag not in self._asked:
+            return
+        end, reply = self._asked.pop(tag), {} if answer is None else read_answer(answer)
+        refusal = reply.get("refusal")
+        if refusal == "export_taken" and end is not None:
+            # The record still counts as a vote, if the service needs several.
+            self._begin_again(0, now_s)
+            self._is_second = True
+        elif self._is_second and (
+            refusal in {"export_taken", "export_gap"} or reply.get("outcome") == "voted"
+        ):
+            self._begin_again(0, now_s + _OTHER_SENDER_S)
+            self._has_voted |= refusal is None
+        elif refusal in {"export_taken", "export_gap"}:
+            self._begin_again(0, now_s + BUSY_S)
+        elif answer is None or reply.get("is_retryable"):
+            self._begin_again(self._admitted, now_s + BUSY_S)
+        elif refusal is not None:
+            self._begin_again(0, math.inf)
+            facts = {"request": self.exported.request, "why": reply.get("message")}
+            _LOG.info("an export is not needed", extra={"facts": facts})
+        elif end is not None:
+            self._admitted = end
+            if self._sent < self.exported.size:
+                self.due_s = now_s
+        elif reply.get("outcome") == "voted":
+            self._has_voted, self.due_s = True, now_s + VOTE_AGAIN_S
+
+    def _begin_again(self, offset: int, due_s: float) -> None:
+        """Continue at an offset, and ignore the answers to everything that was sent."""
+        self._asked.clear()
+        self._sent = self._admitted = offset
+        self._is_second, self.due_s = False, due_s
+
+    def close(self) -> None:
+        """Delete the file. A running upload is not awaited."""
+        with contextlib.suppress(OSError):
+            self._path.unlink()

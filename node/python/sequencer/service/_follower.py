@@ -1,0 +1,433 @@
+"""Takes the log to the kernel of a replica, and replaces the kernel when the log demands it.
+
+A replica has a kernel that applies the log, a kernel that stands still while the replica reads ahead, or none that
+counts: see `Stage`. `_starting_point` decides where it begins, and `_switches` acts on the typed records.
+
+Invariant: a kernel gets every frame from its position on, once and in order. Whenever it has stood still or is new, the
+replica reads the log again from that position.
+"""
+
+import logging
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from sequencer import _native
+from sequencer._bodies import NO_SERVICE, OwnerKind, SchemaOwner
+from sequencer._switch_records import Base
+from sequencer.errors import SubscriptionEndedError
+from sequencer.service._epoch_takeover import EpochTakeover, Restart
+from sequencer.service._leader_requests import LeaderRequests
+from sequencer.service._log_reader import LogReader
+from sequencer.service._markers import cut_frames
+from sequencer.service._missing_log import ended_error
+from sequencer.service._mode import Mode, Stage, mode_of
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._processing_times import ProcessingTimes
+from sequencer.service._read_ahead import ReadAhead
+from sequencer.service._settings import ServiceSettings
+from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service._starting_point import StartingPoint
+from sequencer.service._stops import StopResolver
+from sequencer.service._whereabouts import Located, WhereaboutsQuestion
+from sequencer.state_machine import HandoverError, Kernel, MisuseError, StoppedError
+from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SOURCE_ID
+from sequencer.types import FrameKind, Position
+
+_LOG = logging.getLogger(__name__)
+_ASK_AGAIN_S: Final = 0.5
+"""Time between two questions of a replica that waits for a base, or for the registration of its service."""
+_FRAME_SWITCHES: Final = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL)
+_KERNEL_RUNS: Final = (Stage.APPLYING, Stage.RETRACING)
+
+
+class Listener(NamedTuple):
+    """Calls to the parts of a replica that depend on its kernel."""
+
+    on_kernel: Callable[[], None]
+    """There is another kernel, or none."""
+    on_applied: Callable[[bytes, Position, bool], None]
+    """The kernel has applied frames; the flag says whether they have inputs besides ticks and progress."""
+    on_passed: Callable[[bytes, Position], None]
+    """A standby has read frames, or they lie behind a stop."""
+
+
+class _Front(NamedTuple):
+    """State in front of an input at which the kernel stops."""
+
+    epoch: int
+    position: Position
+    snapshot: bytes | MisuseError
+
+
+class Follower:
+    """Kernel of one replica, and its way through the log. Times are in seconds of a monotonic clock.
+
+    Attributes:
+        kernel: The kernel; a blank one, which gets no frames, while the stage has no state.
+        stage: What happens to the next frames.
+        ahead: The log behind an active kernel that stands still; None for any other.
+        read_to: Position up to which the records of the log have had their effect, or a standby has read.
+        inputs: Number of inputs applied so far.
+    """
+
+    def __init__(
+        self,
+        native: _native.Client,
+        settings: ServiceSettings,
+        start: StartingPoint,
+        *,
+        snapshots: ReplicaSnapshots,
+        reader: LogReader,
+        requests: LeaderRequests,
+        timing: ProcessingTimes,
+        listener: Listener,
+    ) -> None:
+        self._settings = settings
+        self._snapshots = snapshots
+        self._reader = reader
+        self._requests = requests
+        self._timing = timing
+        self._listener = listener
+        self._question = WhereaboutsQuestion(native, settings.service)
+        self._has_started = self._has_warned = False
+        self._trimmed_to: Position | None = None
+        self._retraced: StoppedError | None = None
+        self._front: _Front | None = None
+        self._version = (0, 0)
+        self._skips: frozenset[int] = frozenset()
+        self.start = start
+        self.stops = StopResolver(native, settings)
+        self.takeover = EpochTakeover(native, settings, snapshots)
+        # The snapshots of a canary may be of an earlier epoch, and of other code with the same number.
+        self.kernel = snapshots.release() if start.is_canary else snapshots.begin()
+        self.stage = Stage.STANDING_BY if start.is_canary else Stage.APPLYING
+        self.ahead: ReadAhead | None = None
+        self.read_to = Position(0)
+        self.inputs = 0
+
+    @property
+    def mode(self) -> Mode:
+        """What the replica may do; thread-safe."""
+        is_code_new, replicas = self._snapshots.code.is_new, self._settings.replicas
+        return mode_of(self.kernel, is_code_new=is_code_new, replicas=replicas, stage=self.stage)
+
+    @property
+    def halt(self) -> StoppedError | None:
+        """Error of the input at which the replica has stopped, also while it computes the state in front of it."""
+        return self.kernel.stopped or self._retraced
+
+    @property
+    def epoch(self) -> int:
+        """Current epoch; 0 before the registration. Thread-safe."""
+        if self.stage.has_state:
+            return self.kernel.epoch
+        found = self.start.epoch_at(self.read_to)
+        return 0 if found is None else found.number
+
+    @property
+    def active_version(self) -> int:
+        """Number of the version that answers in that epoch; 0 if it is unknown."""
+        if self.stage.has_state:
+            # The kernel copies its pending outputs to answer this.
+            if self._version[0] != self.kernel.epoch:
+                self._version = self.kernel.epoch, self.kernel.epoch_version
+            return self._version[1]
+        found = self.start.epoch_at(self.read_to)
+        return 0 if found is None else found.version
+
+    @property
+    def due_s(self) -> float:
+        """Time at which `turn` has work."""
+        return self._question.due_s
+
+    # Starting.
+
+    def begin(self, now_s: float) -> None:
+        """Ask the leader where to begin."""
+        self._question.ask()
+        self._question.turn(now_s)
+
+    def turn(self, now_s: float, *, is_current: bool) -> None:
+        """Ask the leader what is due, and let a takeover go on.
+
+        Raises:
+            SubscriptionEndedError: The log no longer contains frames that this replica needs.
+        """
+        if (missing := self._reader.find_beginning(now_s)) is not None:
+            self._on_missing_log(missing)
+        if (restart := self.takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
+            self.restart(restart)
+        if self._waits_for_base and not self._question.is_open:
+            self._question.ask(pause_s=_ASK_AGAIN_S)
+        self._question.turn(now_s)
+
+    @property
+    def _waits_for_base(self) -> bool:
+        if self.stage is Stage.APPLYING:
+            return isinstance(self.kernel.stopped, HandoverError)
+        return self.stage is Stage.LACKING or (self.stage is Stage.STANDING_BY and self.start.needs_state)
+
+    def on_answer(self, tag: int, answer: bytes | None) -> None:
+        """Process an answer of the leader; None if it was lost."""
+        if answer is not None:
+            self.takeover.on_answer(tag, answer)
+        if (located := self._question.on_answer(tag, answer)) is None:
+            return
+        trimmed_to, self._trimmed_to = self._trimmed_to, None
+        is_idle = not self.stage.has_state and self.stage is not Stage.RESTORING
+        if located.is_unregistered and self.start.is_canary:
+            if not self._has_warned:
+                self._has_warned = True
+                _LOG.warning("this standby waits for its service: start the first version without --standby")
+            self._question.ask(pause_s=_ASK_AGAIN_S)
+        elif not self._has_started or self.start.is_news(located.whereabouts) or (trimmed_to and is_idle):
+            self._start(located)
+        elif trimmed_to is not None:
+            self._bridge(trimmed_to)
+
+    def _start(self, located: Located) -> None:
+        start, kernel, found = self.start, self.kernel, located.whereabouts
+        is_loaded, self._has_started = not self._has_started and self.stage.has_state, True
+        start.plan(found)
+        for row in () if found is None else found.schemas:
+            self._requests.schemas[row.id] = SchemaOwner(row.version, OwnerKind(row.owner_kind), row.owner)
+        origin = start.origin
+        # Changed code may have to begin its check at the base.
+        is_valid = origin is None or (
+            kernel.epoch >= origin.epoch
+            and kernel.position >= origin.position
+            and not self._snapshots.code.names_other_code
+        )
+        if is_loaded and is_valid and (kernel.position > 0 or start.can_compute):
+            self._reader.subscribe(kernel.position)
+        elif start.may_stand_by and not start.needs_state:
+            self._stand_by_at_end()
+        else:
+            self._snapshots.check_again()
+            self.restart()
+        _LOG.info("following the log", extra={"facts": {"position": self._reader.position}})
+
+    def start_again(self) -> None:
+        """Give up the state, and ask the leader where to begin."""
+        self._has_started = False
+        self.release()
+        self._reader.unsubscribe()
+        self._question.ask()
+
+    def on_trimmed(self, to: Position) -> None:
+        """Find another way, because the log of the nodes begins at a later position. The base may have moved."""
+        self._trimmed_to = to
+        self._question.ask()
+
+    def _bridge(self, to: Position) -> None:
+        """Continue from a stored snapshot, or with stored log."""
+        if self.takeover.restart.upto is None and self._snapshots.recover(to):
+            self.restart()
+        elif not self._reader.bridge(to, has_state=self.kernel.position > 0 or self.stage is Stage.RESTORING):
+            self._on_missing_log(ended_error(self._settings, self._reader.position, "trimmed", to))
+
+    def _on_missing_log(self, error: SubscriptionEndedError) -> None:
+        """End with the error, unless only a takeover needed that part of the log."""
+        if not self.takeover.give_up():
+            raise error
+        self.restart()
+
+    # Replacing the kernel.
+
+    def restart(self, restart: Restart | None = None) -> None:
+        """Restart from the snapshot that `restart` selects; by default, as the current takeover needs."""
+        start, (upto, is_doubtful) = self.start, restart or self.takeover.restart
+        if start.origin is not None and upto is not None and upto < start.origin.position:
+            start.origin, start.needed_until = None, max(start.needed_until, self._reader.position)
+        self._skips, self._trimmed_to = self.skips, None
+        kernel = self._snapshots.begin(self._skips, upto=upto, is_doubtful=is_doubtful, base=start.origin)
+        self.read_to = Position(0)
+        if kernel.position == 0 and start.origin is not None:
+            self._use(kernel, Stage.RESTORING)
+            self._reader.subscribe(start.origin.position)
+        elif kernel.position == 0 and not start.can_compute:
+            self._stand_by_at_end()
+        else:
+            self._use(kernel, Stage.APPLYING)
+            self._reader.subscribe(kernel.position)
+
+    def adopt(self, kernel: Kernel | NativeKernel, origin: Base | None = None) -> None:
+        """Continue with a kernel from an export or a conversion; `origin` if the log has that export."""
+        self.start.origin = origin or self.start.origin
+        self._trimmed_to = None
+        self._question.cancel()
+        self._snapshots.follow(kernel)
+        self._use(kernel, Stage.APPLYING)
+        self._reader.subscribe(kernel.position)
+
+    @property
+    def skips(self) -> frozenset[int]:
+        """Known positions of inputs that the log skips."""
+        return self._skips | self.kernel.skips
+
+    def release(self) -> None:
+        """Give up the state, and read on as a standby."""
+        self._retraced, self._front, self._skips = None, None, self.skips
+        self._use(self._snapshots.release(), Stage.LACKING if self.start.is_due else Stage.STANDING_BY)
+        if self.stage is Stage.LACKING:
+            _LOG.warning("this replica %s", self.problem)
+
+    @property
+    def problem(self) -> str:
+        """Why the replica lacks the state of its own epoch; empty unless it does."""
+        if self.stage is not Stage.LACKING:
+            return ""
+        return (
+            "cannot compute the state that its version has continued, and waits until another replica exports it; "
+            "if none runs, restart it with the code of the version before (--previous)"
+        )
+
+    def _stand_by_at_end(self) -> None:
+        self.release()
+        self.read_to = self.start.end
+        self._reader.subscribe(self.read_to)
+
+    def _use(self, kernel: Kernel | NativeKernel, stage: Stage) -> None:
+        if self._retraced is not None and stage is Stage.APPLYING:
+            stage = Stage.RETRACING
+        # Other threads must never see a blank kernel in a stage that has a state.
+        self.stage = Stage.RESTORING
+        self.kernel, self.stage, self.ahead, self._version = kernel, stage, None, (0, 0)
+        self.stops.restarted(kernel, is_resolved=self._retraced is None)
+        self.takeover.restarted(kernel)
+        self._listener.on_kernel()
+
+    # Standing still.
+
+    def hold(self) -> None:
+        """Keep the kernel where it is, and read ahead."""
+        if self.stage in _KERNEL_RUNS and self.kernel.stopped is None:
+            self.stage = Stage.HOLDING
+            self.ahead = ReadAhead(self.kernel, self._settings) if self.kernel.is_in_charge else None
+
+    def resume(self) -> None:
+        """Let a kernel go on after `hold`."""
+        if self.stage is Stage.HOLDING:
+            self.stage, self.ahead = Stage.APPLYING if self._retraced is None else Stage.RETRACING, None
+            self._reader.subscribe(self.kernel.position)
+
+    def source(self) -> Callable[[], Kernel | NativeKernel] | None:
+        """Return a function that returns the state at the kernel's position; None if that must be computed first.
+
+        The state of a stopped kernel may be half changed. So the replica reads the log up to the stop once more, and
+        keeps a snapshot from there.
+        """
+        kernel, front = self.kernel, self._front
+        if self._retraced is not None:
+            return None
+        if kernel.stopped is None:
+            return lambda: kernel
+        if front is None or front[:2] != (kernel.epoch, kernel.position):
+            _LOG.info(
+                "computing the state in front of the stop", extra={"facts": {"position": kernel.position}}
+            )
+            self._retraced = kernel.stopped
+            self.restart(Restart(kernel.position))
+            return None
+
+        def restore() -> Kernel | NativeKernel:
+            if isinstance(front.snapshot, MisuseError):
+                raise front.snapshot
+            return self._snapshots.restore(front.snapshot)
+
+        return restore
+
+    # Reading.
+
+    def read(self, frames: bytes, at: Position) -> None:
+        """Process the next part of the log.
+
+        Raises:
+            As for `ReplicaSnapshots.mark` and `ReplicaSnapshots.begin`.
+        """
+        if not frames:
+            return
+        if self.stage is Stage.APPLYING and self.kernel.stopped is None:
+            self._apply(frames, at)
+        elif not self.stage.has_state:
+            self._pass(frames, at)
+        elif self.stage is Stage.RETRACING and self.kernel.stopped is None:
+            self._retrace(frames, at)
+        else:
+            self._read_ahead(frames, at)
+
+    def pass_over(self, upto: Position) -> None:
+        """Continue at a later position, because a restore has left out the log before it."""
+        if self.stage in _KERNEL_RUNS and self.kernel.stopped is None:
+            self.kernel.pass_over(upto)
+
+    def _apply(self, frames: bytes, at: Position) -> None:
+        kernel, snapshots = self.kernel, self._snapshots
+        for piece in cut_frames(frames, at, service=self._settings.service):
+            active, inputs = kernel.active, kernel.inputs
+            try:
+                for body in self._timing.apply_frames(kernel, piece.frames, piece.at):
+                    self._requests.read_schema(body)
+                snapshots.is_paused = self.stops.has_early_change(kernel)
+                if piece.is_wanted:
+                    snapshots.mark()
+            except StoppedError:
+                self._on_stop()
+                self._read_ahead(frames[piece.at - at :], piece.at)
+                return
+            self.inputs += kernel.inputs - inputs
+            self._listener.on_applied(piece.frames, piece.at, kernel.active != active)
+        snapshots.read(frames, at)
+        if (restart := self.takeover.read(kernel, frames, at)) is not None:
+            self.restart(restart)
+
+    def _on_stop(self) -> None:
+        kernel = self.kernel
+        self.stage, self._retraced = Stage.APPLYING, None
+        self.stops.begin(kernel)
+        if kernel.is_in_charge and not isinstance(kernel.stopped, HandoverError):
+            self.ahead = ReadAhead(kernel, self._settings)
+
+    def _retrace(self, frames: bytes, at: Position) -> None:
+        """Apply the log on the way back to a stop, and keep the state in front of it."""
+        assert self._retraced is not None  # noqa: S101  # the stage says so
+        kernel, before = self.kernel, self._retraced.position - at
+        if before > 0:
+            self._apply(frames[:before], at)
+        if before >= len(frames) or self.kernel is not kernel:
+            return
+        if kernel.stopped is None:
+            try:
+                self._front = _Front(kernel.epoch, kernel.position, kernel.snapshot())
+            except MisuseError as error:
+                self._front = _Front(kernel.epoch, kernel.position, error)
+            self.stage, self._retraced = Stage.APPLYING, None
+        before = max(0, before)
+        self.read(frames[before:], Position(at + before))
+        if self.kernel is kernel and kernel.stopped is None:
+            # The failure did not depend on the input, as with a lack of memory.
+            self.stops.restarted(kernel, is_resolved=True)
+
+    def _read_ahead(self, frames: bytes, at: Position) -> None:
+        if self.ahead is not None:
+            self.ahead.read(frames, at)
+        if self.stops.read_ahead(self.kernel, frames, at):
+            self.restart()
+        elif self.kernel.stopped is not None:
+            self._listener.on_passed(frames, at)
+
+    def _pass(self, frames: bytes, at: Position) -> None:
+        """Read without a state. Only the leader can tell what a switch by a frame means for this replica."""
+        service, kinds = self._settings.service, 1 << FrameKind.SCHEMA_REGISTRATION
+        inputs, _ = _native.decode_inputs(
+            frames, at=at, previous_term=0, kinds=kinds, schemas=frozenset(), service=NO_SERVICE
+        )
+        known_to = max(self.read_to, 0 if self.start.found is None else self.start.found.end)
+        for item in inputs:
+            if item[KIND] == FrameKind.SCHEMA_REGISTRATION:
+                self._requests.read_schema(item[PAYLOAD])
+            elif item[KIND] in _FRAME_SWITCHES and item[SOURCE_ID] == service and item[AT] >= known_to:
+                self._question.ask()
+        self.read_to = max(self.read_to, Position(at + len(frames)))
+        if self.stage is not Stage.RESTORING:
+            self._listener.on_passed(frames, at)

@@ -1,0 +1,122 @@
+"""Digests of what a replica runs: its own code, and the environment around it.
+
+Replicas of one version must get equal digests, on every host and with every option. So installed packages count by name
+and version, whether they are imported or not, and other modules by the contents of their files. Data files that the
+code reads do not count.
+"""
+
+import contextlib
+import hashlib
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from sequencer.canary import Expectation
+from sequencer.service.machine_loader import Machines
+from sequencer.service.previous_code import PACKAGE_PREFIX
+
+_INSTALLED: Final = ("site-packages", "dist-packages")
+_IGNORED: Final = sys.stdlib_module_names | {"sequencer", "__main__", "__mp_main__"}
+
+
+class Identity(NamedTuple):
+    """Digests of one replica, in hexadecimal."""
+
+    environment: str
+    """Interpreter, and everything that the state machines may import besides their own code."""
+    program: str
+    """The environment, and the code of the state machines, including that of previous versions."""
+    code: str
+    """The program, and the declared differences. Approvals and objections name this one."""
+
+    @classmethod
+    def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> "Identity":
+        """Compute the digests, after the state machines have been imported."""
+        environment = environment_digest(machines)
+        program = _digest([environment, code_digest(machines)])
+        declared = sorted(
+            msgspec.json.encode(msgspec.structs.replace(one, reason="")) for one in expectations
+        )
+        return cls(environment, program, _digest([program, declared]))
+
+
+def environment_digest(machines: Machines) -> str:
+    """Return the digest of the interpreter, the installed packages, and loose modules outside the machines' folders."""
+    own = _packages(machines)
+    installed = {
+        path.name.lower()
+        for folder in sys.path
+        if Path(folder).name in _INSTALLED
+        for path in Path(folder).glob("*.*-info")
+        if path.name.partition("-")[0].lower() not in {name.lower() for name in own}
+    }
+    loose = [(name, _file_digest(file)) for name, file, is_own in _modules(machines) if not is_own]
+    return _digest([sys.implementation.name, sys.version_info[:3], sorted(installed), sorted(loose)])
+
+
+def code_digest(machines: Machines) -> str:
+    """Return the digest of the state machines' names, of the modules in their folders, and of previous versions."""
+    files = [(name, _file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
+    return _digest([[getattr(one, "__qualname__", "") for one in machines], sorted(files)])
+
+
+def _packages(machines: Machines) -> set[str]:
+    """Return the top-level modules and packages that define the state machines."""
+    names = {one.__module__.partition(".")[0] for one in machines}
+    if "builtins" in names:
+        # A class in Rust need not know its module.
+        defining = (name for name, module in list(sys.modules.items()) if _defines(module, machines))
+        names |= {name.partition(".")[0] for name in defining}
+    return names - {"builtins"}
+
+
+def _defines(module: object, machines: Machines) -> bool:
+    names = getattr(module, "__dict__", {})
+    return any(names.get(getattr(one, "__name__", "")) is one for one in machines)
+
+
+def _modules(machines: Machines) -> Iterator[tuple[str, str, bool]]:
+    """Yield name and file of each loaded module that no installed package accounts for, and whether it is own code."""
+    own = _packages(machines)
+    folders = tuple(f"{folder}/" for name in own if (folder := _folder_of(name)) is not None)
+    for name, module in list(sys.modules.items()):
+        package, file = name.partition(".")[0], getattr(module, "__dict__", {}).get("__file__")
+        if not isinstance(file, str):
+            continue
+        if package in own or package.startswith(PACKAGE_PREFIX):
+            if package != "sequencer":
+                yield name, file, True
+        elif not (
+            package in _IGNORED
+            or package.startswith(("_sysconfig", "sitecustomize"))
+            or any(f"/{folder}/" in file for folder in _INSTALLED)
+        ):
+            yield name, file, file.startswith(folders)
+
+
+def _folder_of(package: str) -> Path | None:
+    """Return the folder from which a top-level module or package was imported."""
+    module = sys.modules.get(package)
+    places: Iterable[str] = getattr(module, "__path__", None) or [getattr(module, "__file__", None) or ""]
+    return next((Path(place).parent for place in places if place), None)
+
+
+def _file_digest(file: str) -> str:
+    with contextlib.suppress(OSError):
+        facts = Path(file).stat()
+        return _content_digest(file, (facts.st_ino, facts.st_size, facts.st_ctime_ns))
+    return ""
+
+
+@cache
+def _content_digest(file: str, _revision: tuple[int, ...]) -> str:
+    """Return the digest of a file. A test that starts many replicas in one process reads each revision only once."""
+    return hashlib.blake2b(Path(file).read_bytes(), digest_size=16).hexdigest()
+
+
+def _digest(value: object) -> str:
+    return hashlib.blake2b(msgspec.msgpack.encode(value), digest_size=16).hexdigest()

@@ -1,0 +1,432 @@
+"""What a replica does at the typed records of its service; docs/internals/switches.md describes the protocol.
+
+1. At `switch`, every kernel holds in front of the record, and the replica reads ahead for the decision.
+2. An active replica exports its state once the log has its last output.
+3. At `exported`, a replica of the next version converts the state, and votes with the digest.
+4. At `void`, every kernel goes on from the record. At `converted`, a replica with the code of the next version goes on
+   with the converted state, and all others become standbys.
+
+Steps 2 and 3 are taken only at the end of the log. So a replica that reads a switch that is already decided does
+nothing but follow the decision, on the same path.
+
+Invariants:
+1. The next version has no kernel before `converted`, so it sends nothing earlier.
+2. A replica goes on with a converted state only if its digest is the one in the log.
+"""
+
+import contextlib
+import logging
+import math
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from sequencer._switch_records import (
+    Base,
+    Converted,
+    ExportPart,
+    ExportPlace,
+    ExportPurpose,
+    ExportWanted,
+    Record,
+    SwitchMethod,
+    SwitchRecord,
+    Void,
+    VoidReason,
+)
+from sequencer.environment import Environment
+from sequencer.errors import SequencerError
+from sequencer.hosting.exports import ExportReader, LoggedExport
+from sequencer.service._base_schedule import BaseSchedule
+from sequencer.service._divergence import converted_error
+from sequencer.service._exporter import Exporter
+from sequencer.service._follower import Follower
+from sequencer.service._log_reader import LogReader
+from sequencer.service._mode import Mode, Stage
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._readiness import LAG_BYTES_MAX
+from sequencer.service._record_sender import RecordSender
+from sequencer.service._settings import ServiceSettings
+from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.state_machine import HandoverError, Kernel
+from sequencer.state_machine.exports import Continued, Query, read_export
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+_FETCH_WAIT_S: Final = 0.02
+"""Time between two looks at the log while an export is fetched. The end of the download ends the wait."""
+
+
+@dataclass
+class _Pending:
+    """A switch whose decision the replica has not read yet."""
+
+    at: Position
+    record: SwitchRecord
+    export: LoggedExport | None = None
+    fetch: Future[bytes] | None = None
+    continued: Continued[Kernel] | Continued[NativeKernel] | None = None
+    has_exported: bool = False
+    has_voted: bool = False
+
+    @property
+    def is_transfer(self) -> bool:
+        return self.record.method is SwitchMethod.TRANSFER
+
+
+class Switches:
+    """The part of one replica in switches and exports. Times are in seconds of a monotonic clock.
+
+    Args:
+        code: Digest of the replica's code, which an approval names.
+        queries: Returns recent queries, whose answers a rehearsal compares.
+        on_export: Called with each export for a rehearsal or for samples.
+    """
+
+    def __init__(
+        self,
+        settings: ServiceSettings,
+        follower: Follower,
+        *,
+        snapshots: ReplicaSnapshots,
+        reader: LogReader,
+        records: RecordSender,
+        exporter: Exporter,
+        environment: Environment,
+        code: str,
+        queries: Callable[[], Sequence[Query]],
+        on_export: Callable[[LoggedExport], None],
+    ) -> None:
+        self._settings = settings
+        self._follower = follower
+        self._start = follower.start
+        self._snapshots = snapshots
+        self._reader = reader
+        self._records = records
+        self._exporter = exporter
+        self._environment = environment
+        self._code = code
+        self._queries = queries
+        self._on_export = on_export
+        self._exports = ExportReader(exporter.stores)
+        self._bases = BaseSchedule()
+        self._pending: _Pending | None = None
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the replica has read a switch, and not yet its decision."""
+        return self._pending is not None
+
+    @property
+    def cluster_version(self) -> int:
+        """Version of the cluster when the replica last asked the leader; 0 if it is unknown."""
+        return 0 if self._start.found is None else self._start.found.cluster_version
+
+    @property
+    def due_s(self) -> float:
+        """Time at which `turn` has work."""
+        if self._pending is not None and self._pending.fetch is not None and not self._pending.has_voted:
+            return 0.0
+        return self._exporter.due_s if self._exporter.is_busy else math.inf
+
+    def on_kernel(self) -> None:
+        """Forget what concerned the previous kernel."""
+        self._end()
+
+    # Reading records.
+
+    def read(self, frames: bytes, at: Position, records: Sequence[tuple[Position, Position, Record]]) -> None:
+        """Pass a part of the log to the follower, and process each of its records in front of that frame.
+
+        Raises:
+            DivergenceError: The log has switched to this version, with another state than this replica computes.
+            SequencerError: The same, but this replica cannot fetch or convert the state.
+        """
+        subscription, begin = self._reader.subscriptions, at
+        steps: list[Callable[[], None]] = []
+        for start, end, record in records:
+            steps.append(partial(self._follower.read, frames[begin - at : start - at], begin))
+            steps.append(partial(self._take, start, end, record))
+            steps.append(partial(self._follower.read, frames[start - at : end - at], start))
+            begin = end
+        for step in [*steps, partial(self._follower.read, frames[begin - at :], begin)]:
+            # Each step may make the replica read from another position.
+            if self._reader.subscriptions == subscription:
+                step()
+
+    def _take(self, at: Position, end: Position, record: Record) -> None:
+        follower, pending = self._follower, self._pending
+        if at < follower.read_to:
+            return
+        follower.read_to = end
+        export = self._exports.take(at, record)
+        match record:
+            case SwitchRecord() if not record.is_frame_switch:
+                self._on_switch(at, record)
+            case ExportWanted():
+                self._on_wanted(at, record)
+            case ExportPart():
+                self._exporter.on_part(record)
+            case Void() if pending is not None and record.request == pending.at:
+                self._on_void(pending, record)
+            case Converted() if pending is not None and record.request == pending.at:
+                self._on_converted(pending, record, at)
+            case _ if export is not None:
+                self._on_exported(export)
+            case _:
+                pass
+
+    def _on_switch(self, at: Position, record: SwitchRecord) -> None:
+        follower, origin = self._follower, self._start.origin
+        # After a halt, an epoch begins before its switch. So its replicas meet that one again, and earlier ones.
+        if record.epoch <= follower.kernel.epoch:
+            return
+        if follower.stage is Stage.RESTORING and origin is not None and at != origin.request:
+            return
+        _LOG.info("a switch to %s begins", LogVersion.read(record.version), extra={"facts": {"position": at}})
+        self._pending = _Pending(at, record)
+        self._exporter.clear()
+        follower.hold()
+        if follower.stage is Stage.STANDING_BY and self._start.is_own(record.version):
+            follower.stage = Stage.CONVERTING
+
+    def _on_wanted(self, at: Position, request: ExportWanted) -> None:
+        follower = self._follower
+        if not follower.kernel.is_in_charge:
+            return
+        if request.purpose is not ExportPurpose.BASE:
+            self._exporter.want(at, request)
+        elif (
+            follower.mode is Mode.RUNNING
+            and follower.kernel.awaited is None
+            and self._start.end <= at >= self._reader.commit - LAG_BYTES_MAX
+            and request.version == LogVersion.read(follower.kernel.epoch_version).version
+        ):
+            self._exporter.export_base(at, request, follower.kernel)
+
+    def _on_exported(self, export: LoggedExport) -> None:
+        record, request, pending, origin = export.record, export.request, self._pending, self._start.origin
+        differs = self._exporter.finish(record)
+        if differs:
+            facts = {"position": record.position, "replica": record.replica}
+            _LOG.error("another replica has exported another state than this one", extra={"facts": facts})
+        if pending is not None and record.request == pending.at:
+            pending.export = export
+            if differs:
+                text = (
+                    f"replicas {record.replica} and {self._settings.replica} have exported different states"
+                )
+                self._records.send(Void(request=pending.at, reason=VoidReason.DIFFERS, text=text))
+        elif self._follower.stage is Stage.RESTORING:
+            if origin is not None and record.request == origin.request:
+                self._restore(export, is_usable=self._start.has_code(origin.version))
+        elif isinstance(request, ExportWanted) and request.purpose is not ExportPurpose.BASE:
+            self._on_export(export)
+        elif request is not None and not record.problem:
+            self._start.note_base(record.epoch)
+            if differs:
+                # The marker shows which replica is wrong, and the others then replace the base.
+                self._start.base_epoch = 0
+                self._snapshots.demand_marker()
+
+    def _restore(self, export: LoggedExport, *, is_usable: bool) -> None:
+        """Go on with the unconverted state in the export at the base; otherwise do without the base."""
+        follower = self._follower
+        snapshot = read_export(export.load()).snapshot if is_usable else None
+        if snapshot is None:
+            self._start.origin = None
+            follower.restart()
+            return
+        _LOG.info("starting from the base", extra={"facts": {"position": export.record.position}})
+        follower.read_to = Position(0)
+        follower.adopt(self._snapshots.restore(snapshot, follower.skips))
+
+    def _on_void(self, pending: _Pending, void: Void) -> None:
+        follower = self._follower
+        self._end()
+        facts = {"position": pending.at, "reason": void.reason.value, "why": void.text}
+        _LOG.warning(
+            "the switch to %s is void", LogVersion.read(pending.record.version), extra={"facts": facts}
+        )
+        if follower.stage is Stage.CONVERTING:
+            follower.stage = Stage.STANDING_BY
+        else:
+            follower.resume()
+
+    def _on_converted(self, pending: _Pending, converted: Converted, at: Position) -> None:
+        follower, start = self._follower, self._start
+        assert pending.export is not None  # noqa: S101  # the leader admits `converted` only behind `exported`
+        self._end()
+        start.note(converted, is_transfer=pending.is_transfer)
+        facts = {"epoch": converted.epoch, "start": converted.start}
+        _LOG.info("%s answers from now on", LogVersion.read(converted.version), extra={"facts": facts})
+        if start.has_code(converted.version) and (pending.continued or not self._obstacle(pending)):
+            self._adopt(pending, converted)
+        elif follower.stage is Stage.RESTORING:
+            # The version that the base continues may return by a rewind, with the state that it has exported.
+            self._restore(pending.export, is_usable=pending.record.continues == self._settings.version)
+        elif (
+            follower.stage.has_state
+            and not start.is_own(converted.version)
+            and start.keeps_state(at, is_active=follower.kernel.is_in_charge)
+        ):
+            follower.resume()
+        else:
+            follower.release()
+
+    def _adopt(self, pending: _Pending, converted: Converted) -> None:
+        follower, start = self._follower, self._start
+        try:
+            continued = pending.continued or self._convert(pending)
+            if continued.digest != converted.digest:
+                raise converted_error(converted, continued.digest, replica=self._settings.replica)
+        except SequencerError as error:
+            if start.is_own(converted.version):
+                raise
+            text = "the code of the previous version cannot compute its state: this replica needs a transfer"
+            _LOG.error(text, extra={"facts": {"why": str(error)}})
+            start.distrust_previous()
+            follower.start_again()
+            return
+        origin = Base(Position(converted.start), converted.epoch, converted.version, pending.at)
+        follower.adopt(continued.kernel, origin if pending.is_transfer else None)
+
+    def _end(self) -> None:
+        self._pending = None
+        self._exporter.clear()
+        self._records.cancel(Converted)
+        self._records.cancel(Void)
+
+    # Acting at the end of the log.
+
+    def turn(self, now_s: float, mode: Mode, *, is_current: bool) -> None:
+        """Export, convert, vote and request a base, as far as it is due.
+
+        Args:
+            is_current: Whether the whole log has been read, and a leader accepts outputs.
+        """
+        pending, exporter, kernel = self._pending, self._exporter, self._follower.kernel
+        if pending is not None and self._reader.has_read_all:
+            if pending.export is None:
+                self._export(pending, mode)
+            elif not pending.has_voted and self._start.is_own(pending.record.version):
+                self._vote(pending, pending.export)
+        elif exporter.is_wanted and self._reader.has_read_all:
+            self._rehearse(mode)
+        elif (
+            self._start.lacks_base(kernel.epoch)
+            and is_current
+            and mode is Mode.RUNNING
+            and kernel.is_in_charge
+            and kernel.awaited is None
+            and not exporter.is_busy
+            and self._bases.is_due(kernel.epoch, now_s)
+        ):
+            version = LogVersion.read(kernel.epoch_version).version
+            self._records.send(ExportWanted(purpose=ExportPurpose.BASE, version=version))
+        if exporter.is_busy:
+            exporter.turn(now_s)
+
+    def _rehearse(self, mode: Mode) -> None:
+        follower = self._follower
+        kernel, ahead = follower.kernel, follower.ahead
+        if not kernel.is_in_charge or (kernel.stopped is not None and (ahead is None or ahead.differs)):
+            self._exporter.clear()
+        elif self._exporter.send_samples(kernel, self._queries()):
+            pass
+        elif mode.exports and (source := follower.source()) is not None:
+            self._exporter.begin(kernel, source, self._queries())
+
+    def _export(self, pending: _Pending, mode: Mode) -> None:
+        follower = self._follower
+        kernel, ahead = follower.kernel, follower.ahead
+        if pending.has_exported or not mode.exports or ahead is None or not ahead.is_complete:
+            return
+        problem = ahead.unreadable(pending.record.schemas, before=pending.at)
+        if kernel.stopped is not None and not pending.is_transfer:
+            problem = f"the active version has halted at {kernel.position}: repeat the switch"
+        if (source := (lambda: kernel) if problem else follower.source()) is not None:
+            pending.has_exported = True
+            self._exporter.export_for_switch(pending.at, pending.record, kernel, source, problem)
+
+    def _vote(self, pending: _Pending, export: LoggedExport) -> None:
+        record = pending.record
+        if export.record.place is ExportPlace.STORE:
+            pending.fetch = pending.fetch or self._environment.executor("exports", 1).submit(export.load)
+            with contextlib.suppress(TimeoutError):
+                pending.fetch.exception(_FETCH_WAIT_S)
+            if not pending.fetch.done():
+                return
+        pending.has_voted = True
+        if problem := self._try_conversion(pending):
+            _LOG.error("the state cannot be continued", extra={"facts": {"why": problem}})
+            text = f"replica {self._settings.replica}: {problem}"
+            self._records.send(Void(request=pending.at, reason=VoidReason.FAILED, text=text))
+        elif pending.continued is not None:
+            start, digest = export.record.position, pending.continued.digest
+            self._records.send(
+                Converted(
+                    request=pending.at, epoch=record.epoch, version=record.version, start=start, digest=digest
+                )
+            )
+
+    def _try_conversion(self, pending: _Pending) -> str:
+        """Convert the state; return the reason against the switch, if there is one."""
+        record = pending.record
+        if record.code not in {"", self._code}:
+            return "it runs other code than the approved one"
+        if obstacle := self._obstacle(pending):
+            return obstacle
+        try:
+            pending.continued = self._convert(pending)
+        except SequencerError as error:
+            return str(error)
+        finally:
+            pending.fetch = None
+        lost = [name for name in pending.continued.lost if name not in record.may_lose]
+        if lost and "*" not in record.may_lose:
+            return f"the conversion would drop {', '.join(lost)}, to which nobody has consented (--may-lose)"
+        return ""
+
+    # Converting.
+
+    def _obstacle(self, pending: _Pending) -> str:
+        """Return why this replica has nothing to convert; empty if it has."""
+        record, kernel = pending.record, self._follower.kernel
+        if not self._start.has_code(record.version):
+            return f"it lacks the code of {LogVersion.read(record.version)}"
+        if pending.is_transfer:
+            return ""
+        assert pending.export is not None  # noqa: S101  # the callers have looked
+        exported = pending.export.record
+        if (
+            self._follower.stage is not Stage.HOLDING
+            or not isinstance(kernel, Kernel)
+            or kernel.acting.version != record.continues
+        ):
+            return f"it has not computed the state of version {record.continues} (--previous)"
+        is_equal = (kernel.epoch, kernel.position, kernel.k) == (
+            exported.epoch,
+            exported.position,
+            exported.k,
+        )
+        if not is_equal or kernel.observed_difference is not None:
+            return f"its copy of version {record.continues} differs from the log"
+        return ""
+
+    def _convert(self, pending: _Pending) -> Continued[Kernel] | Continued[NativeKernel]:
+        record, follower = pending.record, self._follower
+        assert pending.export is not None  # noqa: S101  # the callers have looked
+        if pending.is_transfer:
+            data = pending.export.load() if pending.fetch is None else pending.fetch.result()
+            return self._snapshots.continue_from(
+                data, epoch=record.epoch, number=record.version, skips=follower.skips
+            )
+        kernel = follower.kernel
+        if not isinstance(kernel, Kernel):
+            raise HandoverError("a state machine in Rust needs a transfer", position=pending.at)
+        # The kernel stays valid until the new one applies a frame, so it can go on after void.
+        return kernel.continue_here(record.version, epoch=record.epoch)

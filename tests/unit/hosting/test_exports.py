@@ -1,0 +1,75 @@
+"""Exports come back from the log and from stores only if they are whole. The stores are real directories."""
+
+import pytest
+from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, Exported, ExportPart, ExportPlace
+from sequencer.backup import hash_of
+from sequencer.errors import ConfigError, CorruptionError, SequencerError
+from sequencer.hosting.exports import SMALL_BYTES_MAX, ExportReader, ExportStores, place_for
+from sequencer.object_store import ObjectStore
+from support.environment import outage
+
+DATA = b"the whole state"
+
+
+def exported(place, request=8):
+    facts = {"size": len(DATA), "hash": hash_of([DATA]), "place": place}
+    return Exported(request=request, replica=1, epoch=1, position=8, k=0, **facts)
+
+
+def assemble(*parts):
+    records = [ExportPart(request=8, replica=1, hash=0, offset=offset, data=data) for offset, data in parts]
+    (found,) = ExportReader().read((0, 0, one) for one in [*records, exported(ExportPlace.LOG)])
+    return found.load()
+
+
+@pytest.fixture
+def stores(tmp_path):
+    (tmp_path / "export").write_bytes(DATA)
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    return ExportStores([ObjectStore(str(tmp_path / name)) for name in "ab"], cluster="c", service=9)
+
+
+def test_the_first_part_of_a_second_sender_replaces_the_parts_before():
+    assert assemble((0, b"given"), (5, b" up"), (0, DATA[:4]), (4, DATA[4:])) == DATA
+
+
+@pytest.mark.parametrize("parts", [[], [(4, DATA[4:])], [(0, DATA[:4])], [(0, DATA.upper())]])
+def test_missing_or_changed_parts_are_refused(parts):
+    with pytest.raises(CorruptionError, match="incomplete or damaged"):
+        assemble(*parts)
+
+
+def test_the_place_follows_from_the_size():
+    assert place_for(SMALL_BYTES_MAX, has_stores=True) is ExportPlace.LOG
+    assert place_for(SMALL_BYTES_MAX + 1, has_stores=True) is ExportPlace.STORE
+    assert place_for(LOG_EXPORT_BYTES_MAX, has_stores=False) is ExportPlace.LOG
+    with pytest.raises(ConfigError, match="--store"):
+        place_for(LOG_EXPORT_BYTES_MAX + 1, has_stores=False)
+
+
+def test_one_store_that_works_is_enough(stores, tmp_path):
+    record = exported(ExportPlace.STORE)
+    with outage(tmp_path / "a"):
+        with outage(tmp_path / "b"), pytest.raises(SequencerError):
+            stores.save(tmp_path / "export", record, is_lasting=True)
+        stores.save(tmp_path / "export", record, is_lasting=True)
+    assert stores.load(record) == DATA
+
+
+def test_a_damaged_copy_is_never_returned(stores, tmp_path):
+    record = exported(ExportPlace.STORE)
+    stores.save(tmp_path / "export", record, is_lasting=True)
+    next((tmp_path / "a").rglob("*.data")).write_bytes(DATA.upper())
+    assert stores.load(record) == DATA
+    next((tmp_path / "b").rglob("*.data")).write_bytes(DATA.upper())
+    with pytest.raises(CorruptionError):
+        stores.load(record)
+
+
+def test_rehearsals_replace_each_other_and_never_the_export_of_a_switch(stores, tmp_path):
+    records = [exported(ExportPlace.STORE, request) for request in range(8, 80, 8)]
+    for record in records:
+        stores.save(tmp_path / "export", record, is_lasting=record is records[0])
+    assert len(list((tmp_path / "a").rglob("*.data"))) == 4
+    assert stores.load(records[0]) == stores.load(records[-1]) == DATA
