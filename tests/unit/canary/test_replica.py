@@ -60,7 +60,8 @@ class Stage(Bank):
         with self.replica(machine, version, version=version, previous=previous or {}) as active:
             self.run(active, seconds=1.5)
         if beside is not None:
-            self.run(beside, seconds=1.2)
+            # A round waits 2 s for queries of the active version, which does not run now.
+            self.run(beside, seconds=3)
 
     def switch(self, *numbers):
         """Promote versions one after another; each active version ends its epoch."""

@@ -5,17 +5,24 @@ from typing import Final
 
 import msgspec
 
-from sequencer._native import decode_inputs
 from sequencer.canary._expectations import Expectation, first_unexpected
 from sequencer.canary._report import CanaryReport, MessageCount, NewerSchema
 from sequencer.canary.decoding import Decoding
-from sequencer.canary.differences import Difference, What
-from sequencer.canary.matching import Judged, Read, difference_of, read_input
-from sequencer.state_machine import Input, Kernel, StateMachine
+from sequencer.canary.differences import Answer, Difference, What
+from sequencer.canary.matching import Judged, difference_of, read_input
+from sequencer.state_machine import Input, StateMachine
 from sequencer.state_machine.inputs import SCHEMA_ID, SCHEMA_VERSION
 from sequencer.types import Position
 
 DIFFERENCES_KEPT: Final = 100
+
+
+def decoding_of(machines: Sequence[type[StateMachine]]) -> Decoding:
+    """Find the classes of messages; those of the first state machines take precedence.
+
+    This takes time in proportion to the number of versions, so a comparison does it once.
+    """
+    return Decoding(machines[::-1], {})
 
 
 class Comparison:
@@ -23,7 +30,7 @@ class Comparison:
 
     Args:
         service: Id of the service.
-        machines: State machines of the new version and of previous ones, for names in reports.
+        decoding: Classes of messages, for names in reports.
         expectations: Intended differences.
 
     Attributes:
@@ -33,14 +40,10 @@ class Comparison:
         newer: Outputs in a higher schema version than in the log, by schema id.
     """
 
-    def __init__(
-        self, service: int, machines: Sequence[type[StateMachine]], expectations: Sequence[Expectation]
-    ) -> None:
+    def __init__(self, service: int, decoding: Decoding, expectations: Sequence[Expectation]) -> None:
         self._service = service
         self._expectations = expectations
-        # Searching the modules takes time in proportion to the number of versions, so it is done once. The classes
-        # of the new version come last, and so take precedence.
-        self._decoding = Decoding(machines[::-1], {})
+        self._decoding = decoding
         self._forget()
 
     def _forget(self) -> None:
@@ -56,22 +59,16 @@ class Comparison:
             self.messages, self.differences = report.messages, report.differences
 
     def _is_declared(self, difference: Difference) -> bool:
-        computed, logged = ([] if one is None else [one] for one in (difference.computed, difference.logged))
-        return (
-            difference.what is What.OUTPUT
-            and first_unexpected(self._expectations, self._decoding, computed, logged) is None
-        )
+        return difference.what is What.OUTPUT and self._explains(difference.computed, difference.logged)
 
-    def _inputs(self, kernel: Kernel, frames: bytes, at: Position) -> Sequence[Input]:
-        """Decode the frames that concern a kernel."""
-        inputs, _ = decode_inputs(
-            frames, at=at, previous_term=0, kinds=kernel.kinds, schemas=kernel.schemas, service=self._service
-        )
-        return inputs
+    def _explains(self, computed: Answer | None, logged: Answer | None) -> bool:
+        """Return whether the expectations cover all that differs between two messages."""
+        own, other = ([] if one is None else [one] for one in (computed, logged))
+        return first_unexpected(self._expectations, self._decoding, own, other) is None
 
-    def _unexpected(self, judged: Judged, kernel: Kernel) -> Difference | None:
+    def _unexpected(self, judged: Judged) -> Difference | None:
         """Return the first difference of an input that is not declared, and note outputs in a higher schema version."""
-        read = self._reader(kernel)
+        read = self._decoding.read
         computed = [read(one[0], one[1], one[3]) for one in judged.computed]
         known = {one[SCHEMA_ID]: one[SCHEMA_VERSION] for one in judged.logged}
         for one in computed:
@@ -95,14 +92,10 @@ class Comparison:
         if len(self.differences) < DIFFERENCES_KEPT:
             self.differences.append(difference)
 
-    def _count(self, item: Input | None, kernel: Kernel) -> MessageCount:
+    def _count(self, item: Input | None) -> MessageCount:
         schema_id = 0 if item is None else item[SCHEMA_ID]
         found = self.messages.get(schema_id)
         if found is None:
-            name = "timer" if item is None else read_input(item, self._reader(kernel)).name or str(schema_id)
+            name = "timer" if item is None else read_input(item, self._decoding.read).name or str(schema_id)
             found = self.messages[schema_id] = MessageCount(name=name)
         return found
-
-    def _reader(self, kernel: Kernel) -> Read:
-        self._decoding.learn(kernel.emitted_schemas)
-        return self._decoding.read

@@ -15,8 +15,9 @@ class Expectation(msgspec.Struct, frozen=True, kw_only=True):
     """An intended difference.
 
     Attributes:
-        message: Name of the message class whose outputs may differ.
-        field: Path of the only field that may differ; empty if whole messages may differ, be added or be missing.
+        message: Name of a class of outputs, queries or answers; or the name of a state machine.
+        field: Path of the only field that may differ, or an attribute of the state machine. If it is empty, whole
+            messages may differ, be added or be missing, and a query may get any answer.
         reason: Why the difference is intended; shown in reports.
     """
 
@@ -24,9 +25,14 @@ class Expectation(msgspec.Struct, frozen=True, kw_only=True):
     field: str = ""
     reason: str
 
+    @property
+    def name(self) -> str:
+        """What may differ, as the command line names it."""
+        return f"{self.message}.{self.field}" if self.field else self.message
+
 
 def read_expectation(text: str) -> Expectation:
-    """Parse `Message=reason` or `Message.field=reason`.
+    """Parse `Message=reason`, `Message.field=reason`, `Query=reason` or `Machine.attribute=reason`.
 
     Raises:
         ConfigError: The text has another form, or no reason.
@@ -35,7 +41,8 @@ def read_expectation(text: str) -> Expectation:
     message, _, field = what.strip().partition(".")
     if not message or not reason.strip():
         raise ConfigError(
-            f"{text!r} is not an expected difference. Write Message=reason or Message.field=reason.",
+            f"{text!r} is not an expected difference. Write Message=reason, Message.field=reason, Query=reason "
+            "or Machine.attribute=reason.",
             path="expected",
         )
     return Expectation(message=message, field=field, reason=reason.strip())

@@ -6,7 +6,8 @@ only follows from an earlier one.
 
 from collections.abc import Sequence
 
-from sequencer.canary._comparison import Comparison
+from sequencer._native import decode_inputs
+from sequencer.canary._comparison import Comparison, decoding_of
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._report import Rehearsal
 from sequencer.canary.matching import Matching
@@ -36,7 +37,7 @@ class Recount(Comparison):
         machines: Sequence[type[StateMachine]],
         expectations: Sequence[Expectation],
     ) -> None:
-        super().__init__(service, machines, expectations)
+        super().__init__(service, decoding_of(machines), expectations)
         self._matching = Matching(service, own_epochs=lambda _: False)
         self._is_over = False
         self._begin = self.since = kernel.position
@@ -51,15 +52,18 @@ class Recount(Comparison):
         """Compare a part of the log that the kernel has applied."""
         if self._is_over:
             return
-        inputs = self._inputs(kernel, frames, at)
+        inputs, _ = decode_inputs(
+            frames, at=at, previous_term=0, kinds=kernel.kinds, schemas=kernel.schemas, service=self._service
+        )
+        self._decoding.learn(kernel.emitted_schemas)
         for judged in self._matching.take(inputs, kernel.take_kept()):
             if judged.cause < self._begin:
                 continue
-            count = self._count(judged.item, kernel)
+            count = self._count(judged.item)
             count.compared += 1
             if judged.is_equal:
                 continue
-            if (difference := self._unexpected(judged, kernel)) is None:
+            if (difference := self._unexpected(judged)) is None:
                 count.expected += 1
             else:
                 self._note(count, difference)

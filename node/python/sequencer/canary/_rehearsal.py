@@ -1,48 +1,103 @@
-"""Tries a promotion and the way back on a copy of the state."""
+"""Rehearses a switch in both directions, in the way in which the real one would convert the state."""
 
-import time
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple, Protocol
 
-from sequencer.canary._report import Rehearsal
-from sequencer.state_machine import HandoverError, Kernel, MisuseError
+from sequencer.state_machine import HandoverError, Kernel, MisuseError, Record
+from sequencer.state_machine.exports import (
+    AttributeFacts,
+    Continued,
+    Export,
+    Query,
+    compare_way_back,
+    read_export,
+)
 from sequencer.state_machine.versions import LogVersion
+from sequencer.types import Position
+
+Clock = Callable[[], float]
+
+
+class TrialKernel(Protocol):
+    """A kernel in Python or in Rust; `Kernel` documents the methods."""
+
+    version: int
+    position: Position
+
+    def apply_frames(self, frames: bytes, at: int) -> object: ...
+    def pass_over(self, upto: Position) -> None: ...
+    def keep_outputs_of(self, epoch: int | None) -> None: ...
+    def take_kept(self) -> list[Record]: ...
+    def answer(self, schema_id: int, version: int, payload: bytes) -> Record: ...
+    def attribute_facts(self) -> Mapping[str, AttributeFacts]: ...
+    def violations(self) -> list[str]: ...
+    def export(self, for_version: int) -> bytes: ...
 
 
 class Rehearsed(NamedTuple):
-    """Result of a rehearsal, and the kernel that continues the state; None if that is impossible."""
+    """Result of a rehearsal; `Round` and `Rehearsal` describe most fields.
 
-    result: Rehearsal
-    kernel: Kernel | None
-
-
-def rehearse(
-    observer: Kernel, *, checks_way_back: bool, clock: Callable[[], float] = time.perf_counter
-) -> Rehearsed:
-    """Promote the version of an observer on a copy of its state.
-
-    Args:
-        checks_way_back: Also return to the previous version on another copy, and compare its state.
+    Attributes:
+        export: The state of the active version.
+        kernel: Continues that state with the new code, and sends nothing; None after a problem.
+        lost_back: Attributes that a return would not restore.
     """
-    before, own = observer.acting, LogVersion.of(observer.version)
+
+    export: Export
+    kernel: TrialKernel | None = None
+    convert_s: float = 0.0
+    digest: int = 0
+    problem: str = ""
+    lost: Sequence[str] = ()
+    lost_back: Sequence[str] = ()
+    way_back: str = ""
+
+
+def rehearse_transfer(
+    data: bytes, continue_from: Callable[[bytes], Continued[TrialKernel]], clock: Clock
+) -> Rehearsed:
+    """Continue an export. A higher version then converts the result back, which must give the same state.
+
+    Raises:
+        SequencerError: The export cannot be read.
+    """
+    export, began_s = read_export(data), clock()
     try:
-        trial = observer.copy()
-    except MisuseError as error:
-        return Rehearsed(Rehearsal(seconds=0.0, problem=f"the state cannot be copied: {error}"), None)
-    began_s = clock()
-    try:
-        trial.switch(own)
+        kernel, digest, lost = continue_from(data)
     except HandoverError as error:
-        return Rehearsed(Rehearsal(seconds=clock() - began_s, problem=str(error)), None)
-    seconds = clock() - began_s
-    if not checks_way_back:
-        return Rehearsed(Rehearsal(seconds=seconds), trial)
-    returning = observer.copy()
-    returning.switch(own)
+        return Rehearsed(export, problem=str(error))
+    found = Rehearsed(export, kernel, clock() - began_s, digest, lost=lost)
+    if kernel.version <= export.version:
+        # Only the higher version has the code for both directions. Its export says what the way down has dropped.
+        return found
     try:
-        returning.switch(LogVersion(before.version, observer.version))
+        obstacles, lost_back = compare_way_back(export, read_export(kernel.export(export.version)))
+    except (HandoverError, MisuseError) as error:
+        return found._replace(way_back=str(error))
+    return found._replace(way_back="; ".join(obstacles), lost_back=lost_back)
+
+
+def rehearse_in_process(observer: Kernel, queries: Sequence[Query], clock: Clock) -> Rehearsed:
+    """Continue the state of an observer, which must not be used again, and return from there to the old code.
+
+    Raises:
+        MisuseError: The state cannot be saved.
+    """
+    before, own = observer.acting.version, observer.version
+    export, began_s = read_export(observer.export(before, queries)), clock()
+    try:
+        kernel, _, lost = observer.continue_here(LogVersion.of(own).number, epoch=None)
     except HandoverError as error:
-        return Rehearsed(Rehearsal(seconds=seconds, way_back=str(error)), trial)
-    expected, found = observer.attributes(), returning.attributes()
-    lost = sorted(name for name, data in expected.items() if found.get(name) != data)
-    return Rehearsed(Rehearsal(seconds=seconds, lost=lost), trial)
+        return Rehearsed(export, problem=str(error))
+    convert_s = clock() - began_s
+    found = Rehearsed(export, kernel, convert_s, read_export(kernel.export(own)).digest, lost=lost)
+    try:
+        returned = kernel.continue_here(LogVersion(before, own).number, epoch=None).kernel.attribute_facts()
+    except HandoverError as error:
+        return found._replace(way_back=str(error))
+    changed = [
+        name
+        for name, facts in export.attributes.items()
+        if (returned[name].hash != facts.hash if name in returned else not facts.is_initial)
+    ]
+    return found._replace(lost_back=sorted(changed))

@@ -9,6 +9,7 @@ import msgspec
 from sequencer.canary.differences import Difference, Mismatch
 
 NOT_TRIED: Final = "the rollback was not tried on the current state yet"
+NO_ROUND: Final = "it has not rehearsed the switch on the state of the active version yet"
 STATE_NOT_COMPARED: Final = "it has not compared the state yet"
 
 
@@ -55,8 +56,8 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
         method: Method of the switch that was rehearsed: `transfer` or `in_process`.
         digest: Digest of the converted state; 0 after a problem.
         age_s: Time for which the state may have been changing since. It stays near 0 while the service has no input.
-        export_s: Duration of the export; 0 for `in_process`.
-        transfer_s: Time from the end of the export until the replica had all of it; 0 for `in_process`.
+        export_s: Duration of the export, and of its upload to a store; 0 for `in_process`.
+        transfer_s: Time that the export took through the log, or from the store; 0 for `in_process`.
         convert_s: Duration of the conversion.
         problem: Why the version cannot continue from that state; empty if it can.
         lost: What the switch would drop: attributes as `Machine.attribute`, and pending timers.
@@ -169,6 +170,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         is_standby: Whether it has no state of the active version, and gets one by a transfer.
         rounds: The last rounds, oldest first. A version that recomputes its state has none.
         round_every_s: Time between two rounds under steady load; 0 without rounds.
+        own_p99_us: The new version's part of `p99_us`, which a standby has too; None without samples.
         mismatches: Attributes and queries with unexpected values: the first mismatch of each.
         violations: Invariants that the state of this version has violated, as sentences without a full stop.
     """
@@ -200,6 +202,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     is_standby: bool = False
     rounds: list[Round] = []
     round_every_s: float = 0.0
+    own_p99_us: float | None = None
     mismatches: list[Mismatch] = []
     violations: list[str] = []
 

@@ -1,56 +1,76 @@
-"""Runs a new version from copies of the active version's state, and compares its outputs with the log.
+"""Runs a new version in rounds, each from the state that the active version has at a marker.
 
-1. The trial begins with a copy of the state of the observer, the replica's copy of the active version's code.
-2. It applies the same frames. Each input whose outputs differ from those in the log is a difference.
-3. After a difference, the states of the two versions differ as well, and later differences may follow from it. So the
-   trial skips all inputs until it has begun again from a new copy. This also happens after an input at which the new
-   code fails.
-4. After an expected difference, the trial also begins again soon, but compares meanwhile: otherwise a change that
-   concerns most inputs would hide a fault in a few. An unexpected difference then names the expected one before it.
-5. Only the version that is to be continued counts. If another one becomes active, all results are dropped.
+1. A standby gets that state as an export, and an observer copies its own. `_round` describes the work of a round.
+2. A round ends where the next one begins, and is compared with the state there. So the running round gets no log
+   from a request on, until the position of its export is known.
+3. Another round is due once the state of the service may have changed, as soon as the pace allows it. A service without
+   input needs none.
+4. Only the version that is to be continued counts. If another one becomes active, all results are dropped.
 
-Copies take time in proportion to the state, so the trial spends at most a tenth of the time on them.
+Invariants:
+1. A round is listed only after the previous one has ended, with the comparison of the state.
+2. Messages of a round that cannot end do not count as compared, unless they have shown a difference.
 """
 
+import math
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from types import MappingProxyType
+from typing import Any, Final
 
 import msgspec
 
-from sequencer.canary._comparison import Comparison
+from sequencer.canary._backlog import Backlog
+from sequencer.canary._comparison import decoding_of
 from sequencer.canary._expectations import Expectation
-from sequencer.canary._rehearsal import rehearse
-from sequencer.canary._report import CanaryReport, Rehearsal
+from sequencer.canary._findings import BROKEN, Findings, invariant_of
+from sequencer.canary._pace import Pace
+from sequencer.canary._rehearsal import TrialKernel, rehearse_in_process, rehearse_transfer
+from sequencer.canary._report import CanaryReport, MessageCount, Rehearsal, Round
+from sequencer.canary._round import Begin, Begun, Command, End, Frames, Result, RoundRunner, RoundSettings
+from sequencer.canary._workers import LocalWorker, StartWorker, Worker
 from sequencer.canary.differences import Difference, What
-from sequencer.canary.matching import Judged, Matching, read_input
-from sequencer.state_machine import HandoverError, Input, Kernel, StateMachine, StoppedError
-from sequencer.state_machine.inputs import AT
+from sequencer.state_machine import Kernel, StateMachine
+from sequencer.state_machine.exports import Continued, Query
 from sequencer.types import Position
 
-_COPY_SHARE: Final = 10
-"""A copy of the state is made at the earliest after this multiple of the time that the last one took."""
-_WAY_BACK_S_MIN: Final = 0.25
-_WAY_BACK_S_MAX: Final = 60.0
-"""Times between two rehearsals of the way back: the first ones follow sooner."""
+_ROUNDS_KEPT: Final = 8
+_RUNNING_MAX: Final = 3
+"""Rounds that may have a worker at the same time, each with a copy of the state."""
+_SENT_BYTES_MAX: Final = 1 << 20
+"""Log that a worker gets before it has applied the rest."""
+_BUSY_BYTES: Final = 64 << 10
+_STUCK_S: Final = 10.0
 
-
-Apply = Callable[[Kernel, bytes, Position], object]
+Apply = Callable[[Any, bytes, Position], object]
 """Applies frames to a kernel."""
 
 
-class _Run(msgspec.Struct):
-    """Comparison from one copy of the state on."""
+@dataclass(eq=False)
+class _Running:
+    """A round that has a worker."""
 
-    begin: int
-    spoiled_at: int | None = None
-    """Outputs for later inputs prove nothing."""
-    changed_at: int | None = None
-    """Input of the first expected difference."""
+    round: Round
+    worker: Worker
+    size: int
+    current_s: float
+    """Last time at which the state of the service was known to be that of the round's start."""
+    sent: int
+    applied: int
+    owed: deque[Command] = field(default_factory=deque)
+    """Commands without a result."""
+    owed_s: float = 0.0
+    """Time since which the oldest of them is the one that the worker executes."""
+    begun: Begun | None = None
+    newest: Result = field(default_factory=Result)
+    messages: dict[int, MessageCount] = field(default_factory=dict)
+    has_end: bool = False
 
 
-class Trial(Comparison):
+class Trial(Findings):
     """Trial of a new version.
 
     Args:
@@ -59,9 +79,15 @@ class Trial(Comparison):
         expectations: Intended differences.
         apply: Applies frames to the new version; a caller may measure the time.
         clock: Monotonic clock, in seconds.
+        reads: Newest schema version that the new version reads, by schema id.
+        take_timings: Returns the times that `apply` has measured since the last call, in the worker.
+        start_worker: Starts the worker of a round.
 
     Attributes:
-        rehearsal: Newest rehearsal of the promotion.
+        rehearsal: Newest rehearsal of the switch.
+        pace: Limit for requests of rounds.
+        revision: Rises with each listed round, and with each finding about the state.
+        timings: Newest results of `take_timings`.
     """
 
     def __init__(
@@ -72,143 +98,338 @@ class Trial(Comparison):
         *,
         apply: Apply = Kernel.apply_frames,
         clock: Callable[[], float] = time.perf_counter,
+        reads: Mapping[int, int] = MappingProxyType({}),
+        take_timings: Callable[[], list[float]] = list,
+        start_worker: StartWorker = LocalWorker,
     ) -> None:
-        super().__init__(service, machines, expectations)
-        self._apply = apply
-        self._clock = clock
-        self._kernel: Kernel | None = None
-        self._matching = self._new_matching()
-        self._runs: deque[_Run] = deque()
-        self._next_copy_s = self._next_way_back_s = 0.0
-        self._way_back_pause_s = _WAY_BACK_S_MIN
+        super().__init__(service, decoding_of(machines), expectations)
+        self._settings = RoundSettings(
+            service=service,
+            decoding=self._decoding,
+            expectations=expectations,
+            reads=reads,
+            apply=apply,
+            take_timings=take_timings,
+            clock=clock,
+        )
+        self._clock, self._start_worker = clock, start_worker
+        self._running: list[_Running] = []
+        self._listed: dict[int, tuple[Round, float]] = {}
+        """Rounds by request, each with its `current_s`."""
+        self._requests: list[int] = []
+        """Positions of the requests whose export has not arrived."""
+        self._backlog = Backlog()
+        self._read_to = self._continues = self._newest_request = 0
+        self._has_missed = False
+        self._violations: list[str] = []
         self.rehearsal: Rehearsal | None = None
-        self._continues = 0
+        self.revision = 0
+        self.pace = Pace(0.0)
+        self.timings: deque[float] = deque(maxlen=10_000)
+
+    # Results.
+
+    @property
+    def rounds(self) -> list[Round]:
+        """The last rounds, oldest first."""
+        now_s = self._clock()
+        return [msgspec.structs.replace(one, age_s=now_s - since_s) for one, since_s in self._listed.values()]
+
+    @property
+    def has_rounds(self) -> bool:
+        """Whether any round is listed."""
+        return bool(self._listed)
+
+    @property
+    def violations(self) -> list[str]:
+        """Invariants that the new code has broken, and those that the newest converted state violates."""
+        return list(({invariant_of(one): one for one in self._violations} | self.broken).values())
+
+    @property
+    def problem(self) -> str:
+        """Why the new version cannot continue the state at the moment; empty if it can."""
+        for one in self._running:
+            if one.owed and isinstance(one.owed[0], Frames) and self._clock() - one.owed_s > _STUCK_S:
+                return f"its code has not returned from the inputs behind position {one.applied} for {_STUCK_S:.0f} s"
+        return "" if self.rehearsal is None else self.rehearsal.problem
+
+    # What the trial needs from its caller.
+
+    @property
+    def wants_round(self) -> bool:
+        """Whether a round is due. It stays due while its request is unanswered."""
+        if self._clock() < self.pace.next_s or len(self._running) > 1:
+            return False
+        if not self._running or self._requests:
+            return True
+        only = self._running[0]
+        return only.round.request in self._listed and (only.newest.has_changed or self._has_missed)
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a round can begin now."""
+        return len(self._running) < _RUNNING_MAX
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a worker is about to return news."""
+        working = [one for one in self._running if one.owed]
+        is_changing = len(self._running) > 1
+        return any(
+            is_changing or one.begun is None or one.sent - one.applied >= _BUSY_BYTES for one in working
+        )
+
+    def take_missing(self) -> Position | None:
+        """Return the position from which the caller must read the log again, once; None if nothing is missing."""
+        backlog = self._backlog
+        if not self._running or backlog.end >= self._read_to or not backlog.has_room:
+            return None
+        self._read_to = backlog.end
+        return backlog.end
+
+    # An observer without markers.
+
+    def read(self, observer: Kernel, frames: bytes, at: Position) -> None:
+        """Compare a part of the log, which an observer has already applied; then do what `turn` does."""
+        self.take(frames, at)
+        self.turn(observer)
+
+    def turn(self, observer: Kernel) -> None:
+        """Begin a round at the position of an observer, if one is due. Replicas use markers instead."""
+        if not observer.is_observer:
+            return
+        self.follow(observer.acting.version)
+        self.work()
+        if self.wants_round:
+            self.begin_in_process(observer, observer.position)
+            self.sample(observer.position, ())
+            self.work()
+
+    # Following the service.
 
     def resume(self, report: CanaryReport) -> None:
         """Keep what the same code has found before a restart, as long as the same version is active."""
         super().resume(report)
         self._continues = report.continues
 
-    def read(self, observer: Kernel, frames: bytes, at: Position) -> None:
-        """Compare a part of the log, which the observer has already applied."""
-        self._follow(observer)
-        kernel = self._kernel
-        if kernel is not None:
-            inputs = self._inputs(observer, frames, at)
-            computed = []
-            if kernel.stopped is None:
-                try:
-                    self._apply(kernel, frames, at)
-                    computed = kernel.take_kept()
-                except StoppedError as error:
-                    self._on_stop(kernel, error, inputs, at)
-            # The copy that runs the new code has not emitted the messages of the active version.
-            self._decoding.learn(observer.emitted_schemas)
-            for judged in self._matching.take(inputs, computed):
-                self._judge(judged, kernel)
-        self.turn(observer)
-
-    def turn(self, observer: Kernel) -> None:
-        """Begin, or begin again, if that is due; the observer has applied the same part of the log."""
-        self._follow(observer)
-        now_s, kernel = self._clock(), self._kernel
-        if now_s < self._next_copy_s:
-            return
-        if kernel is None or self._runs[-1].spoiled_at is not None or self._runs[-1].changed_at is not None:
-            self._begin(observer, now_s)
-        elif now_s >= self._next_way_back_s:
-            self._rehearse(observer, now_s)
-
-    def restart(self) -> None:
-        """Begin again, because the observer has returned to an earlier position."""
-        self._kernel = None
-        self._matching = self._new_matching()
-        self._runs.clear()
-
-    def _follow(self, observer: Kernel) -> None:
-        """Begin from nothing if another version has become active."""
-        if observer.is_observer and observer.acting.version != self._continues:
-            self._continues = observer.acting.version
+    def follow(self, version: int) -> None:
+        """Name the active version. If it is another one, the trial begins from nothing."""
+        if version != self._continues:
             self.restart()
             self._forget()
-            self.rehearsal, self._next_copy_s, self._next_way_back_s = None, 0.0, 0.0
+            self._continues, self._violations, self.rehearsal = version, [], None
 
-    def _new_matching(self) -> Matching:
-        # Whether declared differences explain everything shows only with all outputs.
-        return Matching(self._service, own_epochs=lambda _: False, is_early=not self._expectations)
+    def restart(self) -> None:
+        """End all workers, because the log does not continue for them. The findings stay."""
+        while self._running:
+            self._abandon(self._running[0])
+        self._listed.clear()
+        self._requests.clear()
+        self._backlog.restart(0)
+        self.pace.next_s = -math.inf
 
-    def _begin(self, observer: Kernel, now_s: float) -> None:
-        """Begin with a copy of the observer's state."""
-        kernel = self._rehearse(observer, now_s)
-        if kernel is not None:
-            kernel.keep_outputs_of(None)
-            # The copy also contains outputs of the observer that were not in the log yet.
-            kernel.pass_over(kernel.position)
-            kernel.take_kept()
-            self._decoding.learn(observer.emitted_schemas)
-            self._kernel = kernel
-            self._runs.append(_Run(observer.position))
-            if self.since is None:
-                self.since = observer.position
+    def take(self, frames: bytes, at: Position) -> None:
+        """Take the next part of the log; `work` compares it."""
+        if not self._running and self._backlog.start == self._backlog.end:
+            self._backlog.restart(at)
+        self._read_to = at + len(frames)
+        if self._running or self._requests:
+            self._backlog.add(frames, at)
 
-    def _rehearse(self, observer: Kernel, began_s: float) -> Kernel | None:
-        """Rehearse the promotion, and now and then the way back; return the kernel that continues the state."""
-        checks_way_back = began_s >= self._next_way_back_s
-        result, kernel = rehearse(observer, checks_way_back=checks_way_back, clock=self._clock)
-        if self.rehearsal is not None and not checks_way_back and not result.problem:
-            known = self.rehearsal
-            result = Rehearsal(seconds=result.seconds, lost=known.lost, way_back=known.way_back)
-        self.rehearsal = result
-        now_s = self._clock()
-        self._next_copy_s = now_s + (now_s - began_s) * _COPY_SHARE
-        if checks_way_back:
-            # Early states may be empty, and lose nothing.
-            self._way_back_pause_s = min(2 * self._way_back_pause_s, _WAY_BACK_S_MAX)
-            self._next_way_back_s = now_s + self._way_back_pause_s
-        return kernel
+    def repeat(self) -> None:
+        """Make another round due, although the state has not changed."""
+        self._has_missed = True
 
-    def _on_stop(self, kernel: Kernel, error: StoppedError, inputs: Sequence[Input], at: Position) -> None:
-        """Note that the new code fails at an input that the active version has handled."""
-        run = self._runs[-1]
-        if run.spoiled_at is not None:
-            return
-        # The kernel has not returned the outputs for earlier inputs in this part either.
-        run.spoiled_at = at - 1
-        # The copy has switched early, so it stops at a frame that plans its promotion. That is no fault of the code.
-        if not isinstance(error, HandoverError):
-            item = next((item for item in inputs if item[AT] == error.position), None)
-            cause = error.__cause__
-            difference = Difference(
-                what=What.STOP,
-                position=error.position,
-                cause=error.position,
-                epoch=kernel.epoch,
-                k=0,
-                input=None if item is None else read_input(item, self._reader(kernel)),
-                detail=str(error) if cause is None else f"{type(cause).__name__}: {cause}",
+    def expect(self, request: int) -> bool:
+        """Note a request for an export, before `take` gets its frame; return False if it is known already."""
+        if request <= self._newest_request:
+            return False
+        self._newest_request = request
+        self._requests.append(request)
+        return True
+
+    def refuse(self, failed: Round) -> None:
+        """List a round whose export has failed."""
+        self._answered(failed.request)
+        self._has_missed = True
+        self._list(failed, Rehearsal(seconds=0.0, problem=failed.problem), self._clock())
+        self.pace.spend(self._clock(), cost_s=failed.export_s, size=0)
+
+    # Beginning a round.
+
+    def begin_transfer(
+        self, begun: Round, data: bytes, continue_from: Callable[[bytes], Continued[TrialKernel]]
+    ) -> None:
+        """Begin a round from an export, if `has_room`.
+
+        Args:
+            begun: The round, as far as it is known before the conversion.
+            continue_from: Converts an export to a silent kernel of the new version.
+        """
+        self._answered(begun.request)
+
+        def make(_is_copy: bool) -> RoundRunner:
+            return RoundRunner(
+                self._settings, lambda _: rehearse_transfer(data, continue_from, self._clock), begun.request
             )
-            count = self._count(item, kernel)
-            count.compared += 1
-            self._note(count, difference)
 
-    def _judge(self, judged: Judged, kernel: Kernel) -> None:
-        runs = self._runs
-        while len(runs) > 1 and runs[1].begin <= judged.cause:
-            runs.popleft()
-        run = runs[0]
-        if judged.cause < run.begin or (run.spoiled_at is not None and judged.cause > run.spoiled_at):
+        self._send(self._begin(begun, make, len(data)), Begin())
+
+    def begin_in_process(self, observer: Kernel, request: int) -> None:
+        """Take a copy of an observer that stands at a marker. Its round waits for `sample`."""
+        if not self.has_room:
+            # Other replicas have this round, so they need another one in common with this replica.
+            self._has_missed = True
             return
-        count = self._count(judged.item, kernel)
-        count.compared += 1
-        if judged.is_equal:
+        self._decoding.learn(observer.emitted_schemas)
+
+        def make(is_copy: bool) -> RoundRunner:
+            own = observer if is_copy else observer.copy()
+            return RoundRunner(self._settings, partial(rehearse_in_process, own, clock=self._clock), request)
+
+        begun = Round(request=request, epoch=observer.epoch, position=observer.position, method="in_process")
+        self._begin(begun, make, 0)
+
+    def sample(self, request: int, queries: Sequence[Query]) -> None:
+        """Name the queries for the rounds of an observer, up to that of a request."""
+        for one in self._running:
+            if one.round.request <= request and one.begun is None and not one.owed:
+                self._send(one, Begin(queries))
+
+    def _begin(self, begun: Round, make: Callable[[bool], RoundRunner], size: int) -> _Running:
+        position = begun.position
+        for one in [one for one in self._running if max(one.sent, one.round.position) > position]:
+            self._abandon(one)
+        if position < self._backlog.start or not (self._running or self._backlog.start < self._backlog.end):
+            self._backlog.restart(position)
+        self._has_missed = False
+        running = _Running(begun, self._start_worker(make), size, self._clock(), position, position)
+        self._running.append(running)
+        return running
+
+    def _answered(self, request: int) -> None:
+        self._newest_request = max(self._newest_request, request)
+        self._requests = [one for one in self._requests if one > request]
+
+    # Working.
+
+    def work(self) -> None:
+        """Pass the log to the workers, and take their results."""
+        while any([self._serve(one) for one in list(self._running)]):  # noqa: C419  # each one is served
+            pass
+        if self._running:
+            self._publish(self._running[0])
+        needed = (*(one.sent for one in self._running), *self._requests)
+        self._backlog.drop_before(min(needed, default=self._backlog.end))
+
+    def _serve(self, one: _Running) -> bool:
+        """Send the commands that are due, and take the results; return whether there were any."""
+        if one.begun is not None and one in self._running:
+            self._feed(one)
+        results = one.worker.poll()
+        for result in results:
+            if one in self._running:
+                self._take(one, result)
+        return bool(results) and not one.owed
+
+    def _feed(self, one: _Running) -> None:
+        following = next(iter(self._running[self._running.index(one) + 1 :]), None)
+        if following is None and not one.has_end:
+            self._send_frames(one, min((*self._requests, self._backlog.end)))
+        elif following is not None and not one.has_end:
+            self._send_frames(one, following.round.position)
+            if one.sent == following.round.position and following.begun is not None:
+                one.has_end = True
+                self._send(one, End(following.begun.export))
+        if one.has_end:
+            # The outputs for its last inputs may lie behind its end.
+            self._send_frames(one, self._backlog.end)
+
+    def _send_frames(self, one: _Running, limit: int) -> None:
+        room = _SENT_BYTES_MAX - (one.sent - one.applied)
+        if room > 0 and (frames := self._backlog.read(one.sent, limit, bytes_max=room)):
+            self._send(one, Frames(one.sent, frames))
+            one.sent += len(frames)
+
+    def _send(self, one: _Running, command: Command) -> None:
+        if not one.owed:
+            one.owed_s = self._clock()
+        one.owed.append(command)
+        one.worker.send(command)
+
+    def _take(self, one: _Running, result: Result) -> None:
+        if result.failure:
+            self._on_failure(one, result)
             return
-        difference = self._unexpected(judged, kernel)
-        if difference is None:
-            count.expected += 1
-            run.changed_at = judged.cause if run.changed_at is None else run.changed_at
+        command, one.owed_s, one.newest = one.owed.popleft(), self._clock(), result
+        if isinstance(command, Frames):
+            one.applied = command.at + len(command.data)
+        self._add(result, one.messages)
+        self.timings.extend(result.timings)
+        if (begun := result.begun) is not None:
+            one.begun = begun
+            one.round = msgspec.structs.replace(
+                one.round, digest=begun.digest, convert_s=begun.convert_s, lost=begun.lost
+            )
+            cost_s = one.round.export_s + one.round.transfer_s + begun.cost_s
+            self.pace.spend(self._clock(), cost_s=cost_s, size=one.size)
+        if result.is_over:
+            self._on_end(one, result)
+
+    def _on_end(self, one: _Running, result: Result) -> None:
+        # If the active version's state violates an invariant as well, the new code is not to blame.
+        begun = (other.begun for other in self._running if other.begun is not None)
+        excused = {invariant_of(text) for other in begun for text in other.violations}
+        for text in result.violations:
+            if invariant_of(text) not in excused:
+                self.broken.setdefault(invariant_of(text), text + BROKEN)
+        self._confirm(one.messages)
+        self.revision += 1
+        self._running.remove(one)
+        one.worker.close()
+
+    def _on_failure(self, one: _Running, result: Result) -> None:
+        if one.begun is None:
+            self._abandon(one)
+            self.refuse(
+                msgspec.structs.replace(one.round, problem=f"the rehearsal has failed: {result.failure}")
+            )
             return
-        run.spoiled_at = judged.cause
-        if run.changed_at is not None:
-            detail = f"It may follow from the expected difference for the input at {run.changed_at}."
-            difference = msgspec.structs.replace(difference, detail=detail)
-        self._note(count, difference)
+        self._abandon(one)
+        self._has_missed = True
+        if not result.is_killed:
+            detail = f"{result.failure}, at this position or soon behind it"
+            at, epoch = one.applied, one.round.epoch
+            stop = Difference(what=What.STOP, position=at, cause=at, epoch=epoch, k=0, detail=detail)
+            count = MessageCount(name="unknown", compared=1, differing=1)
+            self._add(Result(messages={-1: count}, differences=[stop]), {})
+
+    def _abandon(self, one: _Running) -> None:
+        self._withdraw(one.messages)
+        self._running.remove(one)
+        one.worker.close()
+
+    def _publish(self, one: _Running) -> None:
+        """List the oldest running round, once it has seen all inputs before its marker."""
+        begun = one.begun
+        if begun is None or one.applied < one.round.request:
+            return
+        if not one.newest.has_changed and one.applied >= self._read_to:
+            one.current_s = self._clock()
+        found = msgspec.structs.replace(one.round, problem=begun.problem or one.newest.unreadable)
+        rehearsal = Rehearsal(
+            seconds=found.pause_s, problem=found.problem, lost=begun.lost_back, way_back=begun.way_back
+        )
+        self._list(found, rehearsal, one.current_s)
+        self._violations = begun.violations
+        if self.since is None and not begun.problem:
+            self.since = Position(found.position)
+
+    def _list(self, found: Round, rehearsal: Rehearsal, current_s: float) -> None:
+        is_new = found.request not in self._listed
+        self._listed[found.request] = found, current_s
+        if is_new:
+            self.revision += 1
+            self._listed = dict(sorted(self._listed.items())[-_ROUNDS_KEPT:])
+        if found.request == next(reversed(self._listed)):
+            self.rehearsal = rehearsal

@@ -75,7 +75,7 @@ class Mismatch(msgspec.Struct, frozen=True, kw_only=True):
         since: Position at which the new version's state was converted. It equals `position` if no input lies between.
         query: The query.
         computed: Answer of the new version; None if it has refused the query.
-        active: Answer of the active version; None if it has refused the query.
+        active: Answer of the active version.
     """
 
     what: Literal["state", "query"]

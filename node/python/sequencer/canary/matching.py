@@ -73,6 +73,16 @@ class Matching:
         self.upto = 0
         """Position up to which inputs could be judged."""
 
+    def begin(self, epoch: int, k: int, position: int) -> None:
+        """Begin at a position, before which the other version has computed `k` outputs in an epoch."""
+        self._newest, self.upto = (epoch, k), position
+
+    def expect(self, epoch: int, k: int, position: int) -> None:
+        """Note that the other version has computed `k` outputs in an epoch before a position that was read."""
+        self._progress.append((epoch, k, position))
+        self._progress.sort()
+        self._see_progress()
+
     def take(self, inputs: Sequence[Input], computed: Sequence[Record]) -> Iterator[Judged]:
         """Process a part of the log and the outputs that were computed for it; return what can be judged now."""
         for record in computed:
@@ -89,7 +99,7 @@ class Matching:
                 self._progress.append((item[EPOCH], item[SEQUENCE], item[CAUSE]))
                 self._see_progress()
                 continue
-            self._newest = (item[EPOCH], item[SEQUENCE])
+            self._newest = max(self._newest, (item[EPOCH], item[SEQUENCE]))
             if item[KIND] == FrameKind.OUTPUT and item[CAUSE] not in self._early:
                 logged = self._logged.setdefault(item[CAUSE], [])
                 logged.append(item)

@@ -9,6 +9,8 @@ from sequencer.canary._report import CanaryReport
 
 REPORT: Final = "canary.json"
 """Name of the file."""
+STANDBY_REPORT: Final = "standby.json"
+"""Its name for a replica without the active version's state. Release 0.2.0 would promote it as if it had that state."""
 WAY_BACK_REQUEST: Final = "try-rollback"
 """Name of an empty file beside it, which asks the replica to try a rollback; the replica removes it."""
 AGE_S_MAX: Final = 5.0

@@ -15,6 +15,10 @@ from sequencer.service._canary import Canary
 _WAIT_S_MAX: Final = 1.5
 """Longest wait for a trial of the rollback; the operator waits 2 s for the page."""
 _LOOK_EVERY_S: Final = 0.02
+_STANDBY: Final = (
+    "it gets its state by a transfer, which needs an operator and commands of release 0.3.0 or later"
+)
+"""Whoever decides by this page would write a `promote` frame, and so leave the replica without state."""
 
 
 def canary_page(canary: Canary | None, query: str) -> bytes:
@@ -35,7 +39,8 @@ def canary_page(canary: Canary | None, query: str) -> bytes:
     now = canary.clock.time()
     age_s = now - canary.reported_at
     stale = [f"its report is more than {AGE_S_MAX:.0f} s old"] if age_s > AGE_S_MAX else []
-    page: dict[str, object] = {"report": report, "unmet": [*unmet(report, gates), *stale], "age_s": age_s}
+    reasons = [*unmet(report, gates), *stale, *([_STANDBY] if report.is_standby else [])]
+    page: dict[str, object] = {"report": report, "unmet": reasons, "age_s": age_s}
     if wants_rollback:
         page["rollback"] = _judge_rollback(report, stale, now) | {"asked_at": asked_at}
     return msgspec.json.encode(page)

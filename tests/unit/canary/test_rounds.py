@@ -1,0 +1,392 @@
+"""The rounds of standbys and observers beside an active version, with real replicas on a stepped cluster.
+
+Input: new versions with wrong state, queries, migrations, timers and invariants; quiet and busy services; lost disks; a
+halted version. Checked: what the reports and the log say, and how many rounds that takes.
+"""
+
+import contextlib
+import itertools
+import json
+import shutil
+
+import msgspec
+import pytest
+from sequencer._switch_records import (
+    Exported,
+    ExportPurpose,
+    ExportWanted,
+    Objection,
+    encode,
+    read_records,
+)
+from sequencer.canary import CanaryState, Gates, read_expectation, unmet
+from sequencer.canary._report import STATE_NOT_COMPARED
+from sequencer.canary.report_file import REPORT
+from sequencer.service import open_replica
+from sequencer.service._canary_objections import UNACCEPTABLE
+from sequencer.service._canary_page import canary_page
+from sequencer.state_machine import (
+    Context,
+    Moment,
+    StateMachine,
+    answers,
+    handles,
+    invariant,
+    message,
+    migrates,
+    on_timer,
+)
+from sequencer.types import FrameKind
+from support.machines.bank import SERVICE, Balance, Bank, Deposit
+
+FATAL, REMINDED = 13, 1000
+
+
+@message(schema=406)
+class GetFees(msgspec.Struct, frozen=True): ...
+
+
+class Books(StateMachine):
+    def __init__(self) -> None:
+        self.cents = self.fees = 0
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        self.book(deposit.cents, ctx)
+        ctx.emit(Balance(self.cents))
+
+    def book(self, cents: int, ctx: Context) -> None:
+        self.cents += cents - 1
+        self.fees += 1
+        if cents == REMINDED:
+            ctx.schedule("remind", at=ctx.time_ns + 8 * 10**9, payload=cents)
+
+    @on_timer("remind")
+    def remind(self, cents: int, ctx: Context) -> None: ...
+
+    @answers(GetFees)
+    def get_fees(self, query: GetFees, moment: Moment) -> Balance:
+        return Balance(self.fees)
+
+
+class WrongSign(Books, name="Books"):
+    def book(self, cents: int, ctx: Context) -> None:
+        super().book(cents, ctx)
+        self.fees -= 2
+
+
+class WrongQuery(Books, name="Books"):
+    @answers(GetFees)
+    def get_fees(self, query: GetFees, moment: Moment) -> Balance:
+        return Balance(-self.fees)
+
+
+class WrongIndex(Books, name="Books"):
+    """Answers from a new attribute, which it converts correctly and then neglects."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.index = 0
+
+    @migrates(from_version=1)
+    def forward(self, before: Books) -> None:
+        self.index = before.fees
+
+    @answers(GetFees)
+    def get_fees(self, query: GetFees, moment: Moment) -> Balance:
+        return Balance(self.index)
+
+
+class Dearer(Books, name="Books"):
+    def book(self, cents: int, ctx: Context) -> None:
+        super().book(cents - 1, ctx)
+        self.fees += 1
+
+
+class Leaking(Dearer, name="Books"):
+    def book(self, cents: int, ctx: Context) -> None:
+        super().book(cents, ctx)
+        self.fees = -cents
+
+    @invariant
+    def has_fees(self) -> bool:
+        return self.fees >= 0
+
+
+class Strict(Books, name="Books"):
+    @invariant
+    def is_covered(self) -> bool:
+        return self.cents >= 0
+
+
+class Fragile(Books, name="Books"):
+    def book(self, cents: int, ctx: Context) -> None:
+        if cents == FATAL:
+            raise ZeroDivisionError
+        super().book(cents, ctx)
+
+
+class Retyped(Books, name="Books"):
+    @on_timer("remind")
+    def remind(self, text: str, ctx: Context) -> None: ...
+
+
+class Doubling(Books, name="Books"):
+    @migrates(from_version=1)
+    def forward(self, before: Books) -> None:
+        self.fees = 2 * before.fees
+
+
+NUMBERS = itertools.count()
+
+
+class Erratic(Books, name="Books"):
+    def __init__(self) -> None:
+        super().__init__()
+        self.salt = 0
+
+    @migrates(from_version=1)
+    def forward(self, before: Books) -> None:
+        self.salt = next(NUMBERS)
+
+
+class Stage(Bank):
+    """All replicas run whenever time passes."""
+
+    def __init__(self, directory, stack, *, is_observer):
+        super().__init__(directory, is_registered=False)
+        self._stack, self._is_observer, self._stacks = stack, is_observer, {}
+
+    def start(self, machine, number, version, **options):
+        program = self.cluster.program()
+        stack = self._stacks[number] = self._stack.enter_context(contextlib.ExitStack())
+        stack.callback(program.kill)
+        settings = self.settings(number, version=version, tick_s=0.5)
+        host = stack.enter_context(
+            open_replica(settings, [machine], environment=program.environment, **options)
+        )
+        host.begin()
+        program.run(host.turn)
+        self.cluster.run(0.5)
+        return host
+
+    def canary(self, machine, *expected, number=2, active=Books):
+        how = {"previous": {1: [active]}} if self._is_observer else {"standby": True}
+        return self.start(
+            machine, number, 2, expectations=[read_expectation(f"{it}=why") for it in expected], **how
+        )
+
+    def kill(self, number):
+        self._stacks.pop(number).close()
+
+    def pay(self, *deposits, seconds=1.5):
+        positions = [self.deposit(cents) for cents in deposits]
+        self.cluster.run(seconds)
+        return positions
+
+    def ask_fees(self):
+        client = self.requester.client
+        client.query_service(SERVICE, b"\x80", timeout_s=1, schema_id=406, schema_version=1, at_least=0)
+        self.requester.next_event("query_answered")
+
+    def request_round(self, version):
+        body = encode(ExportWanted(purpose=ExportPurpose.REHEARSAL, version=version))
+        self.requester.command(FrameKind.CLUSTER_VERSION, body, source_id=SERVICE)
+        self.cluster.run(0.5)
+
+    def records(self, kind):
+        return [it for *_, it in read_records(self.log.data, 0, service=SERVICE) if isinstance(it, kind)]
+
+
+@pytest.fixture(params=["standby", "observer"])
+def stage(request, tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Stage(tmp_path, stack, is_observer=request.param == "observer")
+
+
+@pytest.fixture
+def running(stage):
+    stage.start(Books, 1, 1)
+    stage.pay(500, seconds=0.1)
+    return stage
+
+
+only_standby = pytest.mark.parametrize("stage", ["standby"], indirect=True)
+
+
+def reasons(host, **gates):
+    return "; ".join(unmet(host.canary.report, Gates(**gates)))
+
+
+def test_a_good_version_passes_on_a_quiet_service_and_then_costs_nothing(running):
+    first, second = running.canary(Books), running.canary(Books, number=3)
+    assert reasons(first, min_messages=0) == ""
+    running.ask_fees()
+    running.pay(7)
+    assert (reasons(first), reasons(second)) == ("", "")
+    requests = len(running.records(ExportWanted))
+    running.cluster.run(12)
+    assert len(running.records(ExportWanted)) == requests
+    one, other = (host.canary.report.rounds[-1] for host in (first, second))
+    assert (one.request, one.digest) == (other.request, other.digest)
+    assert one.digest and one.age_s < 1
+
+
+@pytest.mark.parametrize(
+    ("machine", "names"),
+    [(WrongSign, ["Books.fees", "GetFees"]), (WrongQuery, ["GetFees"]), (WrongIndex, ["GetFees"])],
+)
+def test_wrong_state_and_wrong_answers_never_pass_unless_they_are_declared(running, machine, names):
+    host = running.canary(machine)
+    running.ask_fees()
+    running.deposit(7)
+    running.cluster.run_until(lambda: not reasons(host) or host.canary.report.mismatches)
+    assert [one.name for one in host.canary.report.mismatches] == names
+    assert f"--expect {names[0]}=REASON" in reasons(host)
+    running.kill(2)
+    host = running.canary(machine, *names[1:], "Books.cents")
+    assert names[0] in reasons(host), "other declarations hide nothing, and a restart forgets nothing"
+    running.kill(2)
+    host = running.canary(machine, *names)
+    running.pay(8)
+    assert reasons(host) == ""
+
+
+def test_a_message_counts_only_once_the_state_behind_it_was_compared(running):
+    host = running.canary(Books)
+    host.canary.trial.pace.next_s = float("inf")
+    running.pay(7, 8, seconds=2.5)
+    assert (host.canary.report.compared, STATE_NOT_COMPARED in reasons(host)) == (2, True)
+    running.request_round(2)
+    assert reasons(host, min_messages=2) == ""
+
+
+def test_a_migration_that_changes_a_value_is_a_difference_and_a_loss(running):
+    found = reasons(running.canary(Doubling))
+    assert "Books.fees differs from that of the active version directly after the conversion" in found
+    assert "a return to the previous version would lose Books.fees" in found
+
+
+def test_after_an_expected_difference_only_outputs_and_invariants_count(running):
+    good, bad = running.canary(Dearer, "Balance.cents"), running.canary(Leaking, "Balance.cents", number=3)
+    running.pay(4711)
+    assert (reasons(good), good.canary.report.expected) == ("", 1)
+    assert "Books.has_fees" in reasons(bad)
+    running.pay(5)
+    (objection,) = running.records(Objection)
+    assert (objection.count, objection.text) == (UNACCEPTABLE, "it violates the invariant Books.has_fees")
+
+
+def test_an_invariant_that_the_active_version_violates_blocks_only_while_it_lasts(running):
+    host = running.canary(Strict)
+    running.pay(-900)
+    assert "Books.is_covered" in reasons(host)
+    running.pay(900)
+    assert (reasons(host), running.records(Objection)) == ("", [])
+
+
+def test_the_log_keeps_the_findings_without_data_of_users(running):
+    host = running.canary(Dearer)
+    (cause,) = running.pay(4711)
+    running.kill(2)
+    shutil.rmtree(host.settings.state)
+    again = running.canary(Dearer)
+    (found,) = running.records(Objection)
+    assert (found.version, found.epoch, found.count, found.cause) == (2, 1, 1, cause)
+    assert found.code == again.identity.code != running.canary(Dearer, "Balance", number=3).identity.code
+    assert found.text == "messages of type Deposit get other answers than in the log"
+
+
+def test_replicas_that_convert_differently_report_different_digests_for_one_round(running):
+    hosts = running.canary(Erratic), running.canary(Erratic, number=3)
+    one, other = (host.canary.report.rounds[-1] for host in hosts)
+    assert (one.request == other.request, one.digest == other.digest) == (True, False)
+
+
+def test_a_pending_timer_of_another_type_blocks_until_it_has_run(running):
+    running.pay(REMINDED, seconds=0.1)
+    host = running.canary(Retyped)
+    assert (host.canary.report.state, "remind" in reasons(host)) == (CanaryState.FAILED, True)
+    running.cluster.run_until(lambda: not reasons(host, min_messages=0), 10)
+
+
+def test_rounds_get_rare_under_steady_load(running):
+    host = running.canary(Books)
+    for _ in range(100):
+        running.pay(7, seconds=0.2)
+    assert 9 <= len(running.records(ExportWanted)) <= 13
+    assert (reasons(host), host.canary.report.compared >= 95) == ("", True)
+
+
+@only_standby
+def test_a_failure_at_an_input_that_the_active_version_skips_is_no_difference(stage):
+    stage.start(Fragile, 1, 1)
+    stage.pay(500, seconds=0.1)
+    hosts = stage.canary(Fragile), stage.canary(Books, number=3)
+    _, fatal, _ = stage.pay(7, FATAL, 8)
+    assert [host.canary.report.rounds[-1].position for host in hosts] == [fatal, fatal]
+    stage.skip(fatal)
+    stage.pay()
+    stage.pay(9)
+    assert [reasons(host) for host in hosts] == ["", ""]
+
+
+@only_standby
+def test_a_failure_at_an_input_that_the_active_version_answers_is_a_difference(running):
+    host = running.canary(Fragile)
+    _, fatal, _ = running.pay(7, FATAL, 8)
+    (found,) = host.canary.report.differences
+    assert (found.position, found.detail, host.canary.report.compared) == (fatal, "ZeroDivisionError: ", 2)
+
+
+def test_behind_a_halt_a_message_that_the_code_cannot_read_blocks_until_it_is_skipped(stage):
+    stage.start(Fragile, 1, 1)
+    stage.pay(500, FATAL, seconds=0.1)
+    newer = stage.publish(msgspec.msgpack.encode(Deposit(5)), 401, version=2)
+    host = stage.canary(Books, active=Fragile)
+    stage.pay()
+    assert f"message at position {newer} has version 2 of schema 401" in host.canary.report.rounds[-1].problem
+    exports = len(stage.records(Exported))
+    stage.skip(newer)
+    stage.pay(7, seconds=7)
+    assert (host.canary.report.rounds[-1].problem, len(stage.records(Exported))) == ("", exports)
+
+
+@only_standby
+def test_a_lower_version_rehearses_only_when_somebody_asks(stage):
+    stage.start(Books, 1, 2)
+    host = stage.start(Dearer, 2, 1, standby=True)
+    stage.pay(7, seconds=6)
+    assert stage.records(ExportWanted) == []
+    stage.request_round(1)
+    stage.pay(8, seconds=6)
+    report = host.canary.report
+    assert (len(report.rounds), report.differing, report.rounds[0].age_s > 4) == (1, 1, True)
+    assert (len(stage.records(ExportWanted)), stage.records(Objection)) == (1, [])
+
+
+@only_standby
+def test_a_standby_does_not_look_ready_to_an_earlier_release(running):
+    host = running.canary(Books)
+    running.pay(7)
+    assert (reasons(host), (host.settings.state / REPORT).exists()) == ("", False)
+    assert "gets its state by a transfer" in json.loads(canary_page(host.canary, ""))["unmet"][0]
+
+
+@only_standby
+def test_a_standby_reads_again_what_its_backlog_could_not_take(running, monkeypatch):
+    monkeypatch.setattr("sequencer.canary._backlog.BACKLOG_BYTES_MAX", 256)
+    host = running.canary(Books)
+    for _ in range(3):
+        running.pay(*range(20, 40), seconds=1)
+    running.pay()
+    assert (reasons(host), host.canary.report.compared) == ("", 60)
+
+
+@only_standby
+def test_a_version_that_recomputes_runs_its_invariants(running):
+    host = running.start(Strict, 2, 2, recomputes=True)
+    running.pay(7)
+    assert reasons(host) == ""
+    running.pay(-900, seconds=2.5)
+    assert "Books.is_covered" in reasons(host)

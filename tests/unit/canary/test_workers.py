@@ -1,0 +1,116 @@
+"""Rounds in real copies of the process, on a log that the active version has answered.
+
+Input: new code that is good, waits, or ends its process. Checked: the caller never waits for that code, and each end of
+a worker has the right consequence.
+"""
+
+import os
+import signal
+import time
+
+import pytest
+from sequencer.canary import Trial
+from sequencer.canary.differences import What
+from sequencer.service._canary_workers import WorkerProcesses
+from sequencer.state_machine import Context, Kernel, handles, migrates
+from support.machines.bank import SERVICE, Bank, Deposit, Till
+
+
+def ending(number):
+    class Ending(Till, name="Till"):
+        @handles(Deposit)
+        def deposit(self, deposit: Deposit, ctx: Context) -> None:
+            signal.signal(signal.SIGUSR1, signal.SIG_DFL)
+            os.kill(os.getpid(), number)
+
+    return Ending
+
+
+class Miscounting(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        super().deposit(deposit, ctx)
+        self.cents += 1
+
+
+class Spinning(Till, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        while True:
+            pass
+
+
+class NeverConverting(Till, name="Till"):
+    @migrates(from_version=1)
+    def forward(self, before: Till) -> None:
+        while True:
+            pass
+
+
+class Run:
+    def __init__(self, directory, new, workers):
+        self.bank, self.now_s = Bank(directory), 0.0
+        self.observer = Kernel([new], service=SERVICE, version=2, previous={1: [Till]}, guard=False)
+        self.trial = Trial(SERVICE, [new, Till], clock=lambda: self.now_s, start_worker=workers.start)
+        self.read()
+
+    def read(self):
+        at = self.observer.position
+        frames = self.bank.log.data[at:]
+        self.observer.apply_frames(frames, at)
+        self.trial.read(self.observer, frames, at)
+
+    def deposit(self):
+        self.until(lambda: self.trial.rounds)
+        with self.bank.replica(Till, 1) as host:
+            self.bank.deposit(5)
+            self.bank.run(host)
+        self.read()
+
+    def until(self, condition):
+        end_s = time.monotonic() + 60
+        while not condition():
+            assert time.monotonic() < end_s
+            self.now_s += 0.01
+            self.trial.turn(self.observer)
+            time.sleep(0.001)
+
+
+@pytest.fixture
+def start(tmp_path):
+    workers, runs = WorkerProcesses(), []
+    yield lambda new: runs.append(Run(tmp_path, new, workers)) or runs[0]
+    runs[0].trial.restart()
+    workers.wait()
+
+
+@pytest.mark.parametrize(("new", "names"), [(Till, []), (Miscounting, ["Till.cents"])])
+def test_a_round_in_a_process_compares_outputs_and_state(start, new, names):
+    run = start(new)
+    run.deposit()
+    run.until(lambda: len(run.trial.rounds) == 2)
+    (count,) = run.trial.messages.values()
+    assert (count.compared, count.unchecked, list(run.trial.mismatches)) == (1, 0, names)
+    assert run.observer.machine(Till).cents == 5
+
+
+def test_the_caller_does_not_wait_for_a_conversion(start):
+    run = start(NeverConverting)
+    run.until(lambda: run.now_s > 0.1)
+    assert (run.trial.rounds, run.trial.is_busy) == ([], True)
+
+
+def test_code_that_hangs_is_a_problem(start):
+    run = start(Spinning)
+    run.deposit()
+    run.now_s += 11
+    assert "has not returned" in run.trial.problem
+
+
+@pytest.mark.parametrize(("number", "found"), [(signal.SIGUSR1, [What.STOP]), (signal.SIGKILL, [])])
+def test_a_crash_is_a_difference_but_a_kill_only_costs_the_round(start, number, found):
+    run = start(ending(number))
+    run.deposit()
+    run.until(lambda: len(run.trial.rounds) == 2)
+    assert [one.what for one in run.trial.differences] == found
+    assert sum(one.compared for one in run.trial.messages.values()) == len(found)
