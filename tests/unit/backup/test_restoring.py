@@ -131,6 +131,7 @@ def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
         at=start, term=Term(2), previous_term=Term(1), leader=NodeId(1), timestamp_ns=stored.log.time_ns
     )
     LogArchive(stored.store, cluster=NEW).save(frame, start, Term(1))
+    min(tmp_path.glob(f"clusters/{OLD}/log/*")).unlink()
     words = ("sequencer.service.echo:Echo", "--name", "echo", "--from", NEW, "--store", str(tmp_path))
     done = sequencer("backup", "drill", *words)
     assert done.returncode != 0

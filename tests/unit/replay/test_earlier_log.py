@@ -148,11 +148,11 @@ def test_every_reader_fails_if_the_stores_lack_a_part(history, capsys, fault):
         history.objects[{"no beginning": 0, "gap": 1, "no end": -1}[fault]].unlink()
     for name, words in history.readers().items():
         assert run(words) != 0, name
-        advice = re.search(r"--from \d+", capsys.readouterr().err)
+        advice = re.search(r"a position from (\d+) on", capsys.readouterr().err)
         if name == "export":
             assert not list(Path().glob("*.parquet")) + list(Path().glob(".export*"))
         if name in ("export", "dump", "verify") and fault != "damage":
-            assert run([*words, *advice[0].split()]) == 0, name
+            assert run([*words, "--from", advice[1]]) == 0, name
         stores = [f"--store={history.store}", f"--store={Path('whole').absolute()}"]
         assert run([*words, *stores]) == 0, name
 

@@ -108,12 +108,21 @@ def fetch_snapshots(stores: Sequence[ObjectStore], cluster: str, into: Path) -> 
 
 
 def fetch_older_snapshot(
-    stores: Sequence[ObjectStore], cluster: str, into: Path, *, service: int, version: int
+    stores: Sequence[ObjectStore],
+    cluster: str,
+    into: Path,
+    *,
+    service: int,
+    version: int,
+    base: Position | None = None,
 ) -> Position | None:
     """Fetch the newest intact snapshot of a service but one that `fetch_log` continues, and return its position.
 
     Returns None if there is none, and the log is complete: its start is an older state. If it is not, the newest
     snapshot is fetched.
+
+    Args:
+        base: Position of the service's base. Only snapshots behind it count, and it stands for the start of the log.
 
     Raises:
         StorageError: The directory cannot be written.
@@ -128,12 +137,13 @@ def fetch_older_snapshot(
         if isinstance(snapshot, StoredSnapshot)
         and snapshot.version == version
         and snapshot.position >= run[0].first
+        and (base is None or snapshot.position > base)
     ]
     found.sort(key=lambda one: one[0].position, reverse=True)
     newest = [one for one in found if one[0].position == found[0][0].position]
     older = found[len(newest) :]
     into.mkdir(parents=True, exist_ok=True)
-    is_complete = bool(run) and run[0].first == 0
+    is_complete = bool(run) and run[0].first <= (base or 0)
     for snapshot, place in older if is_complete else [*older, *newest]:
         with suppress(CorruptionError):
             place.fetch(snapshot, into / f"snapshot-{snapshot.position:020d}")

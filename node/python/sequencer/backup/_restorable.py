@@ -5,17 +5,16 @@ only if
 
 1. the core has a stored state, or the start of the log, and log without a gap from there to exactly that point; and
 2. each service has a stored snapshot, or its registration, and log without a gap from there to the point, in one store.
-   The same holds for each gateway group that has stored a snapshot; the start of the log stands for its registration.
+   If it has a base, the export of that base stands for its registration, and older snapshots do not count. The same
+   holds for each gateway group that has stored a snapshot; the start of the log stands for its registration.
 
 `latest` is the end of the newest stored part, and never an earlier point. Whether the code of a service can use a
 snapshot is not known here: a drill tests that.
 """
 
-import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
-from functools import cached_property
 from typing import NamedTuple
 
 import msgspec
@@ -24,14 +23,11 @@ from sequencer._native import CoreState, decode_frames
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress, stored_states
 from sequencer.backup._log_archive import LogArchive, LogPart, unbroken_runs
-from sequencer.backup._origin import line_of
 from sequencer.backup._points import LogPoint, time_of, write_time
-from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.backup._readers import Reader, Readers, bases_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
-
-_LOG = logging.getLogger(__name__)
 
 
 class RestorableRange(msgspec.Struct, frozen=True, order=True):
@@ -58,16 +54,6 @@ class _Run(NamedTuple):
     end: Position
 
 
-class _Reader(NamedTuple):
-    """Service or gateway group, which computes its state from the log."""
-
-    name: str
-    is_gateway: bool
-
-    def __str__(self) -> str:
-        return f"{'gateway group' if self.is_gateway else 'service'} {self.name}"
-
-
 class StoredCluster:
     """What some stores contain of one cluster, as listed when this object is created. All methods block.
 
@@ -92,7 +78,7 @@ class StoredCluster:
     ) -> None:
         self._stores = stores
         self._cluster = cluster
-        self._is_ignored = is_ignored
+        self._readers = Readers(stores, cluster, is_ignored)
         self._archives = [LogArchive(store, cluster=cluster) for store in stores]
         self._runs = [run for archive in self._archives for run in _list_runs(archive)]
         if not self._runs:
@@ -139,9 +125,9 @@ class StoredCluster:
             raise self._outside("The stored log begins after that point.")
         if point.time_ns is not None and not is_at_time:
             raise self._outside("The stored log ends before that time; `latest` restores all of it.")
-        self._check_keys(state)
+        self._readers.check_keys(state)
         starts = self._starts(state, state.position, reads_all=reads_all)
-        if (why := self._stranded(starts, state.position)) is not None:
+        if (why := self._stranded(state, starts)) is not None:
             raise StorageError(f"{why} {self._advice()}")
         if reads_all:
             self._read_behind(starts, read_from, on_progress)
@@ -160,15 +146,15 @@ class StoredCluster:
         newest = newest_state(self._stores, self._cluster, LogPoint(position=state.position))
         if (reach := self._reach(newest.position)) < state.position or state.position > self.end:
             return self._gap(min(reach, self.end))
-        self._check_keys(state)
-        return self._stranded(self._starts(state, state.position), state.position) or ""
+        self._readers.check_keys(state)
+        return self._stranded(state, self._starts(state, state.position)) or ""
 
     def missing_end(self) -> str:
         """Return what shows that the cluster has committed more log than is stored; empty if nothing does.
 
         This is no obstacle: a cluster can be lost between a snapshot and the next part of the log.
         """
-        newest = self._snapshots[0][0] if self._snapshots else None
+        newest = self._readers.snapshots[0][0] if self._readers.snapshots else None
         if newest is None or newest.position <= self.end:
             return ""
         return (
@@ -180,14 +166,17 @@ class StoredCluster:
     def ranges(self, upto: Position | None = None) -> list[RestorableRange]:
         """Return the points that can be restored, oldest first. Only the parts at their ends are read.
 
+        A missing export is found if the newest stored state of the core names its base, or if `state_at` has needed it.
+
         Args:
             upto: Newest position of interest.
         """
         found = set[RestorableRange]()
         for run in self._runs:
             with suppress(CorruptionError, StorageError):
-                one = self._range(run, run.end if upto is None else min(run.end, upto))
-                found.update(() if one is None else (one,))
+                end = run.end if upto is None else min(run.end, upto)
+                if (whole := self._range(run, end)) is not None:
+                    found.update(self._without_lost_bases(run, whole))
         return sorted(
             one
             for one in found
@@ -207,12 +196,39 @@ class StoredCluster:
     def _range(self, run: _Run, end: Position) -> RestorableRange | None:
         """Return the points of a run that can be restored, up to `end`."""
         for state in self._states_in(run, end):
-            stored = (one.position for one, _ in self._snapshots if state.position < one.position <= end)
+            stored = (
+                one.position for one, _ in self._readers.snapshots if state.position < one.position <= end
+            )
             for start in map(Position, (state.position, *(sorted(stored) if run.first else ()))):
                 if None not in self._starts(state, start).values():
                     first, last = (_time_at(run, state, position) for position in (start, end))
                     return RestorableRange(start, end, first, last)
         return None
+
+    def _without_lost_bases(self, run: _Run, whole: RestorableRange) -> Iterator[RestorableRange]:
+        """Yield the parts of a range in which no service depends on an export that is missing."""
+        readers, end = self._readers, Position(whole.end)
+        state = newest_state(self._stores, self._cluster, LogPoint(position=end))
+        readers.find_lost(state, run.first)
+        if not readers.lost:
+            yield whole
+            return
+        if state.position >= run.first:
+            state = follow_log(state, [run.archive], end, None).state
+            readers.find_lost(state, run.first)
+        ranges = [(whole.start, whole.end)]
+        for (service, base), lost in readers.lost.items():
+            # A later snapshot replaces the export, and so does a later base, at the latest at the end.
+            repairs = list(readers.usable(Reader(lost.name, is_gateway=False), base, base.position, end))
+            repairs += [end] if state.position == end and bases_of(state).get(service) != base else []
+            repaired = min(repairs, default=end + 1)
+            halves = [
+                ((first, min(last, lost.since)), (max(first, repaired), last)) for first, last in ranges
+            ]
+            ranges = [(first, last) for both in halves for first, last in both if first <= last]
+        for first, last in ranges:
+            began = whole.first if first == whole.start else _time_at(run, state, Position(first))
+            yield RestorableRange(first, last, began, _time_at(run, state, Position(last)))
 
     def _states_in(self, run: _Run, end: Position) -> Iterator[CoreState]:
         """Yield the states with which a range may begin, oldest first."""
@@ -234,59 +250,13 @@ class StoredCluster:
 
     # Services and gateways.
 
-    @cached_property
-    def _snapshots(self) -> list[tuple[StoredSnapshot, SnapshotStore]]:
-        """Snapshots of the cluster and its ancestors whose manifests can be read, newest first."""
-        found: list[tuple[StoredSnapshot, SnapshotStore]] = []
-        for store in self._stores:
-            for cluster, end in line_of(store, self._cluster):
-                for place in snapshot_stores(store, cluster=cluster):
-                    # Replicas, too, look no further than the first manifest whose key is missing.
-                    with suppress(ConfigError):
-                        for one in place.newest(at_most=end):
-                            found += [(one, place)] if isinstance(one, StoredSnapshot) else []
-        return sorted(found, key=lambda one: one[0].position, reverse=True)
-
-    def _check_keys(self, state: CoreState) -> None:
-        """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one."""
-        for service, name, _ in state.services():
-            for store in () if self._is_ignored(name) else self._stores:
-                found = SnapshotStore(store, cluster=self._cluster, service=service).usable(
-                    at_most=state.position
-                )
-                try:
-                    next((one for one in found if isinstance(one, StoredSnapshot)), None)
-                except ConfigError as error:
-                    raise ConfigError(
-                        f"Replicas of service {name} would not start. {error}", path=error.path
-                    ) from error
-
     def _starts(
         self, state: CoreState, position: Position, *, reads_all: bool = False
-    ) -> dict[_Reader, Position | None]:
-        """Return where each service and gateway group would begin to read, to get to a position; None if it cannot."""
-        begin = self._begin(position)
-        if begin == 0 and not reads_all:
-            return {}
-        snapshots = [one for one in self._snapshots if one[0].position <= position]
-        registered = {_Reader(name, is_gateway=False): at for _, name, at in state.services()}
-        registered |= {
-            _Reader(one.name, is_gateway=True): Position(0) for one, _ in snapshots if one.is_gateway
-        }
-        starts: dict[_Reader, Position | None] = {}
-        for reader, at in registered.items():
-            if not self._is_ignored(reader.name):
-                usable = (
-                    Position(one.position)
-                    for one, place in snapshots
-                    if (one.name, one.is_gateway) == reader and one.position >= begin
-                    if not reads_all or _is_intact(one, place)
-                )
-                starts[reader] = next(usable, at if at >= begin else None)
-        return starts
+    ) -> dict[Reader, Position | None]:
+        return self._readers.starts(state, self._begin(position), position, reads_all=reads_all)
 
     def _read_behind(
-        self, starts: dict[_Reader, Position | None], end: Position, on_progress: OnProgress
+        self, starts: dict[Reader, Position | None], end: Position, on_progress: OnProgress
     ) -> None:
         """Read the log that services and gateways need before `end`, from where on the core has read it."""
         position = begin = min((start for start in starts.values() if start is not None), default=end)
@@ -312,10 +282,17 @@ class StoredCluster:
             "of the core lies between the gap and the point to restore."
         )
 
-    def _stranded(self, starts: dict[_Reader, Position | None], position: Position) -> str | None:
+    def _stranded(self, state: CoreState, starts: dict[Reader, Position | None]) -> str | None:
         stranded = [reader for reader, start in starts.items() if start is None]
+        bases = bases_of(state)
+        lost = {
+            one.name: one for (service, base), one in self._readers.lost.items() if bases.get(service) == base
+        }
+        for reader in stranded:
+            if not reader.is_gateway and reader.name in lost:
+                return f"{lost[reader.name].problem} Copy it from another store if one has it. {_lacking([reader])}"
         return (
-            f"The stored log has a gap before {self._begin(position)}. {_lacking(stranded)}"
+            f"The stored log has a gap before {self._begin(state.position)}. {_lacking(stranded)}"
             if stranded
             else None
         )
@@ -358,16 +335,7 @@ def _time_at(run: _Run, state: CoreState, position: Position) -> datetime:
     return time_of(max(frame.timestamp_ns for frame in frames if frame.at < position))
 
 
-def _is_intact(snapshot: StoredSnapshot, place: SnapshotStore) -> bool:
-    try:
-        place.verify(snapshot)
-    except (CorruptionError, StorageError) as error:
-        _LOG.error("a stored snapshot is skipped", extra={"facts": {"why": str(error)}})
-        return False
-    return True
-
-
-def _lacking(readers: Sequence[_Reader]) -> str:
+def _lacking(readers: Sequence[Reader]) -> str:
     return (
         f"No intact snapshot of {', '.join(map(str, readers))} was stored after that, so the state would be lost. "
         "If the cluster still runs, store a snapshot of a service with `sequencer service snapshot NAME`. To "

@@ -8,6 +8,7 @@ import msgspec
 
 from sequencer.backup._core_log import OnProgress
 from sequencer.backup._core_states import CoreStates
+from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._points import LogPoint
 from sequencer.backup._restorable import StoredCluster
@@ -104,20 +105,29 @@ def verify_logs(
 
 
 def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnProgress) -> LogCheck:
-    """Make the checks of a restore of `latest`, and read all other parts and states of the core."""
+    """Make the checks of a restore of `latest`, and read all other parts, states of the core, and exports."""
     errors: list[str] = []
     warning = None
+    services: dict[int, str] = {}
     with _noting(errors):
         stored = StoredCluster([archive.store], archive.cluster, is_ignored=ignored.__contains__)
-        stored.state_at(LogPoint(), on_progress)
+        found = stored.state_at(LogPoint(), on_progress).services()
+        services = {service: name for service, name, _ in found if name not in ignored}
         warning = stored.missing_end() or None
     states, parts = CoreStates(archive.store, cluster=archive.cluster), archive.own_parts()
     for state in states.all():
         with _noting(errors):
             states.load(state)
+    finders = [BaseFinder(service) for service in services]
     for part in parts:
         with _noting(errors):
-            archive.fetch(part)
+            frames = archive.fetch(part)
+            for export in (one for finder in finders for one in finder.read(frames, part.first)):
+                if problem := export_problem([archive.store], archive.cluster, export, reads=True):
+                    errors.append(
+                        f"{problem} Service {services[export.service]} needs it for a restore to an earlier point, "
+                        "and for a replay of that epoch. Copy it from another store if one has it."
+                    )
         on_progress(part.end - parts[0].first, parts[-1].end - parts[0].first)
     store = str(archive.store.location)
     if errors:

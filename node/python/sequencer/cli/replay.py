@@ -13,12 +13,13 @@ from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay_inspection import Inspection
 from sequencer.cli.replay_report import print_replay
 from sequencer.cli.service.options import PreviousOption, policy_of
+from sequencer.errors import FailedError
 from sequencer.hosting.garbage_collection import collect_rarely
 from sequencer.local.code import read_code_record
 
 _ID_MAX = 2**32 - 1
 
-COMMAND_EPILOG = EPILOG.removesuffix(".") + "; 6 this code and the log differ."
+COMMAND_EPILOG = EPILOG.removesuffix(".") + "; 6 this code and the log differ, or an invariant is violated."
 
 
 MachinesArgument = Annotated[
@@ -97,6 +98,9 @@ def replay(
 ) -> None:
     """Run recorded traffic through state machines, and compare their outputs with the log, byte for byte.
 
+    It compares all epochs of --version and of the versions in --previous, each from the state with which it began, and
+    names the epochs whose code it lacks. Methods marked with @invariant must hold too.
+
     The command changes nothing. It reads the log from the cluster, or with --log from a node's disk. A cluster of
     `sequencer dev` is read from the disk of its first node, so it need not run. The log from before a trim or a restore
     is read from the stores, unless a snapshot in --state replaces it.
@@ -138,8 +142,15 @@ def replay(
     if not inspection.is_wanted:
         print_replay(found, output)
         return
+    if until is not None and found.kernel.stopped is None and found.kernel.position != until:
+        raise FailedError(
+            f"The replay ends at {found.kernel.position}, where the version of {found.name} changes, and not at "
+            f"{until}. Use the code and the --version of the epoch there, and a position outside of the switch."
+        )
     if found.report.difference is not None:
         print_note(f"This code differs from the log at {found.report.difference.position}.")
-    elif not all(share.is_own for share in found.report.epochs) and not previous:
+    elif not found.is_active or not (
+        found.report.is_from_export or all(one.is_own for one in found.report.epochs)
+    ):
         print_note("Another version answered a part of this log, so it may have had another state.")
     inspection.run(found.kernel, history, output)

@@ -9,7 +9,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
 
 if TYPE_CHECKING:
-    from sequencer.replay import Answer, Difference, ReplayReport, ServiceReplay
+    from sequencer.replay import Answer, Difference, EpochShare, ReplayReport, ServiceReplay
 
 _SHADOW_SHOWN = 3
 
@@ -39,22 +39,24 @@ def report_facts(report: "ReplayReport", service: str) -> dict[str, Any]:
 
 def print_report(report: "ReplayReport", service: str) -> None:
     """Print the report as text."""
-    begun = "empty state" if report.snapshot is None else "a snapshot"
+    begun = (
+        "empty state" if report.snapshot is None else "an export" if report.is_from_export else "a snapshot"
+    )
     print_text(
         f"Replayed {report.messages} messages of service {service}, version {report.version}, from {begun} at "
         f"{report.begin} to {report.end}: {report.seconds:.2f} s, {report.messages_per_s:,.0f} messages/s."
     )
-    others = [share for share in report.epochs if not share.is_own]
-    own = ", ".join(str(share.epoch) for share in report.epochs if share.is_own)
-    in_epochs = f" in epoch {own}" if own else ""
+    own = [str(share.epoch) for share in report.epochs if share.is_own]
+    in_epochs = f" in epoch{'s' if len(own) > 1 else ''} {', '.join(own)}" if own else ""
     since = f", from {report.compared_from} on" if report.compared_from > report.begin else ""
     print_text(
         f"Compared {report.outputs} outputs{in_epochs} and {report.digests} digests of the state{since}."
     )
-    for share in others:
-        print_text(
-            f"Epoch {share.epoch} belongs to another version: its {share.outputs} outputs were not compared."
-        )
+    for share in report.epochs:
+        if len(report.epochs) > 1 or not share.is_own:
+            print_text(
+                f"  Epoch {share.epoch}, version {share.version}, from {share.start}: {_result(share)}."
+            )
     if report.bad_inputs:
         print_text(f"{report.bad_inputs} messages could not be decoded and were skipped.")
     if report.waiting:
@@ -72,8 +74,15 @@ def print_report(report: "ReplayReport", service: str) -> None:
             print_text(
                 f"{report.following} more differences follow, which may be consequences of the first one."
             )
-    elif report.outputs or report.digests:
-        print_text("All equal.")
+    if (violation := report.violation) is not None:
+        print_text(
+            "",
+            f"The state before position {violation.position} (epoch {violation.epoch}) violates an invariant:",
+        )
+        print_text(*(f"  {text}" for text in violation.invariants))
+    if report.is_equal and (report.outputs or report.digests):
+        omitted = len(report.epochs) - len(own)
+        print_text(f"All equal in {len(own)} of {len(report.epochs)} epochs." if omitted else "All equal.")
     if report.shadow is not None:
         shadow = report.shadow
         print_text("")
@@ -84,6 +93,22 @@ def print_report(report: "ReplayReport", service: str) -> None:
         for difference in shadow.differences[:_SHADOW_SHOWN]:
             print_text("")
             print_difference(difference, "difference")
+
+
+def _result(share: "EpochShare") -> str:
+    """Describe what was compared in an epoch, or why nothing was."""
+    needed = " and ".join(str(version) for version in sorted({share.version, share.runner}))
+    match share.omission:
+        case None:
+            return f"{share.outputs} outputs and {share.digests} digests"
+        case "no_code":
+            return f"not compared, it needs the code of version {needed}"
+        case "no_start":
+            return "not compared, it needs the state that the version before has computed"
+        case "not_reached":
+            return "not compared, the code has stopped before it"
+        case _:
+            return "not compared, it ends before the first position to compare"
 
 
 def print_difference(difference: "Difference", title: str) -> None:

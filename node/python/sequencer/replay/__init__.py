@@ -11,7 +11,7 @@ from sequencer.replay._drill import run_drill
 from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._recorded_log import RecordedLog
 from sequencer.replay._replayer import Replayer
-from sequencer.replay._report import EpochShare, ReplayReport, ShadowReport
+from sequencer.replay._report import EpochShare, Omission, ReplayReport, ShadowReport, Violation
 from sequencer.replay._service_replay import ServiceReplay, replay_service
 from sequencer.replay._start_point import choose_snapshot
 
@@ -21,12 +21,14 @@ __all__ = [
     "Difference",
     "EpochShare",
     "LogHistory",
+    "Omission",
     "RecordedLog",
     "ReplayReport",
     "Replayer",
     "ServiceReplay",
     "ShadowReport",
     "Survey",
+    "Violation",
     "What",
     "choose_snapshot",
     "replay_service",

@@ -10,7 +10,8 @@ from sequencer.errors import ConfigError, FailedError
 from sequencer.replay._recorded_log import RecordedLog
 from sequencer.replay._service_replay import ServiceReplay, replay_service
 from sequencer.state_machine import BadInputPolicy
-from sequencer.types import service_id
+from sequencer.state_machine.versions import LogVersion
+from sequencer.types import Position, service_id
 
 if TYPE_CHECKING:
     from sequencer.backup import BackupStores
@@ -26,12 +27,14 @@ def run_drill(
     scratch: Path | None = None,
     bad_input: BadInputPolicy = BadInputPolicy.SKIP,
     previous: Sequence[str] = (),
+    all_epochs: bool = False,
     on_progress: Callable[[str, int, int], None] = lambda _step, _done, _whole: None,
 ) -> ServiceReplay:
     """Check that the core and one service can be restored, and compare the service's code with the stored log.
 
-    The replay begins with the second newest stored snapshot, or at the start of the log. The drill has passed if
-    `report.is_equal` of the result is true.
+    The replay begins where a restored replica would, but one state earlier: at the second newest stored snapshot, or at
+    the base of the service, or at the start of the log. The drill has passed if `report.is_equal` of the result is
+    true.
 
     Args:
         machines: Classes as MODULE:CLASS, in the order of the service.
@@ -39,12 +42,13 @@ def run_drill(
         version: Version of this code. None for 1, which must then still be the active version.
         cluster: UUID of the stored cluster; may be None if the stores contain only one.
         scratch: Parent directory for the fetched files, which are deleted afterwards; None for the temporary one.
+        all_epochs: Begin at the start of the stored log, and replay each epoch for which code is given.
         on_progress: Called with the step (`core`, `log`, `survey` or `replay`), the bytes done, and all bytes.
         bad_input, previous: As for `replay_service`.
 
     Raises:
-        FailedError: The replay found no difference, but proves nothing: it had nothing to compare, or the version is
-            outdated.
+        FailedError: The replay found no difference, but proves nothing: it had nothing to compare, or not the epoch
+            that a restore needs.
         SequencerError: The core or the service cannot be restored to the end of the stored log.
     """
     # The libraries of the stores load slowly, and other replays do not need them.
@@ -55,32 +59,46 @@ def run_drill(
     tested, places = version or 1, stores.stores
     cluster = cluster or only_cluster(places)
     stored = StoredCluster(places, cluster, is_ignored=lambda other: other != service)
-    stored.state_at(LogPoint(), partial(on_progress, "core"), reads_all=False)
+    core = stored.state_at(LogPoint(), partial(on_progress, "core"), reads_all=False)
+    number, since = service_id(service), None
+    if not all_epochs and (base := core.bases().get(number)) is not None:
+        # The epochs of a version that was replaced lie before the base.
+        since = Position(base[0]) if LogVersion.read(base[2]).runner == tested else None
     with tempfile.TemporaryDirectory(prefix="sequencer-drill-", dir=scratch) as folder:
-        state, log = Path(folder) / "state", Path(folder) / "fetched"
-        begin = fetch_older_snapshot(places, cluster, state, service=service_id(service), version=tested)
-        start, end = fetch_log(places, cluster, log, partial(on_progress, "log"), since=begin)
-        if begin is None and start > 0:
+        state, fetched, begin = Path(folder) / "state", Path(folder) / "fetched", None
+        if not all_epochs:
+            begin = fetch_older_snapshot(places, cluster, state, service=number, version=tested, base=since)
+        start, end = fetch_log(places, cluster, fetched, partial(on_progress, "log"), since=begin or since)
+        log = RecordedLog(fetched, stores=stores.urls)
+        if begin is None and number not in core.bases() and (first := log.earlier.first()) > 0:
+            advice = "Omit --all-epochs" if all_epochs else "Take one with `sequencer service snapshot`"
             raise ConfigError(
-                f"The stored log begins at {start}, and there is no snapshot of version {tested} of {service} after "
-                "that. Take one with `sequencer service snapshot`.",
+                f"The stored log begins at {first}, and the drill has no snapshot of version {tested} of {service} "
+                f"after that. {advice}.",
                 path="service",
             )
         found = replay_service(
-            RecordedLog(log),
+            log,
             machines,
             service=service,
             version=tested,
             begin=begin,
+            since=since,
             state=None if begin is None else state,
             bad_input=bad_input,
             previous=previous,
-            on_progress=lambda step, position: on_progress(step, position - start, end - start),
+            on_progress=lambda step, position: on_progress(step, max(0, position - start), end - start),
         )
     found.check_compared()
     if found.report.is_equal and version is None and not found.is_active:
         raise FailedError(
             f"Version 1 of {service} is no longer active, so this says nothing about a restore. Run the drill with the "
             "code of the active version, and name it with --version."
+        )
+    last = found.report.epochs[-1] if found.report.epochs else None
+    if found.report.is_equal and last is not None and last.runner == tested and not last.is_own:
+        raise FailedError(
+            f"Epoch {last.epoch} of {service} is the one that a restore needs, but it was not compared. Name the code "
+            f"that the replicas of version {tested} have with --previous."
         )
     return found

@@ -90,7 +90,7 @@ class EarlierLog:
         """Return the position from which a store has the log up to `end`; `end` itself if none has any of it."""
         return min((one.parts[-1].first for one in self._listings), default=self._end)
 
-    def require(self, begin: Position, advice: str = "begin later with --from {first}") -> None:
+    def require(self, begin: Position, advice: str = "use a position from {first} on") -> None:
         """Check that the log can be read from a position on.
 
         Args:

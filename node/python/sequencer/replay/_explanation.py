@@ -8,6 +8,7 @@ import msgspec
 
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Difference, What
+from sequencer.replay._pending_outputs import UnequalOutput
 from sequencer.state_machine import Input, Kernel, StateMachine, StoppedError
 from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, TIME_BYTES
 from sequencer.types import FrameKind, Position
@@ -40,6 +41,26 @@ def explain(
         else:
             changes["detail"] = f"In the log, epoch {found.epoch} ends here, before {found.cause}."
     return msgspec.structs.replace(found, **changes)
+
+
+def explain_pending(found: UnequalOutput, source: Input | None, decoding: Decoding) -> Difference:
+    """Return a difference of `PendingOutputs` with its decoded messages; `source` is the input that caused it."""
+    computed, logged = (
+        None if one is None else decoding.read(one[0], one[1], one[3])
+        for one in (found.computed, found.logged)
+    )
+    return Difference(
+        what=What.OUTPUT,
+        position=found.position,
+        cause=found.cause,
+        epoch=found.epoch,
+        k=found.k,
+        input=None
+        if source is None
+        else decoding.read(source[SCHEMA_ID], source[SCHEMA_VERSION], source[PAYLOAD]),
+        computed=computed,
+        logged=logged,
+    )
 
 
 def _run_up_to(

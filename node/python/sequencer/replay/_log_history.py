@@ -17,6 +17,7 @@ import msgspec
 
 from sequencer._bodies import registered_names
 from sequencer._native import Frame
+from sequencer._switch_records import ExportPart, read_frame
 from sequencer.errors import ConfigError
 from sequencer.replay._earlier_log import EarlierLog, Part
 from sequencer.types import FrameKind, Position, Term
@@ -34,6 +35,9 @@ SURVEYED_KINDS = (
     | 1 << FrameKind.SERVICE_REGISTRATION
     | 1 << FrameKind.PROMOTE
     | 1 << FrameKind.ROLLBACK
+    | 1 << FrameKind.CANCEL
+    | 1 << FrameKind.DIVERGENCE_REPORT
+    | 1 << FrameKind.CLUSTER_VERSION
 )
 
 
@@ -66,7 +70,7 @@ class Survey(NamedTuple):
     terms: list[tuple[Position, Term]]
     """First position of each term. The first entry is `begin` with the term before it."""
     frames: list[Frame]
-    """Frames about the service in order: registrations, progress, skips, promotions, rollbacks and ends of epochs."""
+    """Frames about the service in order: those of `SURVEYED_KINDS`, without the parts of exports."""
     names: dict[int, str]
     """Names by id of all services that are registered in this part of the log."""
     part_ends: list[Position]
@@ -143,7 +147,7 @@ class LogHistory(ABC):
             for frame in step.frames:
                 if frame.kind == FrameKind.NEW_TERM:
                     terms.append((frame.at, frame.term))
-                elif frame.source_id == service:
+                elif frame.source_id == service and not isinstance(read_frame(frame), ExportPart):
                     frames.append(frame)
                 names |= registered_names([frame])
             on_progress(end)
@@ -157,6 +161,16 @@ class LogHistory(ABC):
         """
         yield from self.earlier.parts(survey.begin, survey.end)
         yield from self._recent_parts(survey)
+
+    def between(self, survey: Survey, begin: Position, end: Position) -> Iterator[Part]:
+        """Read a range of the surveyed log again. Both positions are boundaries of frames.
+
+        Raises:
+            StorageError: As `parts`.
+        """
+        if (begin, end) == (survey.begin, survey.end):
+            return self.parts(survey)
+        return self.parts(self.survey(0, begin=begin, until=end)) if begin < end else iter(())
 
     def to_arrow(
         self, *messages: type[msgspec.Struct], begin: int = 0, until: int | None = None

@@ -2,25 +2,18 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
-from typing import TypedDict
 
 from sequencer.errors import ConfigError
+from sequencer.replay._audit import Audit
+from sequencer.replay._chains import Chain
+from sequencer.replay._code import Code
 from sequencer.replay._log_history import LogHistory
 from sequencer.replay._report import ReplayReport
-from sequencer.replay._run import Run, Watcher
-from sequencer.replay._shadow import ShadowKernel
+from sequencer.replay._run import Watcher
 from sequencer.replay._start_point import SNAPSHOT_ADVICE
-from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
+from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError, StateMachine
+from sequencer.state_machine._snapshot import unpack
 from sequencer.types import FrameKind, Position
-
-
-class _Common(TypedDict):
-    service: int
-    version: int
-    bad_input: BadInputPolicy
-    guard: bool
-    skips: frozenset[int]
-    previous: Mapping[int, Sequence[type[StateMachine]]]
 
 
 class Replayer:
@@ -29,12 +22,12 @@ class Replayer:
     Args:
         machines: Classes of the state machines, in the order in which they handle each input.
         service: Id of the service.
-        version: Version of this code. Only outputs in epochs of this version are compared.
+        version: Version of this code. Its epochs are compared, and those of the versions in `previous`.
         bad_input: Policy for undecodable messages, as the replicas were started with.
         digests: Also compare the digests of progress frames. Each comparison encodes the whole state.
         shadow: Also compare the outputs that this code computes in the epochs of other versions.
         guard: Block access to clocks, randomness and the outside world while handlers run, as replicas do.
-        previous: State machines of previous versions, by version, whose state this version has continued.
+        previous: State machines of other versions, by version. After a rollback, these may be higher.
         name: Name of the service in messages.
 
     Raises:
@@ -54,22 +47,23 @@ class Replayer:
         previous: Mapping[int, Sequence[type[StateMachine]]] = MappingProxyType({}),
         name: str = "",
     ) -> None:
-        self._name = name or str(service)
-        self._machines = list(machines)
-        self._service = service
-        self._version = version
-        self._bad_input = bad_input
+        if version in previous:
+            raise MisuseError(
+                f"version {version} is the replayed one, and cannot be a previous one", path="previous"
+            )
+        known = {**previous, version: list(machines)}
+        self._code = Code(service, name or str(service), version, known, bad_input, guard)
         self._digests = digests
         self._shadow = shadow
-        self._guard = guard
-        self._previous = previous
-        self._make_kernel(None, frozenset())
+        for number in known:
+            self._code.kernel(Chain(number), None)
 
     def run(
         self,
         log: LogHistory,
         *,
         snapshot: bytes | None = None,
+        since: Position | None = None,
         until: Position | None = None,
         compare_from: Position | None = None,
         on_progress: Watcher = lambda _what, _position: None,
@@ -79,11 +73,13 @@ class Replayer:
 
         Args:
             snapshot: Kernel snapshot (`Snapshot.kernel`) to start from; None for empty state at the start of the log.
+            since: Without a snapshot, position of a frame from which the log is read. The replay then starts from the
+                exports behind it. None is the start of the log, or else the first position that can be read.
             until: Position at which a frame ends; None for the end of the log.
             compare_from: Position at which the comparison begins. The log before it is only applied. None compares the
                 whole log.
             on_progress: Called with `survey` or `replay`, and the position reached.
-            on_end: Called with the kernel, whose state machines have the state at the end of the log.
+            on_end: Called with the kernel, whose state machines have the state at the end of the replay.
 
         Returns:
             Result of the replay. A difference is not an error.
@@ -92,22 +88,29 @@ class Replayer:
             ConfigError: The log does not contain the service, begins after the start of the replay in spite of its
                 stores, ends before `compare_from`, or has no frame that ends at `until`.
             CorruptionError: The log or the snapshot is damaged.
-            StorageError: The log cannot be read, or its node has changed it meanwhile.
+            StorageError: The log cannot be read, or its node has changed it meanwhile, or an export is missing.
+            FailedError: The code continues the state of a version whose code and exports are missing.
             RejectedError: The snapshot belongs to another service, or is not compatible with this version.
             MisuseError: The snapshot does not fit the state machines.
         """
-        begin = Position(0) if snapshot is None else self._make_kernel(snapshot, frozenset()).position
+        code = self._code
+        if snapshot is not None:
+            begin = Position(unpack(snapshot)[0].position)
+        else:
+            begin = log.earlier.first() if since is None else since
+        if snapshot is None and until is not None and until < begin:
+            begin = Position(0)
         log.earlier.require(begin, SNAPSHOT_ADVICE)
         survey = log.survey(
-            self._service,
+            code.service,
             begin=begin,
             until=until,
             on_progress=lambda position: on_progress("survey", position),
         )
-        if snapshot is None and not survey.of(FrameKind.SERVICE_REGISTRATION):
+        if begin == 0 and snapshot is None and not survey.of(FrameKind.SERVICE_REGISTRATION):
             names = ", ".join(f"{name} ({number})" for number, name in survey.names.items()) or "none"
             raise ConfigError(
-                f"Service {self._name} is not registered in the log up to {survey.end}. Registered services: "
+                f"Service {code.name} is not registered in the log up to {survey.end}. Registered services: "
                 f"{names}.",
                 path="service",
             )
@@ -117,25 +120,22 @@ class Replayer:
                 f"{compare_from} on.",
                 path="from",
             )
-        replay = Run(self, log, survey, snapshot, max(begin, compare_from or begin), on_progress)
-        report = replay.report()
-        on_end(replay.kernel)
+        audit = Audit(
+            code,
+            log,
+            survey,
+            snapshot,
+            compare_from=max(begin, compare_from or begin),
+            digests=self._digests,
+            shadow=self._shadow,
+            watch=on_progress,
+        )
+        is_start_missing = (
+            not audit.has_start or self._shadow or (compare_from is not None and compare_from < begin)
+        )
+        if snapshot is None and since is None and is_start_missing:
+            log.earlier.require(Position(0), SNAPSHOT_ADVICE)
+        report = audit.report()
+        if audit.kernel is not None:
+            on_end(audit.kernel)
         return report
-
-    def _make_kernel(self, snapshot: bytes | None, skips: frozenset[int]) -> ShadowKernel | Kernel:
-        kind = ShadowKernel if self._shadow else Kernel
-        common = _Common(
-            service=self._service,
-            version=self._version,
-            bad_input=self._bad_input,
-            guard=self._guard,
-            skips=skips,
-            previous=self._previous,
-        )
-        kernel = (
-            kind(self._machines, **common)
-            if snapshot is None
-            else kind.restore(snapshot, self._machines, **common)
-        )
-        kernel.name = self._name
-        return kernel

@@ -1,151 +1,199 @@
-"""One replay: applies the recorded log of a service to its state machines, and compares their outputs with the log.
+"""The replay of one chain of epochs: applies the log to one kernel, and compares what it computes with the log.
 
-1. The survey finds the skipped positions, the progress frames and the starts of epochs.
-2. The kernel receives the log as in a replica. In epochs of its own version it compares its outputs with those in the
-   log, byte for byte.
-3. At each progress frame, the replay compares the digests of the state.
-4. After the first difference, a second run up to the frame before it shows the output of this code. So the first run
+1. The kernel receives the log as in a replica. In the epochs of its own version it compares its outputs with those in
+   the log, byte for byte. `PendingOutputs` compares the others.
+2. At each progress frame, the replay compares the digests of the state, and runs the invariants.
+3. If a `switch` record ends the chain, the kernel holds at the position of the export, and its state must have the
+   digest of that export.
+4. If the code of an abandoned epoch fails, the replay begins again, and changes to the next code in front of that
+   input, as the replicas did at the take-over.
+5. After the first difference, a second run up to the frame before it shows the output of this code. So the first run
    needs to keep no data for it.
 """
 
-import time
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left, bisect_right, insort
+from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final, NamedTuple, Self
 
-from sequencer._bodies import read_digest, read_epoch_start
+from sequencer._bodies import read_digest
 from sequencer._native import Frame, decode_inputs
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
-from sequencer.errors import FailedError
-from sequencer.replay._explanation import explain
+from sequencer.hosting.service_frames import frames_of_service
+from sequencer.replay._chains import Chain
+from sequencer.replay._code import Code
+from sequencer.replay._epochs import Epoch, Epochs, LoggedRecord
+from sequencer.replay._explanation import explain, explain_pending
 from sequencer.replay._log_history import LogHistory, Survey
-from sequencer.replay._report import EpochShare, ReplayReport
+from sequencer.replay._pending_outputs import PendingOutputs
+from sequencer.replay._report import ShadowReport, Violation
 from sequencer.replay._shadow import Shadow, ShadowKernel
-from sequencer.state_machine import Diverged, Divergence, HandoverError, Input, StoppedError
-from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, SEQUENCE, SOURCE_ID
-from sequencer.state_machine.query_failures import skipped_positions
+from sequencer.replay._stops import find_continuation, skips_in_effect
+from sequencer.state_machine import Diverged, HandoverError, Input, Kernel, MisuseError, StoppedError
+from sequencer.state_machine.exports import read_export
+from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, SEQUENCE
 from sequencer.types import FrameKind, Position
 
-if TYPE_CHECKING:
-    from sequencer.replay._replayer import Replayer
-
-_QUERY: Final = int(FrameKind.SEQUENCED_QUERY)
+_OUTBOX_BYTES: Final = 1 << 20
 
 Watcher = Callable[[str, Position], None]
 
 
+class Scope(NamedTuple):
+    """What all runs of one replay share."""
+
+    code: Code
+    log: LogHistory
+    survey: Survey
+    epochs: Epochs
+    skips: dict[int, Position]
+    compare_from: Position
+    has_digests: bool
+    watch: Watcher
+
+
 class Run:
-    """One replay of one log.
+    """See the module's description.
+
+    Args:
+        snapshot: State at the start; None for empty state.
+        goes_on: Whether to apply the rest of the log if a frame switch ends the chain.
+        has_shadow: Whether to compare the outputs in the epochs of other versions.
 
     Attributes:
         kernel: Kernel that runs the state machines.
+        begin: Position of the first state.
+        digests: Number of compared digests, by epoch.
+        last_k: Output sequence of the last output that was read, by epoch.
+        difference: The first difference; `following` is the number of the others.
+        stopped_at: Position of the input at which the code has failed, if the service has not got past it either.
     """
 
     def __init__(
         self,
-        replayer: "Replayer",
-        log: LogHistory,
-        survey: Survey,
+        scope: Scope,
+        chain: Chain,
         snapshot: bytes | None,
-        compare_from: Position,
-        watch: Watcher,
+        *,
+        goes_on: bool = True,
+        has_shadow: bool = False,
     ) -> None:
-        self._replayer = replayer
-        self._service = replayer._service
-        self._log = log
-        self._survey = survey
-        self._snapshot = snapshot
-        self._compare_from = compare_from
-        self._watch = watch
-        self._skips = self._find_skips()
-        self.kernel = replayer._make_kernel(snapshot, self._skips)
-        self._first_k = dict([self.kernel.admitted])
-        self._last_k: dict[int, int] = {}
-        self._is_own: dict[int, bool] = {}
+        self._scope, self.chain, self._snapshot, self._has_shadow = scope, chain, snapshot, has_shadow
+        self._service = scope.code.service
+        self._numbers = {epoch.number: epoch for epoch in chain.epochs}
+        self._observed = [epoch for epoch in chain.epochs if epoch.version.runner != chain.version]
+        self._early: dict[int, tuple[Position, int]] = {}
+        """Position and next version of each change of the code in front of a failing input, by abandoned epoch."""
+        self._last = last = chain.epochs[-1] if chain.epochs else None
+        self._hold, self._until = None, scope.survey.end
+        if last is not None and last.last is not None:
+            self._hold, self._until = last.end, last.last.end
+        elif last is not None and last.end is None:
+            self._hold = scope.epochs.pending_at
+        elif last is not None:
+            self._until = last.abandoned_at or (None if goes_on else last.closed_at) or self._until
         self._progress = {
-            frame.cause: frame for frame in survey.of(FrameKind.PROGRESS) if frame.at >= compare_from
+            frame.cause: frame
+            for frame in scope.survey.of(FrameKind.PROGRESS)
+            if scope.has_digests and frame.at >= scope.compare_from and frame.epoch in self._numbers
         }
-        self._cuts = sorted(
-            {*(self._progress if replayer._digests else ()), *_epoch_starts(survey), compare_from}
-        )
-        self._digests = self._wrong_digests = 0
-        self._difference: Difference | None = None
-        self._stopped_at: int | None = None
+        self._starts = {epoch.start for epoch in scope.epochs.all}
+        self._cuts = sorted({*self._progress, *self._starts, scope.compare_from, self._hold or 0})
+        self._begin()
+
+    def _begin(self) -> None:
+        self.kernel = self._make_kernel()
+        self.begin = self.kernel.position
+        self.digests: Counter[int] = Counter()
+        self.last_k: dict[int, int] = {}
+        self.difference: Difference | None = None
+        self.violation: Violation | None = None
+        self.stopped_at: int | None = None
+        self.following = self._wrong_digests = 0
+        self._first_k = dict([self.kernel.admitted])
+        self._is_held = False
+        self._pending = PendingOutputs(epoch.number for epoch in self._observed)
+        if self._observed:
+            self.kernel.keep_outputs_of(None)
         self._shadow: Shadow | None = None
-        if isinstance(self.kernel, ShadowKernel):
-            self._shadow = Shadow(
-                self._service,
-                begin=compare_from,
-                own_epochs=lambda epoch: self._is_own.get(epoch, False),
-                read=self._read,
-            )
+        if self._has_shadow:
+            own = {
+                epoch.number for epoch in self._scope.epochs.all if epoch.version.runner == self.chain.version
+            }
+            begin = max(self.begin, self._scope.compare_from)
+            self._shadow = Shadow(self._service, begin=begin, own_epochs=own.__contains__, read=self._read)
 
-    def report(self) -> ReplayReport:
-        """Run the replay, and return the result."""
-        began_s = time.perf_counter()
-        for at, _, frames in self._log.parts(self._survey):
-            upto = Position(at + len(frames))
-            try:
-                for part, first in self._slices(frames, at):
-                    self._apply(part, first)
-            except StoppedError as error:
-                self._see_divergence(frames, at)
-                self._on_stop(error)
-                break
-            self._see_divergence(frames, at)
-            self._watch("replay", upto)
-        seconds = time.perf_counter() - began_s
-        kernel, survey = self.kernel, self._survey
-        return ReplayReport(
-            service=self._service,
-            version=kernel.version,
-            snapshot=None if self._snapshot is None else survey.begin,
-            begin=survey.begin,
-            end=kernel.position,
-            compared_from=self._compare_from,
-            committed=self._log.committed,
-            frames=survey.frame_count,
-            messages=kernel.messages,
-            epochs=self._shares(),
-            digests=self._digests,
-            waiting=kernel.outbox_len,
-            bad_inputs=sum(kernel.bad_input_counts.values()),
-            difference=self._explained(),
-            following=self._following(),
-            stopped_at=self._stopped_at,
-            shadow=None if self._shadow is None else self._shadow.report(),
-            seconds=seconds,
+    def _make_kernel(self) -> Kernel:
+        waiting = (epoch for epoch in self.chain.epochs if epoch.number not in self._early)
+        skips = skips_in_effect(self._scope.skips, waiting)
+        kernel = self._scope.code.kernel(
+            self.chain, self._snapshot, skips, ShadowKernel if self._has_shadow else Kernel
+        )
+        for position, number in self._early.values():
+            kernel.continue_early(position, number)
+        return kernel
+
+    # Results.
+
+    @property
+    def waiting(self) -> int:
+        """Number of computed outputs that the log does not contain yet."""
+        if self._last is not None and self._last.closed_at is not None:
+            return 0
+        return len(self._pending) + (
+            0 if self._is_held or self.kernel.is_observer else self.kernel.outbox_len
         )
 
-    def _find_skips(self) -> frozenset[int]:
-        """Return the positions that the log skips. Reads the log again if it contains skip frames."""
-        found: set[int] = set()
-        failed: set[int] = set()
-        if any(self._survey.of(FrameKind.SKIP)):
-            for at, previous_term, frames in self._log.parts(self._survey):
-                inputs, _ = decode_inputs(
-                    frames,
-                    at=at,
-                    previous_term=previous_term,
-                    kinds=1 << FrameKind.OUTPUT | 1 << FrameKind.SKIP,
-                    schemas=frozenset(),
-                    service=self._service,
-                )
-                found |= skipped_positions(inputs, self._service, failed)
-        return frozenset(found)
+    def outputs(self, epoch: int) -> int:
+        """Return the number of outputs of an epoch that were read, including its end."""
+        return max(self.last_k.get(epoch, 0) - self._first_k.get(epoch, 0), 0)
+
+    def is_held_at(self, export: LoggedRecord) -> bool:
+        """Return whether the kernel has the state from which the service has made an export."""
+        return self._is_held and self._last is not None and self._last.last == export
+
+    def shadow_report(self) -> ShadowReport | None:
+        """Return the comparison with other versions, if it was requested."""
+        return None if self._shadow is None else self._shadow.report()
+
+    # Applying the log.
+
+    def run(self) -> Self:
+        """Run the replay."""
+        while not self._run_once():
+            self._begin()
+        if self.kernel.stopped is None:
+            self._check_invariants()
+        if self._is_held and self._last is not None and (last := self._last.last) is not None:
+            self._pending.end(last.at, last.record.epoch, last.record.k + 1, last.record.position)
+        self._choose_first_difference()
+        return self
+
+    def _run_once(self) -> bool:
+        """Apply the log; return False if the replay must begin again."""
+        scope = self._scope
+        for at, _, frames in scope.log.between(scope.survey, self.begin, self._until):
+            for part, first in self._slices(frames, at):
+                try:
+                    self._apply(part, first)
+                except StoppedError as error:
+                    if self._observed and first < error.position and error.position not in self._cuts:
+                        # An engine that stops does not hand out the outputs that it has computed for the same part.
+                        insort(self._cuts, error.position)
+                        self._on_stop(error)
+                        return False
+                    self._compare(part[: max(0, error.position - first)], first)
+                    return self._on_stop(error)
+            scope.watch("replay", Position(at + len(frames)))
+        return True
 
     def _decode(self, frames: bytes, at: Position) -> tuple[list[Input], bytes]:
         kernel = self.kernel
         return decode_inputs(
             frames, at=at, previous_term=0, kinds=kernel.kinds, schemas=kernel.schemas, service=self._service
         )
-
-    def _parts(self) -> Iterator[tuple[list[Input], bytes, Position]]:
-        """Read the log again, as inputs."""
-        for at, _, frames in self._log.parts(self._survey):
-            yield *self._decode(frames, at), Position(at + len(frames))
 
     def _slices(self, frames: bytes, at: Position) -> Iterator[tuple[bytes, Position]]:
         """Split a part of the log at the positions that need a check."""
@@ -161,156 +209,209 @@ class Run:
 
     def _apply(self, frames: bytes, at: Position) -> None:
         kernel, upto = self.kernel, Position(at + len(frames))
-        if not frames:
-            # The cluster was restored here.
-            kernel.pass_over(at)
-        kernel.apply_frames(frames, at)
-        self._note_epoch()
-        if at < self._compare_from:
-            self._pass_over(upto)
-        if self._shadow is not None and isinstance(kernel, ShadowKernel):
-            self._shadow.take(self._decode(frames, at)[0], kernel.take_shadowed())
-        progress = self._progress.get(upto)
-        if progress is not None and self._replayer._digests:
-            self._check_digest(progress)
+        if not self._is_held and self._hold is not None and kernel.position >= self._hold:
+            self._begin_hold()
+        if not self._is_held:
+            if at in self._starts:
+                self._check_invariants()
+            if not frames:
+                # The cluster was restored here.
+                kernel.pass_over(at)
+            kernel.apply_frames(frames, at)
+        self._compare(frames, at)
+        if at < self._scope.compare_from:
+            # The comparison begins behind this part.
+            kernel.forget_differences()
+            self._pending.forget_differences()
+            self._first_k, self.difference = dict(self.last_k), None
+        if self._shadow is not None:
+            self._shadow.take(self._decode(frames, at)[0], kernel.take_kept())
+        if not self._is_held and (progress := self._progress.get(upto)) is not None:
+            self._check_progress(progress)
 
-    def _pass_over(self, upto: Position) -> None:
-        """Reset the counts and differences, because the comparison begins at this position or later."""
-        self.kernel.forget_differences()
-        ends = {
-            end.epoch: end.source_sequence for end in self._survey.of(FrameKind.OUTPUT_END) if end.at < upto
-        }
-        self._first_k = self._last_k | ends
-
-    def _note_epoch(self) -> None:
-        """Record whether the epoch belongs to this version, and the number of outputs read in the newest epoch."""
-        kernel = self.kernel
-        if kernel.epoch:
-            self._is_own[kernel.epoch] = kernel.is_in_charge
+    def _compare(self, frames: bytes, at: Position) -> None:
+        """Compare the outputs in a part of the log that the kernel has applied, or behind which it holds."""
+        kernel, pending = self.kernel, self._pending
+        if self._observed:
+            kept = kernel.take_kept()
+            observed = [epoch for epoch in self._observed if kept and epoch.start <= kept[-1][2]]
+            observed = [epoch for epoch in observed if epoch.end is None or kept[0][2] < epoch.end]
+            pending.expect(one for one in kept if any(epoch.contains(one[2]) for epoch in observed))
+        if pending.epochs and frames:
+            pending.read(frames_of_service(frames, at, service=self._service))
         epoch, k = kernel.admitted
         if epoch:
-            self._last_k[epoch] = max(k, self._last_k.get(epoch, 0))
+            self.last_k[epoch] = max(k, self.last_k.get(epoch, 0))
+        self.last_k |= pending.last_k
+        for one in self._scope.epochs.all:
+            if one.last is None and one.closed_at is not None and at < one.closed_at <= at + len(frames):
+                self.last_k[one.number] = one.k
+        self._see_divergence(frames, at)
 
-    def _check_digest(self, progress: Frame) -> None:
-        kernel = self.kernel
-        if not kernel.is_in_charge or kernel.epoch != progress.epoch:
+    def _begin_hold(self) -> None:
+        """Stop applying the log, and compare the state with the export that the service has made here."""
+        kernel, self._is_held = self.kernel, True
+        self._pending.epochs.add(kernel.epoch)
+        while (batch := kernel.outputs(_OUTBOX_BYTES)) is not None:
+            self._pending.expect(one for one in batch.records if batch.epoch == kernel.epoch)
+        last = None if self._last is None else self._last.last
+        following = self._scope.epochs.at(kernel.position)
+        if last is None or following is None or not last.record.digest or last.at < self._scope.compare_from:
             return
-        own = kernel.measure()
-        logged = read_digest(progress.payload)
-        self._digests += 1
-        if (own.k, own.digest) == (progress.source_sequence, logged):
+        try:
+            version = following.version.version
+            own = read_export(
+                kernel.export(version, former=self._scope.code.machines.get(version, ()))
+            ).digest
+            detail = "All outputs are equal, but this code has another state at the switch than the service exported."
+        except (HandoverError, MisuseError) as error:
+            own, detail = 0, f"This code cannot export the state that the service has exported: {error}."
+        self._compare_digests(own, last.record.digest, last.at, last.record.k, detail)
+
+    # Checks.
+
+    def _is_computing(self) -> bool:
+        """Return whether the kernel is in an epoch of the chain, and runs its code."""
+        epoch = self._numbers.get(self.kernel.epoch)
+        return epoch is not None and self.kernel.acting == epoch.version
+
+    def _check_invariants(self) -> None:
+        kernel = self.kernel
+        is_due = self.violation is None and kernel.position >= self._scope.compare_from
+        if is_due and (self._is_computing() or not self.chain.epochs) and (found := kernel.violations()):
+            self.violation = Violation(position=kernel.position, epoch=kernel.epoch, invariants=found)
+
+    def _check_progress(self, progress: Frame) -> None:
+        if not self._is_computing() or self.kernel.epoch != progress.epoch:
+            return
+        own, logged = self.kernel.measure(), read_digest(progress.payload)
+        if own.k == progress.source_sequence:
+            detail = (
+                f"All outputs up to {own.k} are equal, but the state, the timers or the random state differ."
+            )
+        else:
+            detail = (
+                f"This code had emitted {own.k} outputs here, and the service {progress.source_sequence}."
+            )
+        self._compare_digests(
+            own.digest, logged, progress.at, own.k, detail, is_equal=own.k == progress.source_sequence
+        )
+        self._check_invariants()
+
+    def _compare_digests(
+        self, own: int, logged: int, position: int, k: int, detail: str, *, is_equal: bool = True
+    ) -> None:
+        kernel = self.kernel
+        self.digests[kernel.epoch] += 1
+        if is_equal and own == logged:
             return
         self._wrong_digests += 1
-        if self._difference is None and kernel.divergence is None:
-            self._difference = Difference(
+        if self.difference is None and kernel.divergence is None:
+            self.difference = Difference(
                 what=What.DIGEST,
-                position=progress.at,
-                cause=own.applied,
-                epoch=own.epoch,
-                k=own.k,
-                computed_digest=own.digest,
+                position=position,
+                cause=kernel.position,
+                epoch=kernel.epoch,
+                k=k,
+                computed_digest=own,
                 logged_digest=logged,
-                detail=(
-                    f"All outputs up to {own.k} are equal, but the state, the timers or the random state differ."
-                    if own.k == progress.source_sequence
-                    else f"This code had emitted {own.k} outputs here, and the service {progress.source_sequence}."
-                ),
+                detail=detail,
             )
 
     def _see_divergence(self, frames: bytes, at: Position) -> None:
         """Record the first output in the log that differs from the code's output."""
-        found, known = self.kernel.divergence, self._difference
-        if found is None or found.what is not Diverged.OUTPUT:
+        found = self.kernel.divergence
+        if found is None or found.what is not Diverged.OUTPUT or not self._explains(found.cause):
             return
-        # The state contains outputs before they are in the log. If a wrong output was computed before the digest was
-        # taken, the output explains the difference better than the digest.
-        is_first = known is None or (known.what is What.DIGEST and found.cause < known.cause)
-        if not is_first:
-            return
-        inputs, _ = self._decode(frames, at)
-        item = next(item for item in inputs if _is_frame_of(item, found, self._service))
-        self._difference = Difference(
-            what=What.OUTPUT, position=item[AT], cause=item[CAUSE], epoch=found.epoch, k=found.k
-        )
+        if found.epoch in self._numbers and found.epoch not in self._pending.epochs:
+            for item in frames_of_service(frames, at, service=self._service):
+                is_output = item[KIND] in (FrameKind.OUTPUT, FrameKind.OUTPUT_END)
+                if is_output and (item[EPOCH], item[SEQUENCE]) == (found.epoch, found.k):
+                    self.difference = Difference(
+                        what=What.OUTPUT, position=item[AT], cause=item[CAUSE], epoch=found.epoch, k=found.k
+                    )
 
-    def _on_stop(self, error: StoppedError) -> None:
-        """Handle a stop of the code. It is a difference only if the log proves that the service continued."""
-        self._note_epoch()
-        went_on = self._find_later(error.position)
-        if went_on is None and isinstance(error, HandoverError) and not self._replayer._previous:
-            raise FailedError(
-                f"The replay cannot pass the switch of versions ({error}). Name the code of the earlier version "
-                "with --previous, or begin at a later snapshot with --state."
-            ) from error
-        if went_on is None:
-            self._stopped_at = error.position
-            return
-        cause = error.__cause__
-        why = f" ({type(cause).__name__}: {cause})" if cause is not None else ""
-        self._difference = self._difference or Difference(
-            what=What.STOP,
-            position=error.position,
-            cause=error.position,
-            epoch=self.kernel.epoch,
-            k=0,
-            detail=f"{error}{why}. The service continued; see position {went_on}.",
-        )
+    def _explains(self, cause: int) -> bool:
+        """Return whether a differing output for the input at `cause` goes before the known difference.
 
-    def _find_later(self, position: int) -> int | None:
-        """Return the position of a frame which proves that this version of the service continued after an input."""
-        epochs = {number for number, is_own in self._is_own.items() if is_own}
-        for progress in self._survey.of(FrameKind.PROGRESS):
-            if progress.cause > position and progress.epoch in epochs:
-                return progress.at
-        for inputs, _, _ in self._parts():
-            for item in inputs:
-                if (
-                    item[KIND] == FrameKind.OUTPUT
-                    and item[SOURCE_ID] == self._service
-                    and item[EPOCH] in epochs
-                    and item[CAUSE] >= position
-                ):
-                    return item[AT]
-        return None
+        The state contains outputs before they are in the log. If a wrong output was computed before a digest was taken,
+        the output explains the difference better than the digest.
+        """
+        known = self.difference
+        return known is None or cause < known.cause
 
-    def _explained(self) -> Difference | None:
-        if self._difference is None:
+    def _choose_first_difference(self) -> None:
+        """Explain the first difference, and count the others."""
+        kernel, first, pending = self.kernel, self.difference, self._pending
+        native = 0 if kernel.is_observer else kernel.following + (kernel.divergence is not None)
+        count = native + self._wrong_digests + pending.count + (first is not None and first.what is What.STOP)
+        if pending.first is not None and self._explains(pending.first.cause):
+            epoch = self._numbers[pending.first.epoch]
+            decoding = Decoding(self._scope.code.machines[epoch.version.version], kernel.emitted_schemas)
+            self.difference = explain_pending(pending.first, self._input_at(pending.first.cause), decoding)
+        elif first is not None:
+            log = self._scope.log.between(self._scope.survey, self.begin, self._until)
+            parts = ((*self._decode(frames, at), Position(at + len(frames))) for at, _, frames in log)
+            version = (
+                self._numbers[first.epoch].version.version
+                if first.epoch in self._numbers
+                else self.chain.version
+            )
+            self.difference = explain(first, self._make_kernel(), parts, self._scope.code.machines[version])
+        self.following = max(0, count - 1) if self.difference is not None else 0
+
+    def _input_at(self, position: int) -> Input | None:
+        if position < self._scope.survey.begin:
             return None
-        second = self._replayer._make_kernel(self._snapshot, self._skips)
-        return explain(self._difference, second, self._parts(), self._replayer._machines)
+        inputs, _ = self._decode(self._scope.log.frame_at(Position(position)), Position(position))
+        return next(iter(inputs), None)
 
-    def _following(self) -> int:
-        """Return the number of differences after the first one."""
-        first, divergence = self._difference, self.kernel.divergence
-        count = self.kernel.following + self._wrong_digests + (divergence is not None)
-        return count - (first is not None and first.what is not What.STOP)
+    def _on_stop(self, error: StoppedError) -> bool:
+        """Handle a stop of the code; return False if the replay must begin again.
+
+        A stop is a difference only if the log proves that the service has got past the input.
+        """
+        scope, position = self._scope, Position(error.position)
+        if self._last is None and isinstance(error, HandoverError):
+            return True
+        if self._last is not None and self._last.end is not None and position >= self._last.end:
+            # The epochs of this code are over.
+            return True
+        epoch = scope.epochs.at(position)
+        is_waiting = epoch is not None and epoch.number in self._numbers and epoch.number not in self._early
+        abandoned_at = epoch.abandoned_at if epoch is not None and is_waiting else None
+        went_on = find_continuation(scope.log, scope.survey, self._service, position, abandoned_at)
+        if went_on is None and epoch is not None and epoch.last is not None:
+            went_on = epoch.last.at
+        if went_on is not None:
+            cause = error.__cause__
+            why = f" ({type(cause).__name__}: {cause})" if cause is not None else ""
+            self.difference = self.difference or Difference(
+                what=What.STOP,
+                position=position,
+                cause=position,
+                epoch=self.kernel.epoch,
+                k=0,
+                detail=f"{error}{why}. The service continued; see position {went_on}.",
+            )
+        elif (
+            epoch is not None
+            and abandoned_at is not None
+            and (following := self._successor(epoch)) is not None
+        ):
+            self._early[epoch.number] = position, following.version.number
+            return False
+        else:
+            self.stopped_at = position
+        return True
+
+    def _successor(self, epoch: Epoch) -> Epoch | None:
+        """Return the epoch of the chain whose code takes an abandoned one over."""
+        following = (
+            one for one in self.chain.epochs if one.start == epoch.end and one.version != epoch.version
+        )
+        return next(following, None) if self.kernel.is_observer else None
 
     def _read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
-        decoding = Decoding(self._replayer._machines, self.kernel.emitted_schemas)
+        decoding = Decoding(self._scope.code.machines[self.chain.version], self.kernel.emitted_schemas)
         return decoding.read(schema_id, schema_version, payload)
-
-    def _shares(self) -> list[EpochShare]:
-        ends = {frame.epoch: frame.source_sequence for frame in self._survey.of(FrameKind.OUTPUT_END)}
-        return [
-            EpochShare(
-                epoch=epoch,
-                is_own=is_own,
-                outputs=max(ends.get(epoch, self._last_k.get(epoch, 0)) - self._first_k.get(epoch, 0), 0),
-            )
-            for epoch, is_own in sorted(self._is_own.items())
-        ]
-
-
-def _epoch_starts(survey: Survey) -> Iterator[int]:
-    """Return the positions at which another epoch may begin."""
-    for frame in survey.frames:
-        if frame.kind in (FrameKind.PROMOTE, FrameKind.ROLLBACK):
-            yield read_epoch_start(frame)
-
-
-def _is_frame_of(item: Input, divergence: Divergence, service: int) -> bool:
-    return (
-        item[KIND] in (FrameKind.OUTPUT, FrameKind.OUTPUT_END)
-        and item[SOURCE_ID] == service
-        and (item[EPOCH], item[SEQUENCE]) == (divergence.epoch, divergence.k)
-    )

@@ -9,12 +9,12 @@ from sequencer.replay._log_history import LogHistory
 from sequencer.replay._replayer import Replayer
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._run import Watcher
-from sequencer.replay._start_point import SNAPSHOT_ADVICE, choose_snapshot, read_snapshots
+from sequencer.replay._start_point import choose_snapshot, read_snapshots
 from sequencer.service import load_python_machines
 from sequencer.service.machine_loader import default_name
 from sequencer.service.previous_code import load_previous
 from sequencer.state_machine import BadInputPolicy, Kernel
-from sequencer.types import Position, parse_service
+from sequencer.types import Position, parse_service, service_id
 
 
 @dataclass(frozen=True)
@@ -24,7 +24,8 @@ class ServiceReplay:
     Attributes:
         name: Name of the service, or its id as text.
         report: What was compared, and the first difference.
-        kernel: The state machines, with their state at the end of the replay.
+        kernel: The state machines, with their state at the end of the replay. If the code could not convert the first
+            state, they are new.
     """
 
     name: str
@@ -33,13 +34,14 @@ class ServiceReplay:
 
     @property
     def is_active(self) -> bool:
-        """Whether the replayed version answers at the end of the replay."""
+        """Whether the last epoch of the log was compared."""
         return not self.report.epochs or self.report.epochs[-1].is_own
 
     def check_compared(self) -> None:
         """Raise a `FailedError` if nothing was compared, so that the absence of differences proves nothing."""
         report = self.report
-        if report.is_equal and report.outputs == 0 and report.digests == 0 and report.shadow is None:
+        has_shadow = report.shadow is not None and report.shadow.causes > 0
+        if report.is_equal and report.outputs == 0 and report.digests == 0 and not has_shadow:
             raise FailedError(
                 f"Nothing was compared: from {report.compared_from} to {report.end}, the log contains no outputs of "
                 f"version {report.version} of {self.name}. Select another version with --version, or compare with "
@@ -56,6 +58,7 @@ def replay_service(
     default_version: int = 1,
     begin: int | None = None,
     until: int | None = None,
+    since: int | None = None,
     state: Path | None = None,
     snapshot_at_most: int | None = None,
     bad_input: BadInputPolicy = BadInputPolicy.SKIP,
@@ -72,9 +75,10 @@ def replay_service(
         version: Version whose outputs are compared. The default is that of the snapshot, or else `default_version`.
         begin: First position to compare.
         until: Position at which the replay ends; None for the end of the log.
+        since: As for `Replayer.run`.
         state: State directory of a replica, whose snapshots may shorten the replay; see `choose_snapshot`.
         snapshot_at_most: Latest position of such a snapshot; the default is `begin`.
-        previous: Code of earlier versions, as VERSION=DIRECTORY.
+        previous: Code of other versions, as VERSION=DIRECTORY.
         on_progress: Called with the step (`services`, `survey` or `replay`), and the position reached.
         bad_input, shadow, digests: As for `Replayer`.
 
@@ -90,10 +94,11 @@ def replay_service(
     latest = begin if snapshot_at_most is None else snapshot_at_most
     at_most = None if latest is None else Position(latest)
     snapshot = None if state is None else choose_snapshot(state, log, service=number, at_most=at_most)
+    version = version or (default_version if snapshot is None else snapshot.head.version)
     replayer = Replayer(
         classes,
         service=number,
-        version=version or (default_version if snapshot is None else snapshot.head.version),
+        version=version,
         name=name,
         bad_input=bad_input,
         digests=digests,
@@ -104,12 +109,15 @@ def replay_service(
     report = replayer.run(
         log,
         snapshot=None if snapshot is None else snapshot.kernel,
+        since=None if since is None else Position(since),
         until=end,
         compare_from=None if begin is None else Position(begin),
         on_progress=on_progress,
         on_end=kernels.append,
     )
-    return ServiceReplay(name, report, kernels[0])
+    return ServiceReplay(
+        name, report, kernels[0] if kernels else Kernel(classes, service=number, version=version)
+    )
 
 
 def _choose_service(
@@ -119,7 +127,9 @@ def _choose_service(
     if log.start > 0 and state is not None and (snapshots := read_snapshots(state)):
         # The registration may have gone with the start of the log.
         return snapshots[0].head.service, snapshots[0].head.name
-    log.earlier.require(Position(0), SNAPSHOT_ADVICE)
+    if log.earlier.first() > 0:
+        # The replay starts from an export of that service, or says that the start of the log is missing.
+        return service_id(expected), expected
     names = log.services(until=until, on_progress=lambda position: watch("services", position))
     found = [item for item in names.items() if len(names) == 1 or item[1] == expected]
     if len(found) == 1:

@@ -17,11 +17,7 @@ DIFFERENCES_KEPT = 10
 
 
 class ShadowKernel(Kernel):
-    """A kernel that keeps the outputs that it computes in epochs of other versions, until they are taken."""
-
-    def take_shadowed(self) -> list[Record]:
-        """Return the outputs that were computed in epochs of other versions since the last call, in order."""
-        return self.take_kept()
+    """A kernel that keeps the outputs that it computes in epochs of other versions, until `take_kept`."""
 
     def _start(self) -> None:
         super()._start()

@@ -46,6 +46,13 @@ def drill(
     ] = None,
     bad_input: BadInputOption = "skip",
     previous: PreviousOption = None,
+    all_epochs: Annotated[
+        bool,
+        typer.Option(
+            "--all-epochs",
+            help="Replay the whole stored log: each epoch of --version and of the versions in --previous.",
+        ),
+    ] = False,
     old_cluster: Annotated[
         str | None,
         old_option("--from", now="--cluster", envvar="SEQUENCER_CLUSTER", callback=without_variable),
@@ -55,9 +62,10 @@ def drill(
     """Test the backup of a service: start from a stored snapshot, and replay the stored log after it.
 
     All outputs and state digests must equal those in the log. The replay begins with the second newest snapshot, so it
-    covers at least the log between the last two, or at the start of the log. Before that, the command checks that the
-    core and this service can be restored to the end of the stored log. It does not involve the running cluster. If the
-    stores contain several clusters, select one with --cluster.
+    covers at least the log between the last two. Without one, it begins with the state of the last switch of versions,
+    or at the start of the log. Before that, the command checks that the core and this service can be restored to the
+    end of the stored log. It does not involve the running cluster. If the stores contain several clusters, select one
+    with --cluster.
 
     Example: sequencer backup drill ledger:Ledger --service ledger --store s3://backups/main
     """
@@ -82,6 +90,7 @@ def drill(
             scratch=scratch,
             bad_input=policy,
             previous=previous or (),
+            all_epochs=all_epochs,
             on_progress=show,
         )
     print_replay(found, output)
