@@ -1,7 +1,8 @@
 """`sequencer service run`: runs one replica of a service."""
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import wraps
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -83,6 +84,14 @@ class _Versions:
     version: Annotated[
         int, _option("Versions", "--version", "Version of the code.", metavar="VERSION", min=1)
     ] = 1
+    standby: Annotated[
+        bool,
+        _option(
+            "Versions",
+            "--standby",
+            "While another version is active, compute no state from the log, and wait for a switch that hands it over.",
+        ),
+    ] = False
     previous: PreviousOption = None
     recompute: Annotated[
         bool,
@@ -277,7 +286,9 @@ def run(
     from sequencer.service.machine_loader import client_schemas_of, default_name
     from sequencer.service.program import ReplicaCode, run_until_signal
 
-    code = ReplicaCode.load(machines, previous=versions.previous or (), recomputes=versions.recompute)
+    code = ReplicaCode.load(
+        machines, previous=versions.previous or (), recomputes=versions.recompute, is_standby=versions.standby
+    )
     expectations = [read_expectation(text) for text in versions.expected or ()]
     outside = [read_outside_gate(text) for text in versions.gates or ()]
     is_named = name is not None or options.service_id is not None
@@ -325,3 +336,10 @@ def run(
         metrics=this.metrics,
         stop_with_stdin=stop_with_stdin,
     )
+
+
+@wraps(run, assigned=("__annotations__",))
+def start(*, versions: _Versions, **options: Any) -> None:  # noqa: ANN401  # those of `run`
+    """Run a replica that is a standby, unless it has another way to get its state."""
+    has_state = bool(versions.previous or versions.recompute)
+    run(versions=replace(versions, standby=versions.standby or not has_state), **options)
