@@ -22,7 +22,7 @@ from sequencer._switch_records import (
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
 from sequencer.canary._report import STATE_NOT_COMPARED
 from sequencer.canary.report_file import REPORT
-from sequencer.service import open_replica
+from sequencer.service import echo, native, open_replica
 from sequencer.service._canary_objections import UNACCEPTABLE
 from sequencer.service._canary_page import canary_page
 from sequencer.state_machine import (
@@ -38,6 +38,7 @@ from sequencer.state_machine import (
 )
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Bank, Deposit
+from support.stepped.cluster import SteppedCluster
 
 FATAL, REMINDED = 13, 1000
 
@@ -153,8 +154,8 @@ class Erratic(Books, name="Books"):
 class Stage(Bank):
     """All replicas run whenever time passes."""
 
-    def __init__(self, directory, stack, *, is_observer):
-        super().__init__(directory, is_registered=False)
+    def __init__(self, directory, stack, cluster=None, *, is_observer):
+        super().__init__(directory, cluster, is_registered=False)
         self._stack, self._is_observer, self._stacks = stack, is_observer, {}
 
     def start(self, machine, number, version, **options):
@@ -390,3 +391,44 @@ def test_a_version_that_recomputes_runs_its_invariants(running):
     assert reasons(host) == ""
     running.pay(-900, seconds=2.5)
     assert "Books.is_covered" in reasons(host)
+
+
+@only_standby
+def test_a_standby_in_rust_compares_outputs_and_state(stage):
+    stage.start(native.Echo, 1, 1)
+    host = stage.start(native.Echo, 2, 2, standby=True)
+    for payload in (b"one", b"two"):
+        stage.publish(payload, echo.ECHO_MESSAGE)
+    stage.pay()
+    rounds = host.canary.report.rounds
+    assert (reasons(host, min_messages=2), rounds[0].digest != rounds[-1].digest) == ("", True)
+
+
+def test_in_a_cluster_without_records_observers_share_snapshot_markers(tmp_path):
+    with contextlib.ExitStack() as stack:
+        stage = Stage(tmp_path, stack, SteppedCluster(cluster_version=2), is_observer=True)
+        stage.start(Books, 1, 1)
+        good, bad = stage.canary(Books), stage.canary(WrongSign, number=3)
+        stage.pay(7, seconds=4)
+        assert (reasons(good), "Books.fees differs" in reasons(bad)) == ("", True)
+        assert good.canary.report.rounds[-1].request == bad.canary.report.rounds[-1].request
+        markers = len(stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER))
+        stage.pay(seconds=8)
+        assert (len(stage.log.frames(kind=FrameKind.SNAPSHOT_MARKER)), stage.records(object)) == (markers, [])
+
+
+class Forgetting(StateMachine, name="Books"):
+    def __init__(self) -> None:
+        self.cents = self.fees = 0
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None: ...
+
+
+def test_a_pending_timer_without_a_method_is_a_loss_or_an_obstacle_if_a_frame_may_switch(running):
+    running.pay(REMINDED, seconds=0.1)
+    report = running.canary(Forgetting).canary.report
+    if report.is_standby:
+        assert report.rounds[-1].lost == ["pending timers Books.remind"]
+    else:
+        assert "timer 'remind'" in report.rounds[-1].problem

@@ -6,7 +6,6 @@ from typing import NamedTuple, Protocol
 from sequencer.state_machine import HandoverError, Kernel, MisuseError, Record
 from sequencer.state_machine.exports import (
     AttributeFacts,
-    Continued,
     Export,
     Query,
     compare_way_back,
@@ -34,6 +33,10 @@ class TrialKernel(Protocol):
     def export(self, for_version: int) -> bytes: ...
 
 
+ContinueFrom = Callable[[bytes], tuple[TrialKernel, int, list[str]]]
+"""Converts an export, and returns the fields of `Continued`. The kernel is silent."""
+
+
 class Rehearsed(NamedTuple):
     """Result of a rehearsal; `Round` and `Rehearsal` describe most fields.
 
@@ -53,9 +56,7 @@ class Rehearsed(NamedTuple):
     way_back: str = ""
 
 
-def rehearse_transfer(
-    data: bytes, continue_from: Callable[[bytes], Continued[TrialKernel]], clock: Clock
-) -> Rehearsed:
+def rehearse_transfer(data: bytes, continue_from: ContinueFrom, clock: Clock) -> Rehearsed:
     """Continue an export. A higher version then converts the result back, which must give the same state.
 
     Raises:
@@ -84,8 +85,11 @@ def rehearse_in_process(observer: Kernel, queries: Sequence[Query], clock: Clock
         MisuseError: The state cannot be saved.
     """
     before, own = observer.acting.version, observer.version
-    export, began_s = read_export(observer.export(before, queries)), clock()
+    export = read_export(observer.export(before, queries))
     try:
+        # A `promote` frame converts by rules of its own, and cannot become void.
+        observer.copy().switch(LogVersion.of(own))
+        began_s = clock()
         kernel, _, lost = observer.continue_here(LogVersion.of(own).number, epoch=None)
     except HandoverError as error:
         return Rehearsed(export, problem=str(error))

@@ -16,7 +16,6 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
 from typing import Any, Final
@@ -28,46 +27,25 @@ from sequencer.canary._comparison import decoding_of
 from sequencer.canary._expectations import Expectation
 from sequencer.canary._findings import BROKEN, Findings, invariant_of
 from sequencer.canary._pace import Pace
-from sequencer.canary._rehearsal import TrialKernel, rehearse_in_process, rehearse_transfer
+from sequencer.canary._rehearsal import ContinueFrom, rehearse_in_process, rehearse_transfer
 from sequencer.canary._report import CanaryReport, MessageCount, Rehearsal, Round
-from sequencer.canary._round import Begin, Begun, Command, End, Frames, Result, RoundRunner, RoundSettings
-from sequencer.canary._workers import LocalWorker, StartWorker, Worker
+from sequencer.canary._round import Begin, Result, RoundRunner, RoundSettings
+from sequencer.canary._running_round import RunningRound
+from sequencer.canary._workers import LocalWorker, StartWorker
 from sequencer.canary.differences import Difference, What
 from sequencer.state_machine import Kernel, StateMachine
-from sequencer.state_machine.exports import Continued, Query
+from sequencer.state_machine.exports import Query
 from sequencer.types import Position
 
 _ROUNDS_KEPT: Final = 8
 _RUNNING_MAX: Final = 3
 """Rounds that may have a worker at the same time, each with a copy of the state."""
-_SENT_BYTES_MAX: Final = 1 << 20
-"""Log that a worker gets before it has applied the rest."""
 _BUSY_BYTES: Final = 64 << 10
+"""Lag of a worker from which on its caller should look for results more often."""
 _STUCK_S: Final = 10.0
 
 Apply = Callable[[Any, bytes, Position], object]
 """Applies frames to a kernel."""
-
-
-@dataclass(eq=False)
-class _Running:
-    """A round that has a worker."""
-
-    round: Round
-    worker: Worker
-    size: int
-    current_s: float
-    """Last time at which the state of the service was known to be that of the round's start."""
-    sent: int
-    applied: int
-    owed: deque[Command] = field(default_factory=deque)
-    """Commands without a result."""
-    owed_s: float = 0.0
-    """Time since which the oldest of them is the one that the worker executes."""
-    begun: Begun | None = None
-    newest: Result = field(default_factory=Result)
-    messages: dict[int, MessageCount] = field(default_factory=dict)
-    has_end: bool = False
 
 
 class Trial(Findings):
@@ -113,7 +91,7 @@ class Trial(Findings):
             clock=clock,
         )
         self._clock, self._start_worker = clock, start_worker
-        self._running: list[_Running] = []
+        self._running: list[RunningRound] = []
         self._listed: dict[int, tuple[Round, float]] = {}
         """Rounds by request, each with its `current_s`."""
         self._requests: list[int] = []
@@ -149,7 +127,7 @@ class Trial(Findings):
     def problem(self) -> str:
         """Why the new version cannot continue the state at the moment; empty if it can."""
         for one in self._running:
-            if one.owed and isinstance(one.owed[0], Frames) and self._clock() - one.owed_s > _STUCK_S:
+            if one.applying_s > _STUCK_S:
                 return f"its code has not returned from the inputs behind position {one.applied} for {_STUCK_S:.0f} s"
         return "" if self.rehearsal is None else self.rehearsal.problem
 
@@ -257,9 +235,7 @@ class Trial(Findings):
 
     # Beginning a round.
 
-    def begin_transfer(
-        self, begun: Round, data: bytes, continue_from: Callable[[bytes], Continued[TrialKernel]]
-    ) -> None:
+    def begin_transfer(self, begun: Round, data: bytes, continue_from: ContinueFrom) -> None:
         """Begin a round from an export, if `has_room`.
 
         Args:
@@ -273,7 +249,7 @@ class Trial(Findings):
                 self._settings, lambda _: rehearse_transfer(data, continue_from, self._clock), begun.request
             )
 
-        self._send(self._begin(begun, make, len(data)), Begin())
+        self._begin(begun, make, len(data)).send(Begin())
 
     def begin_in_process(self, observer: Kernel, request: int) -> None:
         """Take a copy of an observer that stands at a marker. Its round waits for `sample`."""
@@ -294,16 +270,16 @@ class Trial(Findings):
         """Name the queries for the rounds of an observer, up to that of a request."""
         for one in self._running:
             if one.round.request <= request and one.begun is None and not one.owed:
-                self._send(one, Begin(queries))
+                one.send(Begin(queries))
 
-    def _begin(self, begun: Round, make: Callable[[bool], RoundRunner], size: int) -> _Running:
+    def _begin(self, begun: Round, make: Callable[[bool], RoundRunner], size: int) -> RunningRound:
         position = begun.position
         for one in [one for one in self._running if max(one.sent, one.round.position) > position]:
             self._abandon(one)
         if position < self._backlog.start or not (self._running or self._backlog.start < self._backlog.end):
             self._backlog.restart(position)
         self._has_missed = False
-        running = _Running(begun, self._start_worker(make), size, self._clock(), position, position)
+        running = RunningRound(begun, self._start_worker(make), size, self._clock)
         self._running.append(running)
         return running
 
@@ -322,61 +298,31 @@ class Trial(Findings):
         needed = (*(one.sent for one in self._running), *self._requests)
         self._backlog.drop_before(min(needed, default=self._backlog.end))
 
-    def _serve(self, one: _Running) -> bool:
+    def _serve(self, one: RunningRound) -> bool:
         """Send the commands that are due, and take the results; return whether there were any."""
         if one.begun is not None and one in self._running:
-            self._feed(one)
+            following = next(iter(self._running[self._running.index(one) + 1 :]), None)
+            one.feed(self._backlog, min((*self._requests, self._backlog.end)), following)
         results = one.worker.poll()
         for result in results:
             if one in self._running:
                 self._take(one, result)
         return bool(results) and not one.owed
 
-    def _feed(self, one: _Running) -> None:
-        following = next(iter(self._running[self._running.index(one) + 1 :]), None)
-        if following is None and not one.has_end:
-            self._send_frames(one, min((*self._requests, self._backlog.end)))
-        elif following is not None and not one.has_end:
-            self._send_frames(one, following.round.position)
-            if one.sent == following.round.position and following.begun is not None:
-                one.has_end = True
-                self._send(one, End(following.begun.export))
-        if one.has_end:
-            # The outputs for its last inputs may lie behind its end.
-            self._send_frames(one, self._backlog.end)
-
-    def _send_frames(self, one: _Running, limit: int) -> None:
-        room = _SENT_BYTES_MAX - (one.sent - one.applied)
-        if room > 0 and (frames := self._backlog.read(one.sent, limit, bytes_max=room)):
-            self._send(one, Frames(one.sent, frames))
-            one.sent += len(frames)
-
-    def _send(self, one: _Running, command: Command) -> None:
-        if not one.owed:
-            one.owed_s = self._clock()
-        one.owed.append(command)
-        one.worker.send(command)
-
-    def _take(self, one: _Running, result: Result) -> None:
+    def _take(self, one: RunningRound, result: Result) -> None:
         if result.failure:
             self._on_failure(one, result)
             return
-        command, one.owed_s, one.newest = one.owed.popleft(), self._clock(), result
-        if isinstance(command, Frames):
-            one.applied = command.at + len(command.data)
+        one.take(result)
         self._add(result, one.messages)
         self.timings.extend(result.timings)
         if (begun := result.begun) is not None:
-            one.begun = begun
-            one.round = msgspec.structs.replace(
-                one.round, digest=begun.digest, convert_s=begun.convert_s, lost=begun.lost
-            )
             cost_s = one.round.export_s + one.round.transfer_s + begun.cost_s
             self.pace.spend(self._clock(), cost_s=cost_s, size=one.size)
         if result.is_over:
             self._on_end(one, result)
 
-    def _on_end(self, one: _Running, result: Result) -> None:
+    def _on_end(self, one: RunningRound, result: Result) -> None:
         # If the active version's state violates an invariant as well, the new code is not to blame.
         begun = (other.begun for other in self._running if other.begun is not None)
         excused = {invariant_of(text) for other in begun for text in other.violations}
@@ -388,7 +334,7 @@ class Trial(Findings):
         self._running.remove(one)
         one.worker.close()
 
-    def _on_failure(self, one: _Running, result: Result) -> None:
+    def _on_failure(self, one: RunningRound, result: Result) -> None:
         if one.begun is None:
             self._abandon(one)
             self.refuse(
@@ -404,12 +350,12 @@ class Trial(Findings):
             count = MessageCount(name="unknown", compared=1, differing=1)
             self._add(Result(messages={-1: count}, differences=[stop]), {})
 
-    def _abandon(self, one: _Running) -> None:
+    def _abandon(self, one: RunningRound) -> None:
         self._withdraw(one.messages)
         self._running.remove(one)
         one.worker.close()
 
-    def _publish(self, one: _Running) -> None:
+    def _publish(self, one: RunningRound) -> None:
         """List the oldest running round, once it has seen all inputs before its marker."""
         begun = one.begun
         if begun is None or one.applied < one.round.request:

@@ -31,6 +31,8 @@ def try_state(kernel: Kernel, previous: Sequence[type[StateMachine]], version: i
                 f"version {version} has no method for the pending timers {unknown}; wait until they have run"
             )
             return Findings([why], [])
+        # A switch by records converts strictly, and names fields too. One by a frame follows below.
+        dropped = kernel.continue_here(LogVersion(version, kernel.version).number, epoch=None).lost
         kernel.switch(LogVersion(version, kernel.version))
         kept_timers = kernel.pending_timers()
     except (HandoverError, MisuseError) as error:
@@ -44,7 +46,7 @@ def try_state(kernel: Kernel, previous: Sequence[type[StateMachine]], version: i
         pass
     lost = {name for name, data in attributes.items() if found.get(name) != data}
     lost |= {f"pending timers {name}" for number, name in timers.items() if number not in kept_timers}
-    return Findings([], sorted(lost))
+    return Findings([], sorted(lost.union(dropped)))
 
 
 def _without_method(timers: set[str], machines: Sequence[type[StateMachine]]) -> str:

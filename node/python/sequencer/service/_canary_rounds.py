@@ -61,6 +61,7 @@ class RoundDriver:
         self._version = host.settings.version
         self._clock = host.environment.clock.monotonic
         self._executor = host.environment.executor("rehearsals", 1)
+        self._ask_s, self._again_s = -math.inf, _AGAIN_S_MIN
         self._queries: list[Query] = []
         self._loading: dict[ExportPurpose, _Loading] = {}
         trial.pace.every_s_min = trial.pace.every_s = _EVERY_S_MIN
