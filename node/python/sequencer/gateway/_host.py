@@ -201,19 +201,15 @@ class GatewayHost:
         """
         self.gateway.link = self
         finding = asyncio.ensure_future(self._snapshots.find(self._can_read))
-        stopped = asyncio.ensure_future(stopping.wait())
         try:
             # A store that does not answer must not delay a stop request.
-            await asyncio.wait((finding, stopped), return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            stopped.cancel()
-            is_stopped = finding.cancel()
-        if is_stopped or finding.exception() is not None:
-            await asyncio.wait((finding,))
-            await self._client.close()
-            if is_stopped:
+            if not await _ends_before(finding, stopping):
+                await self._client.close()
                 return
-        start, reference = finding.result()
+            start, reference = finding.result()
+        except BaseException:
+            await self._client.close()
+            raise
         self.position = self._snapshots.begin(start, self._role)
         try:
             await self.gateway.on_start()
@@ -379,6 +375,18 @@ class GatewayHost:
         error = task.exception()
         if error is not None and not self._ended.done():
             self._ended.set_exception(error)
+
+
+async def _ends_before(task: "asyncio.Future[Any]", stopping: asyncio.Event) -> bool:
+    """Wait for a task; cancel it and return False if a stop request comes first."""
+    stopped = asyncio.ensure_future(stopping.wait())
+    try:
+        await asyncio.wait((task, stopped), return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        stopped.cancel()
+        if task.cancel():
+            await asyncio.wait((task,))
+    return not task.cancelled()
 
 
 async def run_gateway(

@@ -24,7 +24,8 @@ from sequencer.replay._code import Code
 from sequencer.replay._epochs import Entry, Epoch, Epochs, LoggedRecord
 from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._report import EpochShare, Omission, ReplayReport
-from sequencer.replay._run import Run, Scope, Watcher
+from sequencer.replay._run import Run
+from sequencer.replay._scope import Outcome, Scope, Watcher
 from sequencer.replay._stops import find_skips
 from sequencer.state_machine import HandoverError, Kernel
 from sequencer.state_machine._snapshot import unpack
@@ -49,7 +50,6 @@ class Audit:
 
     Attributes:
         epochs: Epochs of the survey.
-        kernel: Kernel of the last replay; None before `report`, or if no chain has a start.
     """
 
     def __init__(
@@ -78,11 +78,19 @@ class Audit:
         )
         skips = find_skips(log, survey, code.service)
         self._scope = Scope(code, log, survey, self.epochs, skips, compare_from, digests, watch)
-        self.kernel: Kernel | None = None
+        self._last: Run | None = None
+        """Only the newest replay keeps its kernel, so that memory does not grow with the number of versions."""
+        self._outcomes: list[Outcome] = []
+        self._is_from_export = True
         self._omitted: dict[int, Omission] = {}
         self._checked: dict[int, int] = {}
         """Digests that were compared at the start of an epoch."""
         self._differences: list[Difference] = []
+
+    @property
+    def kernel(self) -> Kernel | None:
+        """Kernel of the last replay; None before `report`, or if no state could be converted."""
+        return None if self._last is None else self._last.kernel
 
     @property
     def has_start(self) -> bool:
@@ -99,70 +107,74 @@ class Audit:
             SequencerError: An export is missing or damaged.
         """
         began_s = time.perf_counter()
-        starts, runs = self._run_chains()
-        if not runs and not self._differences and (self._omitted or not self._has_origin):
+        self._run_chains()
+        outcomes, shadow = self._outcomes, None
+        has_result = bool(outcomes or self._differences)
+        if not has_result and (self._omitted or not self._has_origin):
             raise FailedError(self._why_nothing_runs())
-        shadow = None
-        if self._has_origin and (self._has_shadow or not (runs or self._differences)):
-            shadow = Run(self._scope, self._own_chain([]), self._snapshot, has_shadow=self._has_shadow).run()
-            if not runs:
-                starts, runs = [_Start(shadow.chain, self._snapshot)], [shadow]
-                self._differences += [shadow.difference] if shadow.difference else []
-        self.kernel = runs[-1].kernel if runs else None
-        begin = runs[0].begin if runs else self._differences[0].cause
+        if self._has_origin and (self._has_shadow or not has_result):
+            shadow = Run(self._scope, self._own_chain([]), self._snapshot, has_shadow=self._has_shadow)
+            outcome = shadow.run()
+            if not outcomes:
+                self._add(shadow, outcome, is_from_export=False)
         differences = sorted(self._differences, key=lambda one: one.cause)
+        begin = outcomes[0].begin if outcomes else differences[0].cause
+        epochs = [self._share(epoch) for epoch in self.epochs.all]
         return ReplayReport(
             service=self._code.service,
             version=self._code.version,
-            snapshot=None if runs and starts[0].snapshot is None else begin,
-            is_from_export=not runs or starts[0].is_export,
+            snapshot=None if outcomes and outcomes[0].is_from_empty else begin,
+            is_from_export=self._is_from_export,
             begin=begin,
-            end=max((run.kernel.position for run in runs), default=begin),
+            end=max((one.end for one in outcomes), default=begin),
             compared_from=max(begin, self._scope.compare_from),
             committed=self._log.committed,
             frames=self._survey.frame_count,
-            messages=sum(run.kernel.messages for run in runs),
-            epochs=[self._share(epoch, runs) for epoch in self.epochs.all],
-            digests=sum(self._checked.values()) + sum(sum(run.digests.values()) for run in runs),
-            waiting=sum(run.waiting for run in runs),
-            bad_inputs=sum(sum(run.kernel.bad_input_counts.values()) for run in runs),
+            messages=sum(one.messages for one in outcomes),
+            epochs=epochs,
+            digests=sum(share.digests for share in epochs),
+            waiting=sum(one.waiting for one in outcomes),
+            bad_inputs=sum(one.bad_inputs for one in outcomes),
             difference=next(iter(differences), None),
-            following=sum(run.following for run in runs) + len(differences[1:]),
-            violation=next((run.violation for run in runs if run.violation is not None), None),
-            stopped_at=next((run.stopped_at for run in reversed(runs) if run.stopped_at is not None), None),
+            following=sum(one.following for one in outcomes) + len(differences[1:]),
+            violation=next((one.violation for one in outcomes if one.violation is not None), None),
+            stopped_at=next(
+                (one.stopped_at for one in reversed(outcomes) if one.stopped_at is not None), None
+            ),
             shadow=None if shadow is None else shadow.shadow_report(),
             seconds=time.perf_counter() - began_s,
         )
 
-    def _run_chains(self) -> tuple[list[_Start], list[Run]]:
-        starts: list[_Start] = []
-        runs: list[Run] = []
+    def _run_chains(self) -> None:
         chains = plan_chains(self.epochs.all, self._code.machines.keys())
         for chain, following in zip(chains, [*chains[1:], None], strict=False):
             closed_at = chain.epochs[-1].closed_at
-            is_needed = following is not None and following.epochs[0].entry is Entry.IN_PROCESS
-            if (
-                closed_at is not None
-                and closed_at <= self._scope.compare_from
-                and following
-                and not is_needed
-            ):
+            is_needed = following is None or following.epochs[0].entry is Entry.IN_PROCESS
+            if closed_at is not None and closed_at <= self._scope.compare_from and not is_needed:
                 self._omit(chain.epochs, Omission.OUT_OF_RANGE)
-            elif (start := self._find_start(chain, runs)) is not None:
-                run = Run(self._scope, start.chain, start.snapshot, goes_on=following is None).run()
-                starts.append(start)
-                runs.append(run)
-                self._differences += [run.difference] if run.difference else []
-        return starts, runs
+            elif (start := self._find_start(chain)) is not None:
+                run = Run(self._scope, start.chain, start.snapshot, goes_on=following is None)
+                self._add(run, run.run(), is_from_export=start.is_export)
 
-    def _find_start(self, chain: Chain, runs: Sequence[Run]) -> _Start | None:
-        first = chain.epochs[0]
-        before = next((run for run in runs if first.source and run.is_held_at(first.source)), None)
+    def _add(self, run: Run, outcome: Outcome, *, is_from_export: bool) -> None:
+        if not self._outcomes:
+            self._is_from_export = is_from_export
+        self._last = run
+        self._outcomes.append(outcome)
+        self._differences += [] if outcome.difference is None else [outcome.difference]
+
+    def _find_start(self, chain: Chain) -> _Start | None:
+        first, last = chain.epochs[0], self._last
+        before = last if last is not None and first.source and last.is_held_at(first.source) else None
+        # A snapshot is the state of the epoch that is current in it, or of the replayed version.
+        is_of_origin = (
+            self._snapshot is None or first is self.epochs.all[0] or chain.version == self._code.version
+        )
         if first.entry is Entry.TRANSFER or (first.entry is Entry.IN_PROCESS and before is not None):
             snapshot = self._convert(first, before)
             if snapshot is not None:
                 return _Start(chain, snapshot, is_export=True)
-        elif first.entry in (Entry.OWN, Entry.PROMOTED) and self._has_origin:
+        elif first.entry in (Entry.OWN, Entry.PROMOTED) and self._has_origin and is_of_origin:
             return _Start(self._own_chain(chain.epochs) if self._is_continued else chain, self._snapshot)
         for index, epoch in enumerate(chain.epochs):
             if epoch.base is not None:
@@ -237,25 +249,27 @@ class Audit:
     def _omit(self, epochs: Sequence[Epoch], reason: Omission) -> None:
         self._omitted |= {epoch.number: reason for epoch in epochs}
 
-    def _share(self, epoch: Epoch, runs: Sequence[Run]) -> EpochShare:
-        run = next((run for run in runs if epoch in run.chain.epochs), None)
+    def _share(self, epoch: Epoch) -> EpochShare:
         number, omission = epoch.number, self._omitted.get(epoch.number)
-        if run is None:
+        own = next((one for one in self._outcomes if any(it is epoch for it in one.chain.epochs)), None)
+        if own is None:
             omission = omission or Omission.NO_CODE
-        elif run.kernel.epoch < number:
+        elif own.epoch < number:
             omission = Omission.NOT_REACHED
-        if run is None or omission is not None:
-            outputs = max((one.outputs(number) for one in runs if number in one.last_k), default=epoch.k)
+        if own is None or omission is not None:
+            outputs = max(
+                (one.outputs[number] for one in self._outcomes if number in one.outputs), default=epoch.k
+            )
         else:
-            outputs = run.outputs(number)
+            outputs = own.outputs.get(number, 0)
         return EpochShare(
             epoch=number,
             is_own=omission is None,
             outputs=outputs,
             version=epoch.version.version,
             runner=epoch.version.runner,
-            start=epoch.start if run is None else max(epoch.start, run.begin),
-            digests=self._checked.get(number, 0) + (0 if run is None else run.digests[number]),
+            start=epoch.start if own is None else max(epoch.start, own.begin),
+            digests=self._checked.get(number, 0) + (0 if own is None else own.digests.get(number, 0)),
             omission=omission,
         )
 

@@ -9,7 +9,7 @@ from sequencer.replay._chains import Chain
 from sequencer.replay._code import Code
 from sequencer.replay._log_history import LogHistory
 from sequencer.replay._report import ReplayReport
-from sequencer.replay._run import Watcher
+from sequencer.replay._scope import Watcher
 from sequencer.replay._start_point import SNAPSHOT_ADVICE
 from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError, StateMachine
 from sequencer.state_machine._snapshot import unpack

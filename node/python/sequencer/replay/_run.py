@@ -13,9 +13,9 @@
 
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import pairwise
-from typing import Final, NamedTuple, Self
+from typing import Final
 
 from sequencer._bodies import read_digest
 from sequencer._native import Frame, decode_inputs
@@ -23,12 +23,11 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.replay._chains import Chain
-from sequencer.replay._code import Code
-from sequencer.replay._epochs import Epoch, Epochs, LoggedRecord
+from sequencer.replay._epochs import Epoch, LoggedRecord
 from sequencer.replay._explanation import explain, explain_pending
-from sequencer.replay._log_history import LogHistory, Survey
 from sequencer.replay._pending_outputs import PendingOutputs
 from sequencer.replay._report import ShadowReport, Violation
+from sequencer.replay._scope import Outcome, Scope
 from sequencer.replay._shadow import Shadow, ShadowKernel
 from sequencer.replay._stops import find_continuation, skips_in_effect
 from sequencer.state_machine import Diverged, HandoverError, Input, Kernel, MisuseError, StoppedError
@@ -37,21 +36,6 @@ from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, SEQUENCE
 from sequencer.types import FrameKind, Position
 
 _OUTBOX_BYTES: Final = 1 << 20
-
-Watcher = Callable[[str, Position], None]
-
-
-class Scope(NamedTuple):
-    """What all runs of one replay share."""
-
-    code: Code
-    log: LogHistory
-    survey: Survey
-    epochs: Epochs
-    skips: dict[int, Position]
-    compare_from: Position
-    has_digests: bool
-    watch: Watcher
 
 
 class Run:
@@ -64,11 +48,6 @@ class Run:
 
     Attributes:
         kernel: Kernel that runs the state machines.
-        begin: Position of the first state.
-        digests: Number of compared digests, by epoch.
-        last_k: Output sequence of the last output that was read, by epoch.
-        difference: The first difference; `following` is the number of the others.
-        stopped_at: Position of the input at which the code has failed, if the service has not got past it either.
     """
 
     def __init__(
@@ -80,7 +59,7 @@ class Run:
         goes_on: bool = True,
         has_shadow: bool = False,
     ) -> None:
-        self._scope, self.chain, self._snapshot, self._has_shadow = scope, chain, snapshot, has_shadow
+        self._scope, self._chain, self._snapshot, self._has_shadow = scope, chain, snapshot, has_shadow
         self._service = scope.code.service
         self._numbers = {epoch.number: epoch for epoch in chain.epochs}
         self._observed = [epoch for epoch in chain.epochs if epoch.version.runner != chain.version]
@@ -99,19 +78,19 @@ class Run:
             for frame in scope.survey.of(FrameKind.PROGRESS)
             if scope.has_digests and frame.at >= scope.compare_from and frame.epoch in self._numbers
         }
-        self._starts = {epoch.start for epoch in scope.epochs.all}
-        self._cuts = sorted({*self._progress, *self._starts, scope.compare_from, self._hold or 0})
+        self._epoch_starts = {epoch.start for epoch in scope.epochs.all}
+        self._cuts = sorted({*self._progress, *self._epoch_starts, scope.compare_from, self._hold or 0})
         self._begin()
 
     def _begin(self) -> None:
         self.kernel = self._make_kernel()
-        self.begin = self.kernel.position
-        self.digests: Counter[int] = Counter()
-        self.last_k: dict[int, int] = {}
-        self.difference: Difference | None = None
-        self.violation: Violation | None = None
-        self.stopped_at: int | None = None
-        self.following = self._wrong_digests = 0
+        self._start = self.kernel.position
+        self._digests: Counter[int] = Counter()
+        self._last_k: dict[int, int] = {}
+        self._difference: Difference | None = None
+        self._violation: Violation | None = None
+        self._stopped_at: int | None = None
+        self._wrong_digests = 0
         self._first_k = dict([self.kernel.admitted])
         self._is_held = False
         self._pending = PendingOutputs(epoch.number for epoch in self._observed)
@@ -120,35 +99,24 @@ class Run:
         self._shadow: Shadow | None = None
         if self._has_shadow:
             own = {
-                epoch.number for epoch in self._scope.epochs.all if epoch.version.runner == self.chain.version
+                epoch.number
+                for epoch in self._scope.epochs.all
+                if epoch.version.runner == self._chain.version
             }
-            begin = max(self.begin, self._scope.compare_from)
+            begin = max(self._start, self._scope.compare_from)
             self._shadow = Shadow(self._service, begin=begin, own_epochs=own.__contains__, read=self._read)
 
     def _make_kernel(self) -> Kernel:
-        waiting = (epoch for epoch in self.chain.epochs if epoch.number not in self._early)
+        waiting = (epoch for epoch in self._chain.epochs if epoch.number not in self._early)
         skips = skips_in_effect(self._scope.skips, waiting)
         kernel = self._scope.code.kernel(
-            self.chain, self._snapshot, skips, ShadowKernel if self._has_shadow else Kernel
+            self._chain, self._snapshot, skips, ShadowKernel if self._has_shadow else Kernel
         )
         for position, number in self._early.values():
             kernel.continue_early(position, number)
         return kernel
 
     # Results.
-
-    @property
-    def waiting(self) -> int:
-        """Number of computed outputs that the log does not contain yet."""
-        if self._last is not None and self._last.closed_at is not None:
-            return 0
-        return len(self._pending) + (
-            0 if self._is_held or self.kernel.is_observer else self.kernel.outbox_len
-        )
-
-    def outputs(self, epoch: int) -> int:
-        """Return the number of outputs of an epoch that were read, including its end."""
-        return max(self.last_k.get(epoch, 0) - self._first_k.get(epoch, 0), 0)
 
     def is_held_at(self, export: LoggedRecord) -> bool:
         """Return whether the kernel has the state from which the service has made an export."""
@@ -160,21 +128,38 @@ class Run:
 
     # Applying the log.
 
-    def run(self) -> Self:
+    def run(self) -> Outcome:
         """Run the replay."""
         while not self._run_once():
             self._begin()
-        if self.kernel.stopped is None:
+        kernel, last = self.kernel, self._last
+        if kernel.stopped is None:
             self._check_invariants()
-        if self._is_held and self._last is not None and (last := self._last.last) is not None:
-            self._pending.end(last.at, last.record.epoch, last.record.k + 1, last.record.position)
-        self._choose_first_difference()
-        return self
+        if self._is_held and last is not None and (export := last.last) is not None:
+            self._pending.end(export.at, export.record.epoch, export.record.k + 1, export.record.position)
+        following = self._choose_first_difference()
+        waiting = len(self._pending) + (0 if self._is_held or kernel.is_observer else kernel.outbox_len)
+        return Outcome(
+            chain=self._chain,
+            is_from_empty=self._snapshot is None,
+            begin=self._start,
+            end=kernel.position,
+            epoch=kernel.epoch,
+            messages=kernel.messages,
+            bad_inputs=sum(kernel.bad_input_counts.values()),
+            waiting=waiting if last is None or last.closed_at is None else 0,
+            outputs={epoch: max(k - self._first_k.get(epoch, 0), 0) for epoch, k in self._last_k.items()},
+            digests=self._digests,
+            difference=self._difference,
+            following=following,
+            violation=self._violation,
+            stopped_at=self._stopped_at,
+        )
 
     def _run_once(self) -> bool:
         """Apply the log; return False if the replay must begin again."""
         scope = self._scope
-        for at, _, frames in scope.log.between(scope.survey, self.begin, self._until):
+        for at, _, frames in scope.log.between(scope.survey, self._start, self._until):
             for part, first in self._slices(frames, at):
                 try:
                     self._apply(part, first)
@@ -212,7 +197,7 @@ class Run:
         if not self._is_held and self._hold is not None and kernel.position >= self._hold:
             self._begin_hold()
         if not self._is_held:
-            if at in self._starts:
+            if at in self._epoch_starts:
                 self._check_invariants()
             if not frames:
                 # The cluster was restored here.
@@ -223,7 +208,7 @@ class Run:
             # The comparison begins behind this part.
             kernel.forget_differences()
             self._pending.forget_differences()
-            self._first_k, self.difference = dict(self.last_k), None
+            self._first_k, self._difference = dict(self._last_k), None
         if self._shadow is not None:
             self._shadow.take(self._decode(frames, at)[0], kernel.take_kept())
         if not self._is_held and (progress := self._progress.get(upto)) is not None:
@@ -241,11 +226,11 @@ class Run:
             pending.read(frames_of_service(frames, at, service=self._service))
         epoch, k = kernel.admitted
         if epoch:
-            self.last_k[epoch] = max(k, self.last_k.get(epoch, 0))
-        self.last_k |= pending.last_k
+            self._last_k[epoch] = max(k, self._last_k.get(epoch, 0))
+        self._last_k |= pending.last_k
         for one in self._scope.epochs.all:
             if one.last is None and one.closed_at is not None and at < one.closed_at <= at + len(frames):
-                self.last_k[one.number] = one.k
+                self._last_k[one.number] = one.k
         self._see_divergence(frames, at)
 
     def _begin_hold(self) -> None:
@@ -277,9 +262,9 @@ class Run:
 
     def _check_invariants(self) -> None:
         kernel = self.kernel
-        is_due = self.violation is None and kernel.position >= self._scope.compare_from
-        if is_due and (self._is_computing() or not self.chain.epochs) and (found := kernel.violations()):
-            self.violation = Violation(position=kernel.position, epoch=kernel.epoch, invariants=found)
+        is_due = self._violation is None and kernel.position >= self._scope.compare_from
+        if is_due and (self._is_computing() or not self._chain.epochs) and (found := kernel.violations()):
+            self._violation = Violation(position=kernel.position, epoch=kernel.epoch, invariants=found)
 
     def _check_progress(self, progress: Frame) -> None:
         if not self._is_computing() or self.kernel.epoch != progress.epoch:
@@ -302,12 +287,12 @@ class Run:
         self, own: int, logged: int, position: int, k: int, detail: str, *, is_equal: bool = True
     ) -> None:
         kernel = self.kernel
-        self.digests[kernel.epoch] += 1
+        self._digests[kernel.epoch] += 1
         if is_equal and own == logged:
             return
         self._wrong_digests += 1
-        if self.difference is None and kernel.divergence is None:
-            self.difference = Difference(
+        if self._difference is None and kernel.divergence is None:
+            self._difference = Difference(
                 what=What.DIGEST,
                 position=position,
                 cause=kernel.position,
@@ -327,7 +312,7 @@ class Run:
             for item in frames_of_service(frames, at, service=self._service):
                 is_output = item[KIND] in (FrameKind.OUTPUT, FrameKind.OUTPUT_END)
                 if is_output and (item[EPOCH], item[SEQUENCE]) == (found.epoch, found.k):
-                    self.difference = Difference(
+                    self._difference = Difference(
                         what=What.OUTPUT, position=item[AT], cause=item[CAUSE], epoch=found.epoch, k=found.k
                     )
 
@@ -337,28 +322,28 @@ class Run:
         The state contains outputs before they are in the log. If a wrong output was computed before a digest was taken,
         the output explains the difference better than the digest.
         """
-        known = self.difference
+        known = self._difference
         return known is None or cause < known.cause
 
-    def _choose_first_difference(self) -> None:
-        """Explain the first difference, and count the others."""
-        kernel, first, pending = self.kernel, self.difference, self._pending
+    def _choose_first_difference(self) -> int:
+        """Explain the first difference, and return the number of the others."""
+        kernel, first, pending = self.kernel, self._difference, self._pending
         native = 0 if kernel.is_observer else kernel.following + (kernel.divergence is not None)
         count = native + self._wrong_digests + pending.count + (first is not None and first.what is What.STOP)
         if pending.first is not None and self._explains(pending.first.cause):
             epoch = self._numbers[pending.first.epoch]
             decoding = Decoding(self._scope.code.machines[epoch.version.version], kernel.emitted_schemas)
-            self.difference = explain_pending(pending.first, self._input_at(pending.first.cause), decoding)
+            self._difference = explain_pending(pending.first, self._input_at(pending.first.cause), decoding)
         elif first is not None:
-            log = self._scope.log.between(self._scope.survey, self.begin, self._until)
+            log = self._scope.log.between(self._scope.survey, self._start, self._until)
             parts = ((*self._decode(frames, at), Position(at + len(frames))) for at, _, frames in log)
             version = (
                 self._numbers[first.epoch].version.version
                 if first.epoch in self._numbers
-                else self.chain.version
+                else self._chain.version
             )
-            self.difference = explain(first, self._make_kernel(), parts, self._scope.code.machines[version])
-        self.following = max(0, count - 1) if self.difference is not None else 0
+            self._difference = explain(first, self._make_kernel(), parts, self._scope.code.machines[version])
+        return max(0, count - 1) if self._difference is not None else 0
 
     def _input_at(self, position: int) -> Input | None:
         if position < self._scope.survey.begin:
@@ -386,7 +371,7 @@ class Run:
         if went_on is not None:
             cause = error.__cause__
             why = f" ({type(cause).__name__}: {cause})" if cause is not None else ""
-            self.difference = self.difference or Difference(
+            self._difference = self._difference or Difference(
                 what=What.STOP,
                 position=position,
                 cause=position,
@@ -402,16 +387,16 @@ class Run:
             self._early[epoch.number] = position, following.version.number
             return False
         else:
-            self.stopped_at = position
+            self._stopped_at = position
         return True
 
     def _successor(self, epoch: Epoch) -> Epoch | None:
         """Return the epoch of the chain whose code takes an abandoned one over."""
         following = (
-            one for one in self.chain.epochs if one.start == epoch.end and one.version != epoch.version
+            one for one in self._chain.epochs if one.start == epoch.end and one.version != epoch.version
         )
         return next(following, None) if self.kernel.is_observer else None
 
     def _read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
-        decoding = Decoding(self._scope.code.machines[self.chain.version], self.kernel.emitted_schemas)
+        decoding = Decoding(self._scope.code.machines[self._chain.version], self.kernel.emitted_schemas)
         return decoding.read(schema_id, schema_version, payload)

@@ -8,7 +8,7 @@ from sequencer.errors import ConfigError, FailedError
 from sequencer.replay._log_history import LogHistory
 from sequencer.replay._replayer import Replayer
 from sequencer.replay._report import ReplayReport
-from sequencer.replay._run import Watcher
+from sequencer.replay._scope import Watcher
 from sequencer.replay._start_point import choose_snapshot, read_snapshots
 from sequencer.service import load_python_machines
 from sequencer.service.machine_loader import default_name

@@ -1,0 +1,53 @@
+"""What the replays of all chains share, and what remains of each one when its kernel is gone."""
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from sequencer.canary.differences import Difference
+from sequencer.replay._chains import Chain
+from sequencer.replay._code import Code
+from sequencer.replay._epochs import Epochs
+from sequencer.replay._log_history import LogHistory, Survey
+from sequencer.replay._report import Violation
+from sequencer.types import Position
+
+Watcher = Callable[[str, Position], None]
+
+
+class Scope(NamedTuple):
+    """Log, code and options of one replay."""
+
+    code: Code
+    log: LogHistory
+    survey: Survey
+    epochs: Epochs
+    skips: dict[int, Position]
+    compare_from: Position
+    has_digests: bool
+    watch: Watcher
+
+
+class Outcome(NamedTuple):
+    """Result of the replay of one chain; `ReplayReport` describes most fields.
+
+    Attributes:
+        is_from_empty: Whether it began with empty state.
+        epoch: Epoch that the kernel has reached.
+        outputs: Number of outputs that were read, by epoch, including its end.
+        digests: Number of compared digests, by epoch.
+    """
+
+    chain: Chain
+    is_from_empty: bool
+    begin: Position
+    end: Position
+    epoch: int
+    messages: int
+    bad_inputs: int
+    waiting: int
+    outputs: Mapping[int, int]
+    digests: Mapping[int, int]
+    difference: Difference | None
+    following: int
+    violation: Violation | None
+    stopped_at: int | None
