@@ -173,6 +173,8 @@ def test_what_the_caller_accepts_and_findings_of_other_code_do_not_prevent_it(se
         (view(active(), standby(2)), {"replicas": 2}),
         (view(active(), standby(2)), {"rehearsed_since": 801}),
         (view(active(halted_at=80), standby(2, found={"violations": ["the books do not add up"]})), {}),
+        (view(active(), standby(2, found={"own_p99_us": 5})), {"gates": Gates(max_p99_ratio=2)}),
+        (view(active(p99_us=2), standby(2, found={"own_p99_us": 5})), {"gates": Gates(max_p99_ratio=2)}),
     ],
 )
 def test_no_option_waives_more_than_it_names(service, arguments):

@@ -6,7 +6,14 @@ from typing import TYPE_CHECKING
 
 from sequencer._native import Frame
 from sequencer.admin._log import WAIT_S, Appended
-from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, RejectedError, UnavailableError
+from sequencer.errors import (
+    FailedError,
+    NotAuthorizedError,
+    RefusedError,
+    RejectedError,
+    RetryableError,
+    UnavailableError,
+)
 from sequencer.node.status import NodeStatus, ServiceStatus
 from sequencer.types import FrameKind, with_service_name
 
@@ -46,6 +53,13 @@ class ServiceLog:
                 kind, body, source_id=self.id, cause=cause, epoch=epoch, sequence=sequence
             )
         except NotAuthorizedError:
+            raise
+        except RetryableError as error:
+            if error.kind == "switch_pending":
+                error.args = (
+                    f"Nothing has changed, because a switch of {self.name} is pending. Wait for it, or cancel it with "
+                    f"`sequencer service cancel {self.name}`. (switch_pending)",
+                )
             raise
         except RejectedError as error:
             refusal = {
@@ -105,11 +119,6 @@ class ServiceLog:
     def _explain(self, error: RejectedError) -> str:
         if error.kind == "unknown_service":
             return self.unknown()
-        if error.kind == "switch_pending":
-            return (
-                f"Another switch of {self.name} is pending. Wait for it, or cancel it with `sequencer service cancel "
-                f"{self.name}`."
-            )
         if error.kind == "reserved_kind":
             return "These credentials cannot change services. Use credentials with the role `operator`."
         return with_service_name(str(error), self.id, self.name)

@@ -1,0 +1,271 @@
+"""The commands that change a version print what has happened, and their advice works.
+
+Real: the core, its admin endpoint, replicas and the command line, on a stepped cluster. Checked: exit codes, texts, the
+history, and the balances in the log.
+"""
+
+import contextlib
+import json
+import re
+import shlex
+from functools import cache, partial
+
+import pytest
+import typer
+from sequencer.admin import Admin, SwitchVoidError
+from sequencer.cli.app import make_app, run_app
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import RefusedError
+from sequencer.service import open_replica
+from sequencer.state_machine import Context, StateMachine, handles, migrates
+from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till, WrongTill
+from support.stepped.cluster import ADMIN_ADDRESS
+
+
+class HoldingTill(StateMachine, name="Till"):
+    """Version with an attribute that the others lack."""
+
+    def __init__(self) -> None:
+        self.cents = 0
+        self.held = 0
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        self.cents += deposit.cents
+        self.held += deposit.cents == 9
+        ctx.emit(Balance(self.cents))
+
+
+class SuperstitiousTill(Till, name="Till"):
+    """Version whose conversion fails at one balance."""
+
+    @migrates(from_version=1)
+    def forward(self, before) -> None:
+        assert before.cents != 13
+
+
+@cache
+def parser():
+    return typer.main.get_command(make_app("service"))
+
+
+class Desk:
+    """A service whose replicas run all the time, and the command line of its administrator."""
+
+    def __init__(self, directory, stack, capsys):
+        self.bank, self.stack, self.capsys = Bank(directory, is_registered=False), stack, capsys
+        self.cluster, self.programs, self.stacks = self.bank.cluster, {}, {}
+        self.admin = Admin(self.cluster.connection, self.cluster.environment)
+        self.service = self.admin.service("till", service_id=SERVICE)
+
+    def start(self, machine, version, number, **options):
+        program = self.programs[number] = self.cluster.program()
+        settings = self.bank.settings(number, version=version, replicas=1, hold_bytes=1 << 30, tick_s=0.1)
+        options = options or {"standby": len(self.programs) > 1}
+        self.stacks[number] = self.stack.enter_context(contextlib.ExitStack())
+        host = self.stacks[number].enter_context(
+            open_replica(settings, [machine], environment=program.environment, **options)
+        )
+        host.begin()
+        program.run(host.turn)
+        self.cluster.run(3)
+
+    def stop(self, number):
+        self.programs[number].kill()
+        self.stacks[number].close()
+        self.cluster.run(0.2)
+
+    def deposit(self, cents):
+        """Return the newest balance in the log, after all replicas had time to answer and compare."""
+        self.bank.deposit(cents)
+        self.cluster.run(4)
+        return self.bank.balances()[-1]
+
+    def run(self, line, expected=ExitCode.OK):
+        """Run `sequencer service ...`, and return all that it prints."""
+        words = shlex.split(line.removeprefix("sequencer service "))
+        if "--node" not in words:
+            words += [
+                "--node",
+                ADMIN_ADDRESS,
+                *([] if words[0] == "status" else ["--service-id", str(SERVICE)]),
+            ]
+        self.capsys.readouterr()
+        code = run_app(parser(), ["service", *words], name="sequencer")
+        printed = " ".join("".join(self.capsys.readouterr()).split())
+        assert code == expected, printed
+        return printed
+
+    def refused(self, line):
+        """Run a command that must refuse, and change nothing."""
+        before = self.service.history()
+        printed = self.run(line, ExitCode.FAILED)
+        assert self.service.history() == before
+        return printed
+
+    def switches(self):
+        return [(one.continues, one.version, one.outcome) for one in self.service.history()]
+
+
+def advised(text):
+    return re.findall(r"`(sequencer service [^`]+)`", text)
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch, capsys):
+    with contextlib.ExitStack() as stack:
+        found = Desk(tmp_path, stack, capsys)
+        for module in ("connection", "service.options"):
+            monkeypatch.setattr(
+                f"sequencer.cli.{module}.Admin", partial(Admin, environment=found.cluster.environment)
+            )
+        monkeypatch.chdir(tmp_path)
+        yield found
+
+
+def promoted(desk, machine=Till, first=Till):
+    """Bring the service to version 2, with a balance of 3."""
+    desk.start(first, 1, 1)
+    desk.deposit(1)
+    desk.start(machine, 2, 2)
+    desk.deposit(2)
+    assert "version 2 answers all messages" in desk.run("canary promote till")
+
+
+def test_a_rollback_returns_to_the_version_that_was_continued_and_names_what_it_needs(desk):
+    promoted(desk, HoldingTill)
+    assert "is active already" in desk.refused("canary promote till")
+    assert re.search(r"till 2 up 2 version 1: 1", desk.run("status till"))
+    desk.stop(1)
+    assert desk.deposit(9) == 12
+    said = desk.refused("canary rollback till")
+    assert "from version 2 to version 1" in said
+    assert "canary start MODULE:CLASS --name till --version 1 --replica 3" in advised(said)[0]
+    desk.start(Till, 1, 3)
+    assert "version 1 would lose Till.held" in desk.refused("canary rollback till")
+    assert "It has dropped Till.held" in desk.run("canary rollback till --may-lose")
+    assert "has returned to version 1 already" in desk.refused("canary rollback till")
+    assert "version 2 was withdrawn" in desk.refused("canary promote till")
+
+    desk.start(Till, 3, 4)
+    assert desk.deposit(1) == 13
+    status = desk.run("canary status till")
+    assert "would pause the service for about" in status
+    desk.run(advised(status)[0])
+    assert "version 1 answers" in desk.run("canary rollback till")
+    assert desk.deposit(1) == 14
+    assert [one[:2] for one in desk.switches()] == [(1, 2), (2, 1), (1, 3), (3, 1)]
+    assert re.search(r"rollback 3 1 transferred done", desk.run("history till"))
+
+
+@pytest.mark.parametrize("way", ["and promote it", "Or return to version 1"])
+def test_the_status_of_a_halted_version_names_two_switches_that_answer_its_message(desk, way):
+    promoted(desk, FragileTill)
+    assert desk.deposit(13) == desk.deposit(4) == 3
+    (health,) = json.loads(desk.run("status -o json"))
+    assert (health["state"], health["version"]) == ("halted", 2)
+    assert "nothing to take over" in desk.run("take-over till", ExitCode.REFUSED)
+    if way == "and promote it":
+        assert (
+            "--version 3 --replica 3" in health["remedies"]["If the code is wrong, start a corrected version"]
+        )
+        desk.start(Till, 3, 3)
+    desk.run(health["remedies"][way])
+    assert desk.deposit(1) == 21
+    assert desk.bank.balances() == [1, 3, 16, 20, 21]
+
+
+def test_a_void_switch_is_no_success_and_corrected_code_keeps_its_number(desk):
+    desk.start(Till, 1, 1)
+    desk.start(SuperstitiousTill, 2, 2)
+    desk.deposit(1)
+    verdict = desk.service.canary().status().verdict
+    # The state changes between the rehearsal and the switch.
+    desk.programs[2].is_paused = True
+    desk.bank.deposit(12)
+    desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", {"version": 2, "epoch": verdict.epoch})
+    assert re.search(r"till 1 switching none .* A promotion to version 2 is pending", desk.run("status"))
+    assert "has not converted the state" in desk.run("canary promote till --wait 1", ExitCode.UNAVAILABLE)
+    assert "sequencer service cancel till" in desk.run("skip till 0", ExitCode.UNAVAILABLE)
+    with pytest.raises(SwitchVoidError, match="Version 1 goes on") as void:
+        desk.service.canary().promote(on_progress=lambda _: setattr(desk.programs[2], "is_paused", False))
+    assert (void.value.epoch, void.value.reason) == (2, "failed")
+    assert re.search(r"till 1 up 1 .* did not happen, because the state could not be", desk.run("status"))
+    assert "AssertionError" in desk.refused(advised(str(void.value))[0])
+    desk.stop(2)
+    desk.start(Till, 2, 2)
+    assert desk.deposit(1) == 14
+    assert "have the code" in desk.refused(f"canary promote till --code {verdict.code}0")
+    desk.run("canary promote till")
+    assert desk.switches() == [(1, 2, "void"), (1, 2, "converted")]
+    assert desk.deposit(1) == 15
+
+
+@pytest.mark.parametrize("line", ["cancel till", "canary abort till", None])
+def test_a_pending_switch_ends_by_a_command_or_at_its_deadline(desk, line):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+    desk.programs[2].is_paused = True
+    desk.admin.change("POST", f"/v1/services/{SERVICE}/switch", {"version": 2, "epoch": 1})
+    if line is None:
+        assert "it was not finished in time" in desk.run("canary promote till", ExitCode.FAILED)
+    else:
+        desk.run(line)
+    assert "No switch of till is pending" in desk.refused("cancel till")
+    desk.run("cancel till --epoch 2")
+    desk.programs[2].is_paused = False
+    assert desk.deposit(1) == 2
+    if line == "canary abort till":
+        assert "--reinstate" in desk.refused("canary promote till")
+    desk.run("canary promote till --reinstate")
+    assert "has happened already" in desk.run("cancel till --epoch 3", ExitCode.REFUSED)
+    assert "canary rollback till" in desk.refused("canary abort till --version 2")
+    assert desk.switches() == [(1, 2, "void"), (1, 2, "converted")]
+
+
+def test_the_route_refuses_an_approval_of_other_code_or_another_epoch_and_judges_again(desk):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+    path = f"/v1/services/{SERVICE}"
+    for action, body, kind in (
+        ("switch", {"version": 2, "epoch": 2}, "epoch_changed"),
+        ("switch", {"version": 2, "epoch": 1, "code": "other"}, "code_changed"),
+        ("switch", {"version": 2, "epoch": 1, "gates": {"min_messages": 5}}, "not_ready_to_switch"),
+        ("switch", {"version": 2, "epoch": 1, "gates": {"min_mesages": 5}}, "malformed"),
+        ("switch", {"version": 2, "epoch": 1, "image": "é" * 1000}, "malformed"),
+        ("skip", {"position": 0}, "not_halted"),
+    ):
+        with pytest.raises(RefusedError) as refusal:
+            desk.admin.change("POST", f"{path}/{action}", body)
+        assert refusal.value.kind == kind
+    endpoint = desk.admin.leader_endpoint()
+    with pytest.raises(RefusedError, match="unknown parameter"):
+        endpoint.send("GET", f"{path}/verdict?min_mesages=5", None)
+    assert desk.switches() == []
+
+
+def test_commands_that_switch_by_a_frame_do_not_undo_a_transfer(desk):
+    promoted(desk)
+    desk.start(WrongTill, 3, 3)
+    assert desk.deposit(1) == 4
+    assert "canary rollback till" in desk.refused("rewind till")
+    assert "canary rollback till --to 1" in desk.refused("force-promote till --version 1")
+    assert "canary start MODULE:CLASS" in desk.refused("force-promote till --version 4")
+    assert "Omit --at" in desk.refused("canary promote till --at 99999999")
+    assert "get other answers" in desk.refused("canary promote till")
+    desk.run("force-promote till --version 3")
+    assert desk.deposit(1) == 6
+    desk.stop(2)
+    assert "Start one first" in desk.refused("rewind till --discard-state")
+    desk.start(Till, 2, 2)
+    desk.run("rewind till --discard-state")
+    assert desk.deposit(1) == 6
+
+
+def test_a_service_whose_replica_hangs_is_not_up(desk):
+    desk.start(Till, 1, 1)
+    desk.programs[1].is_paused = True
+    desk.cluster.run(11)
+    assert desk.service.health().state == "down"
