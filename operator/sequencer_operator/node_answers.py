@@ -124,6 +124,7 @@ def verdict_facts(found: JsonObject) -> VerdictFacts:
         code=str(found["code"]),
         unmet=unmet,
         is_blocked=bool(found["is_blocked"]),
+        needs_rehearsal=bool(found["may_rehearse"]) and found["rehearsed_at"] is None,
         lost=tuple(map(str, found["lost"])),
         pause_s=None if found["pause_s"] is None else float(found["pause_s"]),
         reports=tuple(canary_facts({"report": one, "unmet": ()}) for one in trials if one is not None),

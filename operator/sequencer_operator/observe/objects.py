@@ -7,7 +7,12 @@ from typing import Final
 
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.facts import KubeNode, Owner, PodFacts, SetFacts
-from sequencer_operator.plan.names import CONFIG_ANNOTATION, RETRIED_ANNOTATION, TEMPLATE_LABEL
+from sequencer_operator.plan.names import (
+    CONFIG_ANNOTATION,
+    REHEARSED_ANNOTATION,
+    RETRIED_ANNOTATION,
+    TEMPLATE_LABEL,
+)
 
 _SIGNALLED: Final = 128
 """Exit codes above this one mean a signal, with that number added."""
@@ -85,6 +90,7 @@ def set_facts(found: JsonObject, refused: str = "") -> SetFacts:
         update_revision=found.get("status", {}).get("updateRevision", ""),
         refused=refused,
         retried_at=_time(annotations.get(RETRIED_ANNOTATION)),
+        rehearsed_at=_time(annotations.get(REHEARSED_ANNOTATION)),
     )
 
 

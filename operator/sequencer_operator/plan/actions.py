@@ -164,7 +164,7 @@ class ServiceOrder:
     leader: int
     service: int
     """Id of the service in the log."""
-    route: Literal["switch", "withdraw", "image"]
+    route: Literal["rehearse", "switch", "withdraw", "image"]
     body: JsonObject
     reason: Reason
 

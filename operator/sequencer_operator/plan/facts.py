@@ -148,6 +148,8 @@ class SetFacts:
     """Message of the API server if it refuses to create missing pods; otherwise empty."""
     retried_at: datetime | None = None
     """Time at which the operator last triggered a retry by Kubernetes."""
+    rehearsed_at: datetime | None = None
+    """Time at which the operator last requested a rehearsal for these replicas."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -163,6 +163,8 @@ class VerdictFacts:
     """What prevents the switch, as sentences without a full stop."""
     is_blocked: bool = False
     """Waiting does not help."""
+    needs_rehearsal: bool = False
+    """The replicas could rehearse the switch, and have no recent rehearsal in common."""
     lost: tuple[str, ...] = ()
     """Data that the switch would drop, whether or not that is accepted."""
     pause_s: float | None = None

@@ -45,7 +45,7 @@ class Till:
             active_replicas=2,
         )
         self.verdict, self.outcome, self.moved, self.containers = {}, "converted", {}, {}
-        self.method = "transfer"
+        self.method, self.rehearsals = "transfer", []
         self.apply(1)
 
     def apply(self, version, approval="Automatic", **spec):
@@ -114,6 +114,8 @@ class Till:
                 self.kube.remove(
                     "pods" if isinstance(action, DeletePod) else PLURALS[action.kind], action.name
                 )
+            case ServiceOrder(route="rehearse"):
+                self.rehearsals.append(self.now)
             case ServiceOrder(route="image", body=body):
                 self.log = replace(self.log, image=body["image"])
             case ServiceOrder(route="withdraw", body=body):
@@ -281,6 +283,18 @@ def test_a_refused_rollback_leaves_nothing_behind_and_never_happens_later(change
     till.verdict, till.outcome, till.containers = {}, "converted", {}
     assert till.settle().state() == (2, ["bank:2"], None)
     assert till.roll_back()["phase"] == "Returned"
+
+
+def test_an_older_version_is_asked_to_rehearse_with_growing_pauses():
+    till = Till().apply(2)
+    till.verdict = {"needs_rehearsal": True, "unmet": ("not rehearsed",)}
+    till.apply(1)
+    for pod in till.kube.all("pods"):
+        pod["status"]["conditions"][0]["lastTransitionTime"] = NOW.isoformat()
+    for _ in range(9):
+        till.now += timedelta(seconds=5)
+        till.settle()
+    assert [(at - NOW).seconds for at in till.rehearsals] == [0, 5, 10, 20, 40]
 
 
 def test_a_request_from_another_epoch_rolls_nothing_back():

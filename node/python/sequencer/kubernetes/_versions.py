@@ -257,8 +257,15 @@ def _check_promotable(service: Service) -> None:
         FailedError: The reason, and the next step.
     """
     ready, verdict = service.condition("Ready"), service.condition("Canary")
-    # `Ready` becomes true only some seconds after a recovery, so a new version that is on trial decides alone.
-    has_stopped = ready.reason == "Stopped" and (verdict.reason == "Failed" or service.status.canary is None)
+    # `Ready` becomes true only some seconds after a recovery. So it may describe the halt of the version before, and a
+    # new version that is on trial decides alone.
+    active = service.status.active
+    is_current = active is not None and ready.message.startswith(f"Version {active.version} ")
+    has_stopped = (
+        ready.reason == "Stopped"
+        and is_current
+        and (verdict.reason == "Failed" or service.status.canary is None)
+    )
     if has_stopped or verdict.reason in {"Failed", "PromotionFailed"}:
         why = ready if has_stopped and verdict.reason != "PromotionFailed" else verdict
         raise FailedError(f"The new version of {service.name} cannot answer. {why.message}")

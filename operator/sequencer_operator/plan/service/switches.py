@@ -6,6 +6,8 @@ that was observed.
 """
 
 from dataclasses import replace
+from datetime import timedelta
+from typing import Final
 
 from sequencer_operator.api.service import ServiceKind
 from sequencer_operator.plan.actions import (
@@ -16,8 +18,10 @@ from sequencer_operator.plan.actions import (
     ServiceOrder,
     SwitchVersion,
 )
+from sequencer_operator.plan.conditions import write_time
 from sequencer_operator.plan.facts import ServiceFacts, SetFacts
 from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, LoggedService
+from sequencer_operator.plan.names import REHEARSED_ANNOTATION
 from sequencer_operator.plan.service.approvals import (
     find_abort,
     image_of,
@@ -28,8 +32,18 @@ from sequencer_operator.plan.service.canary import judge_canary
 from sequencer_operator.plan.service.images import read_image, running_image
 from sequencer_operator.plan.service.rollback import accepted_losses, plan_rollback, returning
 from sequencer_operator.plan.service.stateful_set import service_template_hash
-from sequencer_operator.plan.service.verdicts import as_query, canary_gates, switch_order, switch_terms
+from sequencer_operator.plan.service.verdicts import (
+    as_query,
+    canary_gates,
+    switch_order,
+    switch_terms,
+    verdict_on,
+)
 from sequencer_operator.plan.service.versions import requested, serving, version_facts
+
+_REHEARSE_AFTER_MIN: Final = timedelta(seconds=5)
+_REHEARSE_AFTER_MAX: Final = timedelta(minutes=2)
+"""The leader accepts a rehearsal for this long."""
 
 
 def wanted_versions(facts: ServiceFacts) -> list[ServiceFacts]:
@@ -96,6 +110,7 @@ def plan_switches(facts: ServiceFacts) -> list[Action]:
     return [
         *_withdrawal(facts, log, leader),
         *_unused_versions(facts, active, log),
+        *_rehearsal(facts, log, leader),
         *_recorded_image(active, log, leader),
     ]
 
@@ -115,6 +130,33 @@ def _promotion(facts: ServiceFacts, active: ServiceFacts, log: LoggedService, le
             epoch=log.newest_epoch,
             reason=Reason.PROMOTED,
         )
+    ]
+
+
+def _rehearsal(facts: ServiceFacts, log: LoggedService, leader: int) -> list[Action]:
+    """Request a rehearsal for a version that is older or has answered before; new versions request their own.
+
+    A request cancels one whose export is still being loaded. So the pause between two grows with the age of the pods.
+    """
+    trial = next_version(facts)
+    verdict = None if trial is None else verdict_on(trial)
+    if trial is None or trial.set is None or verdict is None or not verdict.needs_rehearsal:
+        return []
+    version, last = trial.spec.version, trial.set.rehearsed_at
+    if version > log.version and not any(
+        one.continues == version and one.outcome == "converted" for one in log.history
+    ):
+        return []
+    if last is not None:
+        began = max((pod.ready_at or last for pod in trial.pods), default=last)
+        if facts.now - last < min(max(last - began, _REHEARSE_AFTER_MIN), _REHEARSE_AFTER_MAX):
+            return []
+    body = {"metadata": {"annotations": {REHEARSED_ANNOTATION: write_time(facts.now)}}}
+    return [
+        ServiceOrder(
+            leader=leader, service=log.id, route="rehearse", body={"version": version}, reason=Reason.MISSING
+        ),
+        PatchObject(kind="StatefulSet", name=trial.set.name, body=body, reason=Reason.RECORDED),
     ]
 
 

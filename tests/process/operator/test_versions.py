@@ -1,0 +1,89 @@
+"""Versions of a service through manifests and the plugin, with a real node and real replicas; see `replica_stage`.
+
+Checked: after each step, the balance shows which code has answered, and that no payment is lost or booked twice.
+"""
+
+import asyncio
+
+from support.operator.bank_code import OPENING, POISON
+from support.operator.replica_stage import play
+
+
+def test_rollbacks_and_a_deleted_resource_follow_the_log(tmp_path):
+    async def story(bank):
+        bank.build("bank:1")
+        bank.build("bank:2", surcharge=1)
+        bank.build("bank:3", fee=2)
+        bank.apply(1)
+        await bank.answers(1)
+        assert await bank.pay(100) == OPENING - 100
+        bank.apply(2, approval="Automatic", inProcess=True)
+        await bank.answers(2)
+        assert await bank.pay(100) == OPENING - 201
+
+        # git revert
+        bank.apply(1)
+        await bank.answers(1)
+        assert await bank.pay(100) == OPENING - 301
+        bank.apply(2, approval="Automatic")
+        await bank.reaches("Withdrawn")
+
+        bank.apply(3)
+        assert (await bank.reaches("AwaitingApproval"))["pauseMs"] > 0
+        assert "bank: version 3 answers" in await bank.says("approve")
+        assert await bank.pay(100) == OPENING - 403
+        await bank.answers(3)
+
+        # The rollback goes to the image that version 3 has continued, not to version 2, and not to the moved tag.
+        bank.build("bank:1", surcharge=50)
+        assert "bank: version 1 answers" in await bank.says("rollback")
+        assert "already" in await bank.refuses("rollback")
+        assert await bank.pay(100) == OPENING - 503
+
+        bank.delete()
+        bank.apply(3, approval="Automatic")
+        await bank.answers(1)
+        await bank.reaches("Withdrawn")
+        assert await bank.pay(100) == OPENING - 603
+
+    play(tmp_path, story)
+
+
+def test_a_halted_version_says_so_and_is_left_by_a_rollback_or_by_corrected_code(tmp_path):
+    async def story(bank):
+        async def halt():
+            unlucky = asyncio.create_task(bank.pay(POISON))
+            await bank.until(lambda: bank.condition("Ready").get("reason") == "Stopped", "the halt")
+            assert "an unlucky amount" in bank.condition("Ready")["message"]
+            return unlucky
+
+        bank.build("bank:1", is_faulty=True)
+        bank.build("bank:2", surcharge=1)
+        bank.build("bank:3", is_faulty=True)
+        bank.apply(1)
+        await bank.answers(1)
+        unlucky = await halt()
+        assert "`kubectl sequencer approve bank --namespace trading`" in bank.condition("Ready")["message"]
+        bank.apply(2, minMessages=1000)
+        await bank.reaches("AwaitingApproval")
+        await bank.says("approve")
+        assert await unlucky == OPENING - POISON - 1
+
+        # An abort outlives the resource, and an approval ends it.
+        bank.apply(3)
+        await bank.reaches("AwaitingApproval")
+        await bank.says("abort")
+        await bank.answers(2)
+        bank.delete()
+        bank.apply(3, approval="Automatic")
+        await bank.reaches("Withdrawn")
+        await bank.answers(2)
+        await bank.says("approve")
+        await bank.answers(3)
+
+        unlucky = await halt()
+        assert "`kubectl sequencer rollback bank --namespace trading`" in bank.condition("Ready")["message"]
+        assert "bank: version 2 answers" in await bank.says("rollback")
+        assert await unlucky == OPENING - 2 * (POISON + 1)
+
+    play(tmp_path, story)
