@@ -231,7 +231,7 @@ def test_a_halted_version_is_rolled_back_in_front_of_its_halt_any_number_of_time
     bank.deposit(POISON)
     bank.check_books()
     assert (host.epoch, bank.modes()[20], bank.modes()[30]) == (4, Mode.STANDBY, Mode.STANDBY)
-    assert not any(one.halt for one in bank.connected() if hasattr(one, "halt"))
+    bank.cluster.run_until(lambda: not any(one.halted_at for one in bank.connected()))
 
 
 def test_a_halted_version_stays_halted_after_void_and_takes_a_skip(bank):

@@ -118,6 +118,20 @@ def test_a_wrong_copy_of_the_old_code_falls_back_to_a_transfer(bank):
     bank.check_books()
 
 
+@pytest.mark.parametrize("copy", [FeeTill, HaltingTill])
+def test_a_standby_does_without_old_code_that_differs_from_the_log_or_fails(bank, copy):
+    bank.start_version(FreeTill, 1)
+    bank.deposit(POISON)
+    bank.check_books()
+    bank.start_version(FeeTill, 2, previous={1: [copy]}, standby=True)
+    bank.cluster.run_until(lambda: bank.modes()[20] is Mode.STANDBY and methods(bank, 21) == ("transfer",))
+    assert isinstance(bank.switch(2), Converted)
+    bank.restart(20, loses_disk=True)
+    bank.kill(21)
+    bank.deposit(10)
+    bank.check_books()
+
+
 @pytest.mark.parametrize(("copy", "method"), [(FeeTill, "in_process"), (OtherwiseTill, "transfer")])
 def test_a_canary_needs_only_the_version_before_if_that_has_begun_with_a_transfer(bank, copy, method):
     bank.start_version(FreeTill, 1)

@@ -6,8 +6,10 @@ computes with the log. If there is a difference, it ends without a report, so th
 """
 
 import hashlib
+import os
 import sys
 from collections.abc import Iterable
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -26,12 +28,24 @@ def code_identity(machines: Iterable[object]) -> str:
     }
     for name, file in sorted(files):
         digest.update(name.encode())
-        try:
-            digest.update(Path(file).read_bytes())
-        except OSError:
-            # For example a module in an archive, whose path is no file.
-            digest.update(file.encode())
+        # For example a module in an archive, whose path is no file.
+        digest.update((file_digest(file) or file).encode())
     return digest.hexdigest()
+
+
+def file_digest(file: str) -> str:
+    """Return the digest of a file's content; empty if it cannot be read."""
+    try:
+        facts = os.stat(file)  # noqa: PTH116  # thousands of paths take long to parse
+        return _content_digest(file, (facts.st_ino, facts.st_size, facts.st_ctime_ns))
+    except OSError:
+        return ""
+
+
+@cache
+def _content_digest(file: str, _revision: tuple[int, ...]) -> str:
+    """Return the digest of a file. A test that starts many replicas in one process reads each revision only once."""
+    return hashlib.blake2b(Path(file).read_bytes(), digest_size=16).hexdigest()
 
 
 class CodeCheck:

@@ -43,6 +43,8 @@ class ExportDelivery:
 
     Attributes:
         exported: The record that ends the delivery.
+        votes: Number of times that the leader has counted the record, and has waited for other replicas.
+        is_refused: Whether the leader has refused the export for good.
         due_s: Time from which on `turn` sends; infinite while it waits for an answer, or has finished.
     """
 
@@ -68,7 +70,8 @@ class ExportDelivery:
         self._sent = self._admitted = 0
         self._is_second = False
         """Whether another replica sends the parts."""
-        self._has_voted = False
+        self.votes = 0
+        self.is_refused = False
         self.exported = exported
         self.due_s = 0.0
         if exported.place is ExportPlace.STORE:
@@ -134,7 +137,7 @@ class ExportDelivery:
 
     def on_leader(self) -> None:
         """Repeat a vote, because a new leader knows none."""
-        if self._has_voted and not self._asked:
+        if self.votes and not self._asked:
             self.due_s = 0.0
 
     def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
@@ -151,13 +154,13 @@ class ExportDelivery:
             refusal in {"export_taken", "export_gap"} or reply.get("outcome") == "voted"
         ):
             self._begin_again(0, now_s + _OTHER_SENDER_S)
-            self._has_voted |= refusal is None
+            self.votes += refusal is None
         elif refusal in {"export_taken", "export_gap"}:
             self._begin_again(0, now_s + BUSY_S)
         elif answer is None or reply.get("is_retryable"):
             self._begin_again(self._admitted, now_s + BUSY_S)
         elif refusal is not None:
-            self._begin_again(0, math.inf)
+            self.is_refused = True
             facts = {"request": self.exported.request, "why": reply.get("message")}
             _LOG.info("an export is not needed", extra={"facts": facts})
         elif end is not None:
@@ -165,7 +168,7 @@ class ExportDelivery:
             if self._sent < self.exported.size:
                 self.due_s = now_s
         elif reply.get("outcome") == "voted":
-            self._has_voted, self.due_s = True, now_s + VOTE_AGAIN_S
+            self.votes, self.due_s = self.votes + 1, now_s + VOTE_AGAIN_S
 
     def _begin_again(self, offset: int, due_s: float) -> None:
         """Continue at an offset, and ignore the answers to everything that was sent."""

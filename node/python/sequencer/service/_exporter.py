@@ -48,6 +48,8 @@ Source: TypeAlias = Callable[[], Kernel | NativeKernel]
 _LOG = logging.getLogger(__name__)
 _KEPT_MAX: Final = 4
 """Unanswered requests and deliveries that are kept; older ones are dropped."""
+_VOTES_MAX: Final = 600
+"""Times that a vote for a base is sent, over some minutes, before the replica stops waiting for the others."""
 _UPLOAD_WAIT_S: Final = 0.02
 """Time between two looks at the log while a switch waits for an upload. The end of the upload ends the wait."""
 
@@ -88,6 +90,11 @@ class Exporter:
     def is_busy(self) -> bool:
         """Whether `turn` has anything to look at."""
         return bool(self._running or self._deliveries)
+
+    @property
+    def is_exporting(self) -> bool:
+        """Whether a copy of the process or an upload is at work."""
+        return bool(self._running) or any(one.is_uploading for one in self._deliveries.values())
 
     def want(self, at: Position, request: ExportWanted) -> None:
         """Note a request for a rehearsal or for samples; it replaces an equal one."""
@@ -154,7 +161,8 @@ class Exporter:
         return own.position == logged.position and own.digest != logged.digest
 
     def clear(self) -> None:
-        """Drop all requests."""
+        """Drop all requests, and end the copies."""
+        self._copies.kill()
         for request in [*self._wanted, *self._running, *self._deliveries]:
             self._drop(request)
 
@@ -169,8 +177,11 @@ class Exporter:
         """Take the results of copies, and let the deliveries work."""
         for outcome in self._copies.turn():
             self._on_outcome(outcome)
-        for request, delivery in self._deliveries.items():
-            delivery.turn(now_s, wait_s=_UPLOAD_WAIT_S if request == self._switch else 0.0)
+        for request, delivery in list(self._deliveries.items()):
+            if delivery.is_refused or (request != self._switch and delivery.votes > _VOTES_MAX):
+                self._drop(request)
+            else:
+                delivery.turn(now_s, wait_s=_UPLOAD_WAIT_S if request == self._switch else 0.0)
 
     @property
     def due_s(self) -> float:
@@ -198,7 +209,6 @@ class Exporter:
     def close(self) -> None:
         """End the copies, and delete all files."""
         self.clear()
-        self._copies.kill()
         for outcome in self._copies.wait():
             self._on_outcome(outcome)
 

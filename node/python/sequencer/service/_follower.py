@@ -157,9 +157,25 @@ class Follower:
             self._on_missing_log(missing)
         if (restart := self.takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self.restart(restart)
+        kernel = self.kernel
+        if (trouble := kernel.stopped or kernel.observed_difference) is not None and self._may_fall_back:
+            self.fall_back(str(trouble) if kernel.stopped else "it differs from the log")
         if self._waits_for_base and not self._question.is_open:
             self._question.ask(pause_s=_ASK_AGAIN_S)
         self._question.turn(now_s)
+
+    @property
+    def _may_fall_back(self) -> bool:
+        # The rest of the log may skip the input. A frame may have promoted this version since the leader was asked.
+        kernel = self.kernel
+        return (
+            self.start.may_fall_back
+            and self._reader.has_read_all
+            and isinstance(kernel, Kernel)
+            and kernel.is_observer
+            and not isinstance(kernel.stopped, HandoverError)
+            and not any(self.start.is_own(number) for number in self.stops.planned(kernel))
+        )
 
     @property
     def _waits_for_base(self) -> bool:
@@ -207,8 +223,11 @@ class Follower:
             self.restart()
         _LOG.info("following the log", extra={"facts": {"position": self._reader.position}})
 
-    def start_again(self) -> None:
-        """Give up the state, and ask the leader where to begin."""
+    def fall_back(self, why: str) -> None:
+        """Do without the code of previous versions, and ask the leader where to begin."""
+        text = "the code of the previous version does not compute its state here, so this replica waits for a transfer"
+        _LOG.warning(text, extra={"facts": {"why": why}})
+        self.start.distrust_previous()
         self._has_started = False
         self.release()
         self._reader.unsubscribe()

@@ -5,17 +5,16 @@ and version, whether they are imported or not, and other modules by the contents
 code reads do not count.
 """
 
-import contextlib
 import hashlib
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
 from sequencer.canary import Expectation
+from sequencer.hosting.code_check import file_digest
 from sequencer.service.machine_loader import Machines
 from sequencer.service.previous_code import PACKAGE_PREFIX
 
@@ -54,13 +53,13 @@ def environment_digest(machines: Machines) -> str:
         for path in Path(folder).glob("*.*-info")
         if path.name.partition("-")[0].lower() not in {name.lower() for name in own}
     }
-    loose = [(name, _file_digest(file)) for name, file, is_own in _modules(machines) if not is_own]
+    loose = [(name, file_digest(file)) for name, file, is_own in _modules(machines) if not is_own]
     return _digest([sys.implementation.name, sys.version_info[:3], sorted(installed), sorted(loose)])
 
 
 def code_digest(machines: Machines) -> str:
     """Return the digest of the state machines' names, of the modules in their folders, and of previous versions."""
-    files = [(name, _file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
+    files = [(name, file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
     return _digest([[getattr(one, "__qualname__", "") for one in machines], sorted(files)])
 
 
@@ -103,19 +102,6 @@ def _folder_of(package: str) -> Path | None:
     module = sys.modules.get(package)
     places: Iterable[str] = getattr(module, "__path__", None) or [getattr(module, "__file__", None) or ""]
     return next((Path(place).parent for place in places if place), None)
-
-
-def _file_digest(file: str) -> str:
-    with contextlib.suppress(OSError):
-        facts = Path(file).stat()
-        return _content_digest(file, (facts.st_ino, facts.st_size, facts.st_ctime_ns))
-    return ""
-
-
-@cache
-def _content_digest(file: str, _revision: tuple[int, ...]) -> str:
-    """Return the digest of a file. A test that starts many replicas in one process reads each revision only once."""
-    return hashlib.blake2b(Path(file).read_bytes(), digest_size=16).hexdigest()
 
 
 def _digest(value: object) -> str:

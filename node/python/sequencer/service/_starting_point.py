@@ -15,7 +15,7 @@ each. The choice decides only the cost, and which old log and old code are neede
 
 from collections.abc import Collection, Sequence
 
-from sequencer._switch_records import Base, Converted, OpenEpoch, Whereabouts
+from sequencer._switch_records import SWITCH_CLUSTER_VERSION, Base, Converted, OpenEpoch, Whereabouts
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
@@ -26,7 +26,8 @@ class StartingPoint:
     Args:
         version: Version of the replica.
         previous: Previous versions whose code it has.
-        is_canary: Whether it computes no state of its own unless the log demands it.
+        is_canary: Whether it computes no state of its own unless the log demands it. With `previous`, it falls back to
+            that if the previous code proves useless.
         recomputes: Whether it computes its own state while other versions answer.
 
     Attributes:
@@ -42,6 +43,7 @@ class StartingPoint:
         self._previous = set(previous)
         self._recomputes = recomputes
         self.is_canary = is_canary and not previous and not recomputes
+        self._has_fallback = is_canary
         self.found: Whereabouts | None = None
         self.epochs: Sequence[OpenEpoch] = ()
         self.origin: Base | None = None
@@ -61,6 +63,12 @@ class StartingPoint:
         """Do without the code of previous versions from now on, because it computes something else than the log."""
         self._previous.clear()
         self.is_canary = True
+
+    @property
+    def may_fall_back(self) -> bool:
+        """Whether the replica runs previous code by choice, and could get the state by a transfer instead."""
+        is_possible = self.found is not None and self.found.cluster_version >= SWITCH_CLUSTER_VERSION
+        return self._has_fallback and bool(self._previous) and is_possible and not self.is_due
 
     @property
     def is_due(self) -> bool:

@@ -105,6 +105,11 @@ class StopResolver:
         if is_resolved:
             self._native.report_halt(0, "")
 
+    def planned(self, kernel: Kernel) -> list[int]:
+        """Return the versions that frames have announced behind the kernel's epoch, also behind a stop."""
+        planned = kernel.planned if kernel.stopped is None else self._planned
+        return [version for version in planned.values() if version is not None]
+
     def has_early_change(self, kernel: Kernel | NativeKernel) -> bool:
         """Return whether the code changes within the kernel's epoch; a snapshot would not say where."""
         return kernel.epoch in self._early

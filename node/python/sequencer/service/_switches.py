@@ -50,7 +50,7 @@ from sequencer.service._readiness import LAG_BYTES_MAX
 from sequencer.service._record_sender import RecordSender
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
-from sequencer.state_machine import HandoverError, Kernel
+from sequencer.state_machine import HandoverError, Kernel, MisuseError
 from sequencer.state_machine.exports import Continued, Query, read_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
@@ -225,7 +225,7 @@ class Switches:
                 self._restore(export, is_usable=self._start.has_code(origin.version))
         elif isinstance(request, ExportWanted) and request.purpose is not ExportPurpose.BASE:
             self._on_export(export)
-        elif request is not None and not record.problem:
+        elif isinstance(request, ExportWanted) and not record.problem:
             self._start.note_base(record.epoch)
             if differs:
                 # The marker shows which replica is wrong, and the others then replace the base.
@@ -241,8 +241,15 @@ class Switches:
             follower.restart()
             return
         _LOG.info("starting from the base", extra={"facts": {"position": export.record.position}})
+        try:
+            kernel = self._snapshots.restore(snapshot, follower.skips)
+        except MisuseError as error:
+            if self._start.is_due:
+                raise
+            follower.fall_back(str(error))
+            return
         follower.read_to = Position(0)
-        follower.adopt(self._snapshots.restore(snapshot, follower.skips))
+        follower.adopt(kernel)
 
     def _on_void(self, pending: _Pending, void: Void) -> None:
         follower = self._follower
@@ -286,10 +293,7 @@ class Switches:
         except SequencerError as error:
             if start.is_own(converted.version):
                 raise
-            text = "the code of the previous version cannot compute its state: this replica needs a transfer"
-            _LOG.error(text, extra={"facts": {"why": str(error)}})
-            start.distrust_previous()
-            follower.start_again()
+            follower.fall_back(str(error))
             return
         origin = Base(Position(converted.start), converted.epoch, converted.version, pending.at)
         follower.adopt(continued.kernel, origin if pending.is_transfer else None)
@@ -322,7 +326,7 @@ class Switches:
             and mode is Mode.RUNNING
             and kernel.is_in_charge
             and kernel.awaited is None
-            and not exporter.is_busy
+            and not exporter.is_exporting
             and self._bases.is_due(kernel.epoch, now_s)
         ):
             version = LogVersion.read(kernel.epoch_version).version
