@@ -22,8 +22,8 @@ BANNED = {
     "a value that the caller chooses": "secrets os.urandom random.random random.choice random.uniform",
 }
 """Modules and names, by their replacement. A name with brackets may still appear in annotations."""
-EXEMPT = {"service/_process_copies.py"}
-"""The fork itself, which is not reached in an environment without `forks`."""
+EXEMPT = {"service/_process_copies.py", "service/_canary_workers.py"}
+"""The forks themselves, which are not reached in an environment without `forks`."""
 
 
 def used_names(source):
