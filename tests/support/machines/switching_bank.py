@@ -195,7 +195,7 @@ class SwitchingBank(Bank):
 
     def decision(self, at: int) -> Converted | Void:
         """Wait for the decision on a switch."""
-        self.cluster.run_until(lambda: self.whereabouts().pending != at)
+        self.cluster.run_until(lambda: self.cluster.status().services[0].switch is None)
         (found,) = (one for _, one in self.records(Converted | Void, at) if one.request == at)
         if isinstance(found, Converted):
             self._active = LogVersion.read(found.version).version

@@ -138,7 +138,7 @@ def test_a_rewind_returns_to_the_state_that_the_old_version_has_exported(bank, r
     bank.deposit(10)
     bank.cluster.run_until(lambda: len(bank.balances()) == 3)
     assert bank.balances() == [13, 112, 123], "version 1 has booked the second deposit by its own rules"
-    bank.cluster.run_until(lambda: bank.whereabouts().base.epoch == 3)
+    bank.cluster.run_until(lambda: bank.cluster.status().services[0].base.epoch == 3)
     bank.kill(loses_disk=True)
     bank.start_version(FreeTill, 1)
     bank.deposit(10)

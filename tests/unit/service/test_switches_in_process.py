@@ -42,6 +42,7 @@ def prepare(bank, new=FeeTill, old=FreeTill):
 
 
 def methods(bank, number):
+    bank.cluster.run(0.1)
     view = decode_view(bank.cluster.node.command(json.dumps(view_command(SERVICE)).encode(), 1.0))
     reports = [msgspec.json.decode(one.data, type=ReplicaReport) for one in view.reports if one.data]
     return next((one.methods for one in reports if one.replica == number), ())
@@ -88,6 +89,18 @@ def test_a_replica_without_the_old_code_waits_for_the_base_and_then_needs_no_old
     bank.kill(loses_disk=True)
     bank.start_version(FeeTill, 2)
     bank.deposit(10)
+    bank.check_books()
+
+
+def test_a_canary_without_the_code_of_the_first_version_stands_by_until_there_is_a_base(bank):
+    prepare(bank)
+    bank.switch(2, **HERE)
+    (host, _) = bank.start_version(FeeTill, 3, previous={2: [FeeTill]})
+    assert host.is_standby and bank.whereabouts().base is None
+    bank.deposit(10)
+    bank.cluster.run_until(lambda: "in_process" in methods(bank, 30) and "in_process" in methods(bank, 31))
+    assert isinstance(bank.switch(3, **HERE), Converted)
+    bank.deposit(20)
     bank.check_books()
 
 

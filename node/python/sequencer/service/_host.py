@@ -11,6 +11,7 @@ frames to the kernel, and `_switches` acts on the typed records between them.
 """
 
 import logging
+import math
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -160,6 +161,8 @@ class Host:
         self.outputs = 0
         self.term = Term(0)
         self.metrics_port = 0
+        self._canary_due_s = -math.inf
+        self._canary_reads_always = recomputes or bool(keeper.previous)
         self._new_canary = partial(
             Canary,
             self,
@@ -170,7 +173,7 @@ class Host:
             recomputes=recomputes,
             standby=standby,
         )
-        self.canary: Canary | None = self._new_canary() if standby or recomputes or keeper.previous else None
+        self.canary: Canary | None = self._new_canary() if standby or self._canary_reads_always else None
 
     def _connect(self, settings: ServiceSettings) -> _native.Client:
         return self.environment.transport.connect(
@@ -235,8 +238,10 @@ class Host:
         is_current = reader.has_read_all and self.term > 0
         self.switches.turn(now_s, mode, is_current=is_current)
         self._bad_inputs.turn(self.kernel, now_s)
-        if self.canary is not None:
+        if self.canary is not None and now_s >= self._canary_due_s:
             self.canary.turn(now_s)
+            # A version costs the same whether it has been a canary or not.
+            self._canary_due_s = now_s + WAIT_S_MAX if self.kernel.is_in_charge else -math.inf
         self.records.turn(now_s)
         self._report(mode, now_s)
         self.queries.turn(now_s, mode)
@@ -464,6 +469,7 @@ class Host:
     # News from the follower and from switches.
 
     def _on_kernel(self) -> None:
+        self._canary_due_s = -math.inf
         self.switches.on_kernel()
         self._choose_outputs()
         self.queries.replace(self.kernel)
@@ -478,7 +484,7 @@ class Host:
             self._reports.on_input(self._clock())
         if self.snapshots.unreported:
             self._report_markers()
-        if self.canary is not None:
+        if self.canary is not None and (self._canary_reads_always or not self.kernel.is_in_charge):
             self.canary.read(frames, at)
 
     def _on_passed(self, frames: bytes, at: Position) -> None:
@@ -522,5 +528,5 @@ class Host:
         wait_s = min(self._follower.due_s, self.switches.due_s, self.records.due_s) - now_s
         if mode.sends_outputs and (due_s := self.sending.due_s(now_s)) is not None:
             wait_s = min(wait_s, due_s)
-        is_canary_busy = self.canary is not None and self.canary.is_busy
+        is_canary_busy = self.canary is not None and not self.kernel.is_in_charge and self.canary.is_busy
         return max(0.0, min(wait_s, _CANARY_WAIT_S if is_canary_busy else WAIT_S_MAX))

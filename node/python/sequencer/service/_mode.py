@@ -25,7 +25,7 @@ Which version answers is a separate question, which the kernel decides for each 
 runs, but has no outputs or answers.
 """
 
-from enum import Enum, auto, unique
+from enum import Enum, unique
 from typing import Final
 
 from sequencer.service._divergence import halt_error
@@ -33,28 +33,31 @@ from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
 
 
+@unique
 class Stage(Enum):
-    """What happens to the next frames that a replica reads."""
+    """What happens to the next frames that a replica reads.
 
-    APPLYING = auto()
+    Attributes:
+        has_state: Whether the kernel counts; otherwise it is blank.
+    """
+
+    APPLYING = "applying", True
     """The kernel applies them, or has stopped at an input while the replica reads ahead."""
-    HOLDING = auto()
+    HOLDING = "holding", True
     """The kernel stands in front of a switch, and the replica reads ahead for the decision."""
-    RETRACING = auto()
+    RETRACING = "retracing", True
     """The kernel applies the log up to a stop once more, so that the state in front of it can be exported."""
-    STANDING_BY = auto()
+    STANDING_BY = "standing by", False
     """There is no state. The replica waits for a switch to its version."""
-    CONVERTING = auto()
+    CONVERTING = "converting", False
     """There is no state, or only a converted one that does not count yet. A switch to this version is pending."""
-    RESTORING = auto()
+    RESTORING = "restoring", False
     """There is no state. The replica reads from the base up to the export that belongs to it."""
-    LACKING = auto()
+    LACKING = "lacking", False
     """There is no state, although this version is active. The replica waits for a base."""
 
-    @property
-    def has_state(self) -> bool:
-        """Whether the kernel counts; otherwise it is blank."""
-        return self not in _WITHOUT_STATE
+    def __init__(self, _description: str, has_state: bool) -> None:
+        self.has_state = has_state
 
 
 @unique
@@ -128,7 +131,7 @@ def mode_of(
         is_code_new: Whether the code has changed, and has not passed its check yet.
         replicas: Number of replicas; 0 if it is not configured.
     """
-    if stage is not Stage.APPLYING and not stage.has_state:
+    if not stage.has_state:
         return _WITHOUT_STATE[stage]
     if kernel.divergence is not None:
         return Mode.REJECTED if is_code_new else Mode.DIVERGED

@@ -20,7 +20,6 @@ import math
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from sequencer._switch_records import (
@@ -145,17 +144,19 @@ class Switches:
             DivergenceError: The log has switched to this version, with another state than this replica computes.
             SequencerError: The same, but this replica cannot fetch or convert the state.
         """
-        subscription, begin = self._reader.subscriptions, at
-        steps: list[Callable[[], None]] = []
+        reader, follower = self._reader, self._follower
+        # Each step may make the replica read from another position, and the rest of this part does not count then.
+        subscription, begin = reader.subscriptions, at
         for start, end, record in records:
-            steps.append(partial(self._follower.read, frames[begin - at : start - at], begin))
-            steps.append(partial(self._take, start, end, record))
-            steps.append(partial(self._follower.read, frames[start - at : end - at], start))
+            follower.read(frames[begin - at : start - at], begin)
+            if reader.subscriptions == subscription:
+                self._take(start, end, record)
+            if reader.subscriptions == subscription:
+                follower.read(frames[start - at : end - at], start)
+            if reader.subscriptions != subscription:
+                return
             begin = end
-        for step in [*steps, partial(self._follower.read, frames[begin - at :], begin)]:
-            # Each step may make the replica read from another position.
-            if self._reader.subscriptions == subscription:
-                step()
+        follower.read(frames[begin - at :], begin)
 
     def _take(self, at: Position, end: Position, record: Record) -> None:
         follower, pending = self._follower, self._pending
@@ -277,7 +278,7 @@ class Switches:
             self._restore(pending.export, is_usable=pending.record.continues == self._settings.version)
         elif (
             follower.stage.has_state
-            and not start.is_own(converted.version)
+            and not (start.is_own(converted.version) or start.has_code(converted.version))
             and start.keeps_state(at, is_active=follower.kernel.is_in_charge)
         ):
             follower.resume()
