@@ -1,0 +1,83 @@
+"""`make life`: plays the lives of a service, and checks that each planted fault is found.
+
+    python -m life --seeds 200 --first 1 [--mutations]
+    python -m life --first 17 --steps 0,3,4      # some steps of one history, with its story
+
+docs/internals/life.md describes the steps and the properties.
+"""
+
+import argparse
+import os
+import sys
+import time
+from collections import Counter
+
+from life import search
+
+_SHOWN_MAX = 3
+
+
+def main():
+    """Run the suite, and return the exit status."""
+    parser = argparse.ArgumentParser(prog="life")
+    parser.add_argument("--seeds", type=int, default=1, help="number of histories")
+    parser.add_argument("--first", type=int, default=1, help="seed of the first one")
+    parser.add_argument("--steps", help="play only these steps of the first history, and print its story")
+    parser.add_argument("--story", action="store_true", help="print the story of the first history")
+    parser.add_argument(
+        "--mutations", nargs="*", metavar="NAME", help="also plant these faults; by default all"
+    )
+    parser.add_argument("--no-shrink", action="store_true", help="only list the histories that fail")
+    parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="number of processes")
+    wishes = parser.parse_args()
+    if wishes.story or wishes.steps is not None:
+        kept = None if wishes.steps is None else [int(one) for one in wishes.steps.split(",") if one]
+        outcome = search.play(wishes.first, kept, tells=True)
+        print(outcome.story, outcome.text or "No property is broken.", sep="\n")
+        return int(bool(outcome.broken))
+    began_s, seeds = time.monotonic(), range(wishes.first, wishes.first + wishes.seeds)
+    print(f"life: {len(seeds)} histories from seed {wishes.first} on", flush=True)
+    with search.workers(wishes.jobs if len(seeds) > 3 or wishes.mutations is not None else 1) as each:
+        outcomes = list(each(search.play, seeds))
+        failed = [one for one in outcomes if one.broken]
+        kinds = list({one.broken: one for one in reversed(failed)}.values())
+        for one in each(search.shrink, [] if wishes.no_shrink else kinds[:_SHOWN_MAX]):
+            print(f"\nSeed {one.seed}, shrunk to {len(one.kept)} steps:", one.story, one.text, sep="\n")
+            steps = ",".join(map(str, one.kept))
+            print(f"Repeat it with: make life FIRST={one.seed} LIFE='--steps={steps}'\n", flush=True)
+        planted, missed = _plant(wishes.mutations, each)
+    counts = sum((one.counts for one in outcomes), Counter())
+    for name, count in sorted(counts.items()):
+        print(f"{count:9}  {name}")
+    for one in failed:
+        print(
+            f"seed {one.seed}: {one.text.strip().splitlines()[-1 if one.broken == 'no crash' else 0][:300]}"
+        )
+    cpu_s = sum(one.cpu_s for one in outcomes) / max(1, len(outcomes))
+    found = f", {planted - missed} of {planted} mutations found" if planted else ""
+    print(
+        f"life: {len(outcomes)} histories, {len(failed)} with a violation{found}; {cpu_s:.2f} s of CPU for each, "
+        f"{time.monotonic() - began_s:.0f} s in all"
+    )
+    return int(bool(failed or missed))
+
+
+def _plant(names, each):
+    """Return how many mutations were planted, and how many of them were missed."""
+    if names is None:
+        return 0, 0
+    from life import mutations
+
+    names, missed = names or list(mutations.MUTATIONS), 0
+    for name, (outcome, is_hint) in zip(names, each(mutations.hunt, names), strict=True):
+        missed += outcome is None
+        if outcome is None:
+            print(f"MISSED  {name}: none of {mutations.SEEDS} histories breaks a property", flush=True)
+        else:
+            note = "" if is_hint else "; make it the hint in mutations.py"
+            print(f"found   {name}: seed {outcome.seed} breaks '{outcome.broken}'{note}", flush=True)
+    return len(names), missed
+
+
+if __name__ == "__main__":
+    sys.exit(main())

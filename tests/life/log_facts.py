@@ -1,0 +1,151 @@
+"""Turns the committed frames into the plain values that the oracle folds."""
+
+from collections import Counter
+from math import inf
+
+import msgspec
+from life import oracle
+from life.releases import AUDIT, DEPOSIT, HOLD, POISON
+from sequencer import _native
+from sequencer._bodies import read_record
+from sequencer.types import FrameKind, service_id
+
+NAME = "bank"
+SERVICE = service_id(NAME)
+_DECIDING = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL, FrameKind.SKIP)
+_TOLD = (*_DECIDING, FrameKind.OUTPUT_END, FrameKind.DIVERGENCE_REPORT, FrameKind.CLUSTER_VERSION)
+_UNTOLD_FIELDS = {"data", "hash", "code", "digest", "seconds_ns", "schemas", "timeout_ns"}
+
+
+class LogFacts:
+    """What the log says about the bank.
+
+    Attributes:
+        started: Position of the log and release, for each replica that was started.
+        outputs: Cause and fields of each output.
+        starts: First position of each epoch according to `converted`, by the position of its request.
+        returns: The starts of those switches that return to older code.
+        decisions: Positions of the frames that change who answers, or what is answered.
+        records: Number of records and frames about versions, which ambushes wait for.
+        requested: That number in front of the newest request for a switch.
+        poisoned_at: Position of the newest deposit of `POISON`.
+        newer_at: Position of the newest deposit in version 2 of its schema.
+        pending: Position of the switch that waits for its decision.
+        divergences: Positions of the reports that a replica differs from the log.
+    """
+
+    def __init__(self, first, read_frames, tell):
+        self._first, self._read_frames, self._tell = first, read_frames, tell
+        self._frames, self._skips, self._epochs, self._take_overs = [], {}, {}, {}
+        self._books = None
+        self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
+        self.starts, self.returns = {}, set()
+        self.end, self.records, self.requested, self.pending = 0, 0, -1, None
+        self.poisoned_at, self.newer_at, self.counts = -1, -1, Counter()
+        self._open, self._runners, self.switched_ns = 1, {}, 0
+
+    @property
+    def awaits_end(self):
+        """Whether a frame has announced an epoch, and the one before it has not ended."""
+        return max(self.read()._epochs, default=1) > self._open
+
+    def runner(self, releases):
+        """Return the release whose replicas answer; after a rollback, they may run the code of another one."""
+        active = self.books().release
+        epoch = sorted([1, *self._epochs])[len(self.books().changes)]
+        version = self._runners.get(epoch, 1)
+        return (
+            active
+            if version == active.version
+            else next(one for one in releases[::-1] if one.version == version)
+        )
+
+    def read(self):
+        """Read the frames that are new."""
+        for frame in self._read_frames():
+            self.end, self._books = frame.end, None
+            self._frames.append(oracle.Frame(frame.at, frame.timestamp_ns, *_input(frame)))
+            if frame.kind == FrameKind.MESSAGE and frame.schema_id == DEPOSIT:
+                self.poisoned_at = (
+                    frame.at if self._frames[-1].fields["cents"] == POISON else self.poisoned_at
+                )
+                self.newer_at = frame.at if frame.schema_version > 1 else self.newer_at
+            elif frame.source_id == SERVICE and frame.kind == FrameKind.OUTPUT:
+                self.outputs.append((frame.cause, msgspec.msgpack.decode(frame.payload)))
+            elif frame.source_id == SERVICE and frame.kind in _TOLD:
+                self._note(frame)
+        return self
+
+    def books(self):
+        """Return the oracle's books for the log so far."""
+        if self.read()._books is None:
+            switches, before = [], 1
+            for epoch, (start, is_rescue, release) in sorted(self._epochs.items()):
+                rescue = start if is_rescue else self._take_overs.get(before, inf)
+                switches.append(oracle.Switch(start, rescue, release))
+                before = epoch
+            self._books = oracle.fold(self._first, self._frames, switches, self._skips)
+        return self._books
+
+    def _note(self, frame):
+        kind, record = FrameKind(frame.kind), read_record(frame)
+        name, fields = record or (kind.name.lower(), {})
+        if kind in _DECIDING or name in ("switch", "take_over"):
+            self.requested = self.records
+        self.records += 1
+        self.counts[" ".join(filter(None, (name, *map(fields.get, ("kind", "method", "reason")))))] += 1
+        shown = {"epoch": frame.epoch, "cause": frame.cause, **fields}
+        text = " ".join(
+            f"{key}={value}" for key, value in shown.items() if value and key not in _UNTOLD_FIELDS
+        )
+        self._tell(f"log {frame.at}: {name} {text}", frame.timestamp_ns)
+        if kind in _DECIDING or name in ("converted", "take_over"):
+            self.decisions.append(frame.at)
+        if name == "switch":
+            self.pending = None if fields["method"].startswith("frame") else frame.at
+        elif name == "void":
+            self.pending = None
+        elif name == "converted":
+            self.pending, self.starts[fields["request"]] = None, fields["start"]
+            self._add(fields["epoch"], fields["request"], fields["version"], is_rescue=True)
+            self._open, self.switched_ns = fields["epoch"], frame.timestamp_ns
+        elif kind == FrameKind.OUTPUT_END:
+            self._open = min((epoch for epoch in self._epochs if epoch > frame.epoch), default=self._open)
+        elif kind == FrameKind.PROMOTE:
+            body = _native.decode_body(kind, frame.payload)
+            self._add(frame.epoch, max(frame.at, body["at"]), body["version"], is_rescue=False)
+        elif kind == FrameKind.ROLLBACK:
+            start = max(frame.at, _native.decode_body(kind, frame.payload)["at"])
+            self._epochs[frame.epoch] = (start, False, self._releases()[-2])
+            self._runners[frame.epoch] = self._epochs[frame.epoch][2].version
+            self.returns.add(start)
+        elif kind == FrameKind.CANCEL:
+            del self._epochs[frame.epoch]
+        elif kind == FrameKind.SKIP:
+            self._skips.setdefault(frame.cause, frame.at)
+        elif name == "take_over":
+            self._take_overs.setdefault(frame.epoch, frame.at)
+        elif kind == FrameKind.DIVERGENCE_REPORT:
+            self.divergences.append(frame.at)
+
+    def _releases(self):
+        return [self._first, *(release for _, (_, _, release) in sorted(self._epochs.items()))]
+
+    def _add(self, epoch, start, number, *, is_rescue):
+        """Add an epoch. Its code is that of the replicas of its version, or else the one that has answered before."""
+        version, runner = _native.decode_version(number)
+        running = [release for at, release in self.started if at <= self.end] if version == runner else []
+        release = next(one for one in reversed(self._releases() + running) if one.version == version)
+        if version < self._releases()[-1].version:
+            self.returns.add(start)
+        self._epochs[epoch], self._runners[epoch] = (start, is_rescue, release), runner
+
+
+def _input(frame):
+    """Return schema, version and fields of an input of the bank; nothing for any other frame."""
+    if frame.kind == FrameKind.SEQUENCED_QUERY:
+        return AUDIT, 1, {}
+    if frame.kind != FrameKind.MESSAGE or frame.schema_id not in (DEPOSIT, HOLD):
+        return ()
+    fields = msgspec.msgpack.decode(frame.payload)
+    return frame.schema_id, frame.schema_version, {"cents": fields.get("amount"), **fields}

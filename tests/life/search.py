@@ -1,0 +1,107 @@
+"""Plays seeds on all cores, and shrinks the histories that fail."""
+
+import contextlib
+import gc
+import hashlib
+import multiprocessing
+import os
+import tempfile
+import time
+import traceback
+from collections import Counter
+from pathlib import Path
+from typing import NamedTuple
+
+from life.by_hand import ByHand
+from life.history import History
+from life.stepped_ground import SteppedGround
+from life.steps import plan
+from life.story import Story, Violation
+
+_MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108  # only the parent of a private directory
+"""Snapshots are synced, which takes no time there."""
+
+
+class Outcome(NamedTuple):
+    """Result of one history.
+
+    Attributes:
+        kept: Indexes of the steps that were played.
+        broken: Name of the property that it has broken; empty if there is none.
+        story: Empty unless it has failed, or was asked for.
+        log: Digest of its log.
+    """
+
+    seed: int
+    kept: tuple
+    broken: str
+    text: str
+    story: str
+    counts: Counter
+    log: str
+    cpu_s: float
+
+
+def play(seed, kept=None, *, tells=False):
+    """Play the history of a seed, or some of its steps."""
+    setting, steps = plan(seed)
+    kept = tuple(range(len(steps))) if kept is None else tuple(kept)
+    story, began_s, broken, text = Story(), time.process_time(), "", ""
+    with (
+        tempfile.TemporaryDirectory(prefix="life-", dir=_MEMORY) as directory,
+        SteppedGround(setting, Path(directory), story) as ground,
+    ):
+        history = History(ground, _site(setting))
+        try:
+            history.play([steps[index] for index in kept])
+        except Violation as violation:
+            broken, text = violation.name, str(violation)
+            if violation.__cause__ is not None:
+                text += "\n" + "".join(traceback.format_exception(violation.__cause__, limit=-8))
+        except Exception as error:  # noqa: BLE001  # the other seeds go on
+            broken, text = "no crash", "".join(traceback.format_exception(error, limit=-8))
+        with contextlib.suppress(Exception):
+            history.log.read()
+        log = hashlib.sha256(ground.cluster.log.data).hexdigest()
+    told = f"{setting}\n{story}" if broken or tells else ""
+    return Outcome(seed, kept, broken, text, told, history.counts, log, time.process_time() - began_s)
+
+
+def _site(setting):
+    if not setting.is_kubernetes:
+        return ByHand
+    # The import takes a second.
+    from life.on_kubernetes import OnKubernetes
+
+    return OnKubernetes
+
+
+def shrink(outcome, tries=150):
+    """Leave out steps for as long as the same property breaks (delta debugging: Zeller and Hildebrandt, 2002)."""
+    size = len(outcome.kept) // 2
+    while size and tries:
+        for end in range(len(outcome.kept), 0, -size):
+            kept = outcome.kept[: max(0, end - size)] + outcome.kept[end:]
+            if tries and kept != outcome.kept:
+                tries -= 1
+                if (shorter := play(outcome.seed, kept)).broken == outcome.broken:
+                    outcome = shorter
+        size //= 2
+    return outcome
+
+
+@contextlib.contextmanager
+def workers(count):
+    """Yield a `map` that keeps the order, and uses this many processes."""
+    if count == 1:
+        _prepare()
+        yield map
+        return
+    with multiprocessing.get_context("fork").Pool(count, _prepare) as pool:
+        yield pool.imap
+
+
+def _prepare():
+    # The collector would otherwise scan all imported modules many times in each history.
+    gc.freeze()
+    gc.set_threshold(20_000)

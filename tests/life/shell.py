@@ -1,0 +1,77 @@
+"""Runs the shipped command lines in this process, and finds the commands that their output advises."""
+
+import contextlib
+import functools
+import io
+import re
+import shlex
+from typing import NamedTuple
+
+import typer.main
+from sequencer.cli.app import make_app, run_app
+
+_QUOTED = re.compile(r"`((?:kubectl )?sequencer [^`]+)`")
+_REMEDY = re.compile(r"^  (.+?): ((?:kubectl )?sequencer [^`\n]+)$", re.MULTILINE)
+
+
+class Result(NamedTuple):
+    """Exit code of a command, and all that it has printed."""
+
+    code: int
+    text: str
+
+    @property
+    def is_refused(self):
+        """Whether the command says that it has failed, and not that its outcome is unknown."""
+        return self.code not in (0, 4)
+
+    @property
+    def claims_switch(self):
+        """Whether the command says that a version answers now."""
+        return self.code == 0 and re.search(r"version \d+ answers", self.text) is not None
+
+
+@functools.cache
+def _parser(program, command):
+    """Building a parser takes longer than most commands."""
+    if program == "kubectl":
+        from sequencer.cli.kubectl.plugin import make_app as make_plugin
+
+        return typer.main.get_command(make_plugin(command))
+    return typer.main.get_command(make_app(command))
+
+
+def run(words):
+    """Run `sequencer ...` or `kubectl sequencer ...`."""
+    program, arguments = words[0], words[words.index("sequencer") + 1 :]
+    output = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
+    with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
+        code = run_app(_parser(program, arguments[0]), list(arguments), name="sequencer")
+    return Result(int(code), output.buffer.getvalue().decode())
+
+
+def quoted_commands(text):
+    """Return the commands in the sentences of a text, as lists of words."""
+    return [shlex.split(one) for one in _QUOTED.findall(text)]
+
+
+def remedies(text):
+    """Return the ways out that a status lists. Each is a list of commands: a case that begins with `and` adds one."""
+    ways = []
+    for case, command in _REMEDY.findall(text):
+        if not (ways and case.lower().startswith(("and ", "then"))):
+            ways.append([])
+        ways[-1].append(shlex.split(command))
+    return ways
+
+
+def option(words, flag):
+    """Return the value of an option in a command line; None if it is not there."""
+    return words[words.index(flag) + 1] if flag in words else None
+
+
+def without(words, *flags):
+    """Return a command line without these options and their values."""
+    return [
+        word for before, word in zip(["", *words], words, strict=False) if not {before, word} & set(flags)
+    ]

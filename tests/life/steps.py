@@ -1,0 +1,197 @@
+"""The seed decides the setting of a history and its steps.
+
+A step is plain data that means something in every state, so a history stays valid when the search leaves steps out.
+Steps come in short episodes, since purely random ones would seldom get as far as a second rollback. Each history uses
+only some kinds of episodes and faults (swarm testing: Groce et al., ISSTA 2012).
+"""
+
+import random
+from typing import NamedTuple
+
+from life.releases import BAD, GOOD, SUBTLE
+
+
+class Setting(NamedTuple):
+    """What stays the same during a history.
+
+    Attributes:
+        previous: Share of the canaries that get `--previous`.
+        frames_per_event: Sizes of the parts in which replicas get the log; each start picks one.
+    """
+
+    seed: int
+    is_kubernetes: bool = False
+    replicas: int = 2
+    agree: int = 1
+    has_store: bool = False
+    previous: float = 0.0
+    frames_per_event: tuple = (None,)
+
+
+class Step(NamedTuple):
+    """A method of `History`, its argument, and the seed of its choices.
+
+    Attributes:
+        after: For an ambush, the number of records of the next step after which it happens; otherwise None.
+    """
+
+    kind: str
+    what: str = ""
+    dice: int = 0
+    after: int | None = None
+
+    def __str__(self):
+        ambush = "" if self.after is None else f"behind record {self.after} of the next step: "
+        return f"{ambush}{self.kind.replace('_', ' ')} {self.what}".strip()
+
+
+FAULTS = (
+    *(
+        f"{kind}:{whom}"
+        for kind in ("kill", "lose_disk", "crash")
+        for whom in ("one", "active", "others", "all")
+    ),
+    *("cut", "restart_node", "freeze:active", "freeze:others"),
+)
+SURPRISES = (
+    *(f"traffic:{what}" for what in ("", "poison", "stranger", "large", "timer", "newest")),
+    *("query", "query", "cancel", "skip", "abort"),
+)
+CHORES = (
+    "traffic",
+    "query",
+    "snapshot",
+    "trim",
+    "wait",
+    "jump",
+    "status",
+    "retire",
+    "revive",
+    "reapply",
+    "recreate",
+)
+STRAYS = ("promote", "rollback", "abort", "cancel", "skip", "take_over", "rewind")
+
+
+def _release(dice):
+    change = dice.choice([one for one in GOOD if one != "corrected"])
+    return [f"deploy:{change}", "traffic", "!promote:insist", "traffic"]
+
+
+def _hasty_release(dice):
+    return [f"deploy:{dice.choice([*GOOD, *BAD])}", dice.choice(("traffic", "wait", "query")), "!promote"]
+
+
+def _bad_release(dice):
+    ending = dice.choice(
+        (["abort"], ["abort", "reapply:last", "promote"], ["deploy:fixed", "!promote:insist"], [])
+    )
+    return [f"deploy:{dice.choice([*BAD])}", "traffic", "promote:insist", *ending]
+
+
+def _subtle_release(dice):
+    restart = dice.choice(("kill:others", "lose_disk:others", "lose_disk:all", "restart_node"))
+    return [f"deploy:{dice.choice([*SUBTLE])}", "examine", restart, "promote:insist", "abort"]
+
+
+def _regret(dice):
+    change, traffic = dice.choice(
+        (
+            *(("points", ""), ("enum", "large"), ("schema", "newest"), ("new timer", "timer")),
+            *(("dependency", ""), ("fee", ""), ("shape", "")),
+        )
+    )
+    rollback = dice.choice(("!rollback:insist", "!rollback:insist", "!rollback", "!reapply:before"))
+    return [f"deploy:{change}", "!promote:insist", f"traffic:{traffic}", rollback, f"traffic:{traffic}"]
+
+
+def _rollback(dice):
+    return [dice.choice(("!rollback:insist", "!rollback", "rewind")), "traffic"]
+
+
+def _old_timer(dice):
+    change = dice.choice(("renamed timer", "timer payload"))
+    return ["traffic:timer", f"deploy:{change}", "traffic", "!promote", "!promote:insist"]
+
+
+def _halt(dice):
+    ways = (
+        ["!skip"],
+        ["!rollback:insist"],
+        ["deploy:corrected", "!promote:insist"],
+        ["deploy:corrected", "force_promote", "!take_over"],
+        ["deploy:corrected", "force_promote", "take_over:now", "skip:again", "lose_disk:others"],
+        ["advice"],
+    )
+    return ["deploy:halting", "promote:insist", "traffic:poison", "traffic", "status", *dice.choice(ways)]
+
+
+def _late_failure(dice):
+    return ["deploy:picky migration", "traffic", "traffic:stranger@0", "promote:insist", "traffic", "status"]
+
+
+def _planned(dice):
+    ending = dice.choice((["cancel"], ["traffic", "wait"], ["crash:active", "traffic", "!take_over"]))
+    return [f"deploy:{dice.choice(('equal', 'fee', 'shape'))}", "traffic", "force_promote:later", *ending]
+
+
+def _wrong_code(dice):
+    return dice.choice(
+        (["patch"], ["deploy:wrong previous", "traffic", "snapshot", "deploy:right previous", "promote"])
+    )
+
+
+EPISODES = (
+    *(
+        _release,
+        _release,
+        _regret,
+        _regret,
+        _halt,
+        _halt,
+        _rollback,
+        _bad_release,
+        _bad_release,
+        _subtle_release,
+    ),
+    *(_hasty_release, _old_timer, _late_failure, _planned, _wrong_code),
+)
+
+
+def plan(seed):
+    """Return the setting and the steps of a seed."""
+    dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    replicas = dice.choice((1, 1, 2))
+    setting = Setting(
+        seed,
+        is_kubernetes=dice.random() < 0.15,
+        replicas=replicas,
+        agree=dice.choice((1, 1, replicas)),
+        has_store=dice.random() < 0.3,
+        previous=dice.choice((0.0, 0.0, 0.5, 1.0)),
+        frames_per_event=dice.choice(((None,), (1,), (None, 1, 2, 5))),
+    )
+    episodes = dice.sample(EPISODES, 3)
+    ambushes = dice.sample(FAULTS, 3) + dice.sample(SURPRISES, 3)
+    extras = ambushes + dice.sample(CHORES, 4) + dice.sample(STRAYS, 2)
+    ambush_share, extra_share = dice.choice((0.0, 0.5, 0.9)), dice.choice((0.1, 0.2, 0.4))
+    words = ["traffic"]
+    for episode in [
+        dice.choice((_release, _regret, *episodes)),
+        *dice.choices(episodes, k=dice.randint(1, 2)),
+    ]:
+        for word in episode(dice):
+            while dice.random() < extra_share:
+                words.append(dice.choice(extras))
+            for _ in range(2 * word.startswith("!")):
+                if dice.random() < ambush_share:
+                    words.append(f"{dice.choice(ambushes)}@{dice.choice((0, 1, 1, 2, 3, 4))}")
+            words.append(word.lstrip("!"))
+    return setting, [parse(word, dice.getrandbits(32)) for word in words]
+
+
+def parse(word, dice=0):
+    """Return the step `KIND[:WHAT][@RECORD]`."""
+    word, _, after = word.partition("@")
+    kind, _, what = word.partition(":")
+    return Step(kind, what, dice, int(after) if after else None)
