@@ -275,6 +275,7 @@ _TYPES: Final[dict[str, type[Record]]] = {
     "withdrawal": Withdrawal,
     "image": ActiveImage,
 }
+RECORD_NAMES: Final = tuple(_TYPES)
 _NAMES: Final = {type_: name for name, type_ in _TYPES.items()}
 
 
