@@ -60,8 +60,7 @@ class Stage(Bank):
         with self.replica(machine, version, version=version, previous=previous or {}) as active:
             self.run(active, seconds=1.5)
         if beside is not None:
-            # A round waits 2 s for queries of the active version, which does not run now.
-            self.run(beside, seconds=3)
+            self.run(beside, seconds=1.2)
 
     def switch(self, *numbers):
         """Promote versions one after another; each active version ends its epoch."""
@@ -87,6 +86,8 @@ def test_a_copy_that_differs_from_the_log_saves_no_snapshot(stage):
         assert "the copy is wrong" in reasons(host)
     with stage.canary(Till, {1: [Till]}) as host:
         stage.answer(1, beside=host)
+        # The round ends with the queries of the active version.
+        stage.answer(beside=host)
         assert (reasons(host), host.kernel.machine(Till).cents) == ("", 501)
 
 

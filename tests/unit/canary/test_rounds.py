@@ -20,7 +20,7 @@ from sequencer._switch_records import (
     read_records,
 )
 from sequencer.canary import CanaryState, Gates, read_expectation, unmet
-from sequencer.canary._report import STATE_NOT_COMPARED
+from sequencer.canary._report import STATE_NOT_COMPARED, shortened, unequal_conversions
 from sequencer.canary.report_file import REPORT
 from sequencer.service import echo, native, open_replica
 from sequencer.service._canary_objections import UNACCEPTABLE
@@ -302,6 +302,21 @@ def test_replicas_that_convert_differently_report_different_digests_for_one_roun
     hosts = running.canary(Erratic), running.canary(Erratic, number=3)
     one, other = (host.canary.report.rounds[-1] for host in hosts)
     assert (one.request == other.request, one.digest == other.digest) == (True, False)
+    assert "differently" in next(unequal_conversions([host.canary.report for host in hosts]))
+    assert not list(unequal_conversions([hosts[0].canary.report] * 2))
+
+
+def test_a_shortened_report_lacks_examples_but_no_finding(running):
+    host = running.canary(WrongQuery)
+    running.ask_fees()
+    running.pay(7)
+    dearer = running.canary(Dearer, number=3)
+    running.pay(7)
+    for report in (host.canary.report, dearer.canary.report):
+        short = shortened(report, 10)
+        assert list(unmet(short, Gates())) == list(unmet(report, Gates())) != []
+        assert (short.differences, any(one.query for one in short.mismatches)) == ([], False)
+        assert shortened(report, 10_000) == report
 
 
 def test_a_pending_timer_of_another_type_blocks_until_it_has_run(running):

@@ -1,6 +1,6 @@
 """Report of a canary, as plain values that can be written as JSON, and the conditions for promotion and rollback."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import Final
 
@@ -220,6 +220,35 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     def expected(self) -> int:
         """Number of messages that differ only as declared."""
         return sum(one.expected for one in self.messages.values())
+
+
+def shortened(report: CanaryReport, bytes_max: int) -> CanaryReport:
+    """Return a report whose examples of messages have at most this size as JSON. `unmet` says the same about it."""
+    differences, mismatches = [], []
+    for mismatch in report.mismatches:
+        size = len(msgspec.json.encode(mismatch))
+        bare = msgspec.structs.replace(mismatch, query=None, computed=None, active=None)
+        mismatches.append(mismatch if size <= bytes_max else bare)
+        bytes_max -= size if size <= bytes_max else 0
+    for difference in report.differences:
+        if (size := len(msgspec.json.encode(difference))) <= bytes_max:
+            differences.append(difference)
+            bytes_max -= size
+    return msgspec.structs.replace(report, differences=differences, mismatches=mismatches)
+
+
+def unequal_conversions(reports: Sequence[CanaryReport]) -> Iterator[str]:
+    """Return why the rounds of several replicas do not prove that they convert a state in the same way.
+
+    Reports without rounds are left out: those of release 0.2.0, and of a version that recomputes its state.
+    """
+    digests = [{one.request: one.digest for one in report.rounds} for report in reports if report.rounds]
+    if not digests:
+        return
+    if not (shared := set(digests[0]).intersection(*digests)):
+        yield f"{STATE_NOT_COMPARED} with that of the other replicas; the next round does that"
+    elif len({found[max(shared)] for found in digests}) > 1:
+        yield "the replicas convert the same state differently; make `@migrates` and `__init__` deterministic"
 
 
 class Gates(msgspec.Struct, frozen=True, kw_only=True):

@@ -38,7 +38,8 @@ _MARKER_EVERY_S_MIN: Final = 30.0
 _APPEAR_S: Final = 1.0
 """Time after which an observer requests a snapshot marker, if its record has not appeared in the log."""
 _SAMPLES_S: Final = 2.0
-"""Longest wait of an observer's round for the queries."""
+_KNOWN_SAMPLES_S: Final = 60.0
+"""Longest wait of an observer's round for the queries: before and after the active version has first supplied any."""
 _AGAIN_S_MIN: Final = 5.0
 _AGAIN_S_MAX: Final = 600.0
 """Times after which an unanswered request is repeated. They grow, because an export may take long."""
@@ -75,8 +76,8 @@ class RoundDriver:
         self._first_parts: dict[int, float] = {}
         """Time at which the first part of each recent export was read, by request."""
         self._unsampled: dict[int, float] = {}
-        """Time at which each round that waits for its queries began."""
-        self._marker_s = math.inf
+        """Time until which each round waits for its queries."""
+        self._marker_s, self._samples_s = math.inf, _SAMPLES_S
         self._answered()
 
     def close(self) -> None:
@@ -121,7 +122,7 @@ class RoundDriver:
         for start, end, has_samples in markers:
             if end == observer.position:
                 self._trial.begin_in_process(observer, start)
-                self._unsampled[start] = self._clock() if has_samples else -math.inf
+                self._unsampled[start] = self._clock() + self._samples_s if has_samples else -math.inf
                 self._marker_s = math.inf
                 self._answered()
 
@@ -151,7 +152,7 @@ class RoundDriver:
                 self._take_samples(self._loading.pop(purpose))
             elif trial.has_room:
                 self._begin(self._loading.pop(purpose))
-        for request in [one for one, began_s in self._unsampled.items() if now_s - began_s >= _SAMPLES_S]:
+        for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s]:
             self._sample(request)
         trial.work()
         if (missing := trial.take_missing()) is not None:
@@ -183,7 +184,7 @@ class RoundDriver:
 
     def _take_samples(self, loading: _Loading) -> None:
         request, known = loading.export.record.request, set(self._queries)
-        self._trial.pace.every_s_min = _EVERY_S_MIN
+        self._trial.pace.every_s_min, self._samples_s = _EVERY_S_MIN, _KNOWN_SAMPLES_S
         try:
             self._queries = [one.query for one in read_export(loading.future.result()[0]).queries]
         except SequencerError as error:
@@ -204,7 +205,7 @@ class RoundDriver:
         self._sample(request)
 
     def _sample(self, request: int) -> None:
-        self._unsampled = {one: began_s for one, began_s in self._unsampled.items() if one > request}
+        self._unsampled = {one: due_s for one, due_s in self._unsampled.items() if one > request}
         self._trial.sample(request, self._queries)
 
     def _answered(self) -> None:
