@@ -1,7 +1,7 @@
 """A script administers a service whose replicas keep their state where it cannot look, as on other hosts.
 
-Real: one node, and replicas with their pages. The connection has one admin endpoint and no directory. Checked: results
-and refusals of `sequencer.admin`, and the balances that a client sees.
+Real: one node of cluster version 2, and replicas with their pages. The connection has one admin endpoint and no
+directory. Checked: results and refusals of `sequencer.admin`, and the balances that a client sees.
 """
 
 import contextlib
@@ -9,19 +9,18 @@ import dataclasses
 
 import pytest
 from process.service.test_rollback import Service as Books
-from process.service.test_rollback import kill
+from process.service.test_rollback import kill, older_cluster
 from sequencer.admin import Admin, Connection, UnmetConditionsError
 from sequencer.canary import Gates
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import FailedError, RefusedError
 from sequencer.local.setup import free_ports
-from support.processes.dev_cluster import running, sequencer, wait_for
+from support.processes.dev_cluster import sequencer, wait_for
 
 
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with running(tmp_path_factory.mktemp("admin") / "cluster", "--nodes", "1") as cluster:
-        cluster.event("leader")
+    with older_cluster(tmp_path_factory.mktemp("admin") / "cluster") as cluster:
         yield cluster
 
 

@@ -1,7 +1,8 @@
 """`canary promote` and `canary rollback` do what they print, or refuse with advice that works.
 
-Real: one node, and replicas with the code of each version in a directory. The commands run in this process. Each test
-has a service and schemas of its own. Checked: balances as a client sees them, before and after each command.
+Real: one node of cluster version 2, which switches by frames, and replicas with the code of each version in a
+directory. The commands run in this process. Each test has a service and schemas of its own.
+Checked: balances as a client sees them, before and after each command.
 """
 
 import contextlib
@@ -16,7 +17,8 @@ from sequencer.canary.report_file import REPORT, read_report
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
-from support.processes.dev_cluster import WAIT_S, running, wait_for
+from sequencer.local import ClusterSettings, run_cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
 
 MESSAGES = """
 import enum, msgspec
@@ -43,10 +45,18 @@ class Books(StateMachine):
 _IDS = itertools.count(100, 10)
 
 
+@contextlib.contextmanager
+def older_cluster(directory):
+    """Run one node with cluster version 2, so that the commands read the reports from the replicas."""
+    with run_cluster(directory, ClusterSettings(nodes=1)) as cluster:
+        wait_for(cluster.leader, "a leader")
+        cluster.admin.finalize(2)
+        yield cluster
+
+
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
-    with running(tmp_path_factory.mktemp("rollback") / "cluster", "--nodes", "1") as cluster:
-        cluster.event("leader")
+    with older_cluster(tmp_path_factory.mktemp("rollback") / "cluster") as cluster:
         yield cluster
 
 
@@ -195,7 +205,7 @@ def fail_at_13(service, word):
     """Run a command whose switch takes effect later, at a balance of 13, and return its error."""
 
     def look():
-        (status,) = service.dev.statuses().values()
+        status = service.dev.leader()
         return status.positions.commit, next(
             one.newest_epoch for one in status.services if one.name == service.name
         )
@@ -251,7 +261,7 @@ def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a
         assert service.command("cancel", f"--epoch={epoch}")[0] == ExitCode.OK
 
     def connected():
-        (status,) = service.dev.statuses().values()
+        status = service.dev.leader()
         return next(len(one.connected) for one in status.services if one.name == service.name)
 
     kill(two)
@@ -263,7 +273,7 @@ def test_a_cancelled_switch_blocks_no_later_one_and_plain_commands_do_not_undo_a
     service.until_ready(2)
 
     plan_and_cancel("promote", 2)
-    position = service.dev.statuses().popitem()[1].positions.commit
+    position = service.dev.leader().positions.commit
     wait_for(lambda: read_report(path).position >= position or None, "a report behind the cancellation")
     service.promote(2)
     assert service.deposit(100) == 99

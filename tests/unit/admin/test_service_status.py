@@ -9,6 +9,7 @@ from sequencer.admin._rewind_check import find_promotion_harm, find_rewind_harm,
 from sequencer.admin._service_health import judge_service
 from sequencer.canary import CanaryReport, CanaryState
 from sequencer.errors import FailedError, SubscriptionEndedError
+from sequencer.node.service_view import ServiceView
 from sequencer.node.status import ConnectedReplica, ServiceStatus
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, service_id
@@ -54,6 +55,16 @@ def test_the_status_advises_only_commands_that_help(facts, state, commands):
     health = judge_service(msgspec.structs.replace(service, **facts), "")
     assert health.state == state
     assert [one.removeprefix("sequencer service ") for one in health.remedies.values()] == commands
+
+
+@pytest.mark.parametrize(("base_epoch", "previous"), [(None, [1, 2]), (2, [2]), (3, [])])
+def test_a_new_replica_is_advised_the_code_of_all_versions_since_the_base(base_epoch, previous):
+    switch = {"at": 8, "time_ns": 0, "kind": "promotion", "method": "in_process", "outcome": "converted"}
+    fields = {"id": service_id("till"), "name": "till", "epoch": 3, "version": 3, "k": 0, "connected": []}
+    fields["history"] = [switch | {"epoch": one, "version": one, "continues": one - 1} for one in (2, 3)]
+    fields["base"] = base_epoch and {"position": 80, "epoch": base_epoch, "version": base_epoch}
+    (command,) = judge_service(msgspec.convert(fields, ServiceView)).remedies.values()
+    assert command.endswith("--replica 0" + "".join(f" --previous {one}=DIRECTORY" for one in previous))
 
 
 def write(story):

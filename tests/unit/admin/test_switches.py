@@ -8,6 +8,7 @@ import contextlib
 import json
 import re
 import shlex
+from dataclasses import replace
 from functools import cache, partial
 
 import pytest
@@ -15,11 +16,15 @@ import typer
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import RefusedError
+from sequencer.errors import FailedError, RefusedError
 from sequencer.service import open_replica
 from sequencer.state_machine import Context, StateMachine, handles, migrates
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till, WrongTill
 from support.stepped.cluster import ADMIN_ADDRESS
+
+
+class LocalTill(Till, name="Till"):
+    """Version that has the same environment as the others in this module."""
 
 
 class HoldingTill(StateMachine, name="Till"):
@@ -262,6 +267,51 @@ def test_commands_that_switch_by_a_frame_do_not_undo_a_transfer(desk):
     desk.start(Till, 2, 2)
     desk.run("rewind till --discard-state")
     assert desk.deposit(1) == 6
+
+
+@pytest.mark.parametrize("is_planned", [False, True])
+def test_replicas_with_the_previous_code_switch_and_return_inside_their_process(desk, is_planned):
+    desk.start(LocalTill, 1, 1)
+    desk.start(HoldingTill, 2, 2, previous={1: [LocalTill]})
+    desk.deposit(1)
+    desk.run("canary promote till")
+    assert desk.deposit(9) == 10
+    # Only a plan for a later position leaves the standby of version 1 out.
+    at = f" --at {desk.cluster.log.end + 100_000} --wait 0" if is_planned else ""
+    if not is_planned:
+        desk.stop(1)
+    assert "would lose Till.held" in desk.refused(f"canary rollback till{at}")
+    desk.run(f"canary rollback till --may-lose{at}")
+    desk.cluster.end_segment()
+    assert desk.deposit(1) == 11
+    back = "frame_continued" if is_planned else "in_process"
+    assert [(one.version, one.run_by, one.method) for one in desk.service.history()] == [
+        (2, None, "in_process"),
+        (1, 2, back),
+    ]
+    assert "has returned to version 1 already" in desk.refused("canary rollback till")
+
+
+def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
+    desk.start(WrongTill, 1, 1)
+    desk.deposit(1)
+    desk.start(Till, 2, 2, recomputes=True)
+    assert "1 messages get other answers" in desk.refused("canary promote till")
+    assert "version 2 answers" in desk.run("canary promote till --max-differences 1")
+    assert desk.deposit(1) == 2
+    assert "canary start MODULE:CLASS --name till --version 1" in desk.refused("canary rollback till")
+    desk.run("rewind till")
+    assert desk.deposit(1) == 6
+
+
+def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+    admin = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
+    with pytest.raises(FailedError, match="add one with --node"):
+        admin.service("till", service_id=SERVICE).canary(states=[desk.bank.directory / "2"]).promote()
+    assert desk.switches() == []
 
 
 def test_a_service_whose_replica_hangs_is_not_up(desk):

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 from msgspec.structs import replace
-from sequencer.canary import CanaryReport, CanaryState, Gates, MessageCount, Rehearsal
+from sequencer.canary import CanaryReport, CanaryState, Gates, MessageCount, NewerSchema, Rehearsal
 from sequencer.canary._report import Round
 from sequencer.node.service_view import ServiceView
 from sequencer.types import service_id
@@ -198,6 +198,28 @@ def test_a_rollback_returns_to_the_version_that_the_log_names_whatever_it_answer
     assert words in found.unmet[0] if words else found.is_ready
     if found.is_ready:
         assert plan_switch(found, Terms(), agree=1, image="", previous_image="").schemas == ((401, 1),)
+
+
+@pytest.mark.parametrize(
+    ("found", "flag", "gates"),
+    [
+        (
+            {"rehearsal": Rehearsal(seconds=1, lost=["Till.held"])},
+            "--no-way-back",
+            Gates(needs_way_back=False),
+        ),
+        (
+            {"newer": [NewerSchema(schema_id=1, name="Balance", version=2)]},
+            "--readers-know",
+            Gates(readers_know=True),
+        ),
+        (DIFFERING, "--max-differences 1", Gates(max_differences=1)),
+    ],
+)
+def test_the_advice_names_the_option_that_accepts_a_finding(found, flag, gates):
+    service = view(active(), standby(2, found=found))
+    assert flag in " ".join(verdict(service).advice)
+    assert verdict(service, gates).is_ready
 
 
 def test_a_rollback_names_the_messages_that_the_older_code_would_skip():

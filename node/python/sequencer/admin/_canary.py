@@ -155,6 +155,7 @@ class Canary:
             may_lose=_names(may_lose),
             reinstate=reinstate,
             allow_unseen=allow_unseen,
+            is_planned=at > 0,
         )
         request = _Request(
             terms=terms,
@@ -200,6 +201,7 @@ class Canary:
             may_lose=_names(may_lose),
             reinstate=reinstate,
             allow_unseen=allow_unseen,
+            is_planned=at > 0,
         )
         request = _Request(terms=terms, at=at, timeout_s=timeout_s, wait_s=wait_s, on_progress=on_progress)
         if (switch := self._switch(request)) is not None:
@@ -312,7 +314,12 @@ class Canary:
             ) from error
         start = appended.position or Position(0)
         switch = Switch(
-            request=appended, version=verdict.version, epoch=facts["epoch"], start=start, lost=verdict.lost
+            request=appended,
+            version=verdict.version,
+            epoch=facts["epoch"],
+            start=start,
+            lost=verdict.lost,
+            run_by=verdict.run_by,
         )
         if facts["method"] in RECORD_METHODS:
             return self._follow(switch, request)
@@ -328,7 +335,11 @@ class Canary:
             return None
         request = Appended(outcome="already_admitted", last=pending.epoch)
         return Switch(
-            request=request, version=pending.version, epoch=pending.epoch, start=Position(pending.at)
+            request=request,
+            version=pending.version,
+            epoch=pending.epoch,
+            start=Position(pending.at),
+            run_by=pending.run_by,
         )
 
     def _check_request(self, verdict: Verdict, request: _Request) -> None:
@@ -351,7 +362,7 @@ class Canary:
 
     def _rehearse(self, verdict: Verdict, terms: Terms, request: _Request) -> tuple[Verdict, Terms]:
         """Have the replicas rehearse the switch now. Return the verdict on that, and the terms that demand it."""
-        _, facts = self._routes.post("rehearse", version=verdict.version)
+        _, facts = self._routes.post("rehearse", version=verdict.version, is_planned=terms.is_planned)
         terms = msgspec.structs.replace(terms, rehearsed_since=facts["position"])
         epoch, wait_s = verdict.epoch, max(request.wait_s, _REHEARSAL_S_MIN) + 2 * (verdict.pause_s or 0.0)
 

@@ -16,13 +16,15 @@ from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._switch import Switch, read_switch
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, CanaryState, Gates, unmet, unmet_for_rollback
+from sequencer.canary._report import STATE_NOT_COMPARED
 from sequencer.errors import FailedError, RefusedError
 from sequencer.state_machine.versions import LogVersion
+from sequencer.verdict import advise
 
 _ANSWER_S_MAX: Final = 5.0
 """Time in which a running replica takes a request and reports news."""
 _TRIAL_S_MIN: Final = 30.0
-"""Time for the trial of a rollback, unless the caller waits longer."""
+"""Time for a round, or for the trial of a rollback, unless the caller waits longer."""
 _REPORT_S_MAX: Final = 10.0
 """Longest wait for reports of the current end of the log."""
 
@@ -59,11 +61,21 @@ class PageCanary:
         on_progress: Callable[[Switch], None],
     ) -> Switch:
         """Promote the version if each of its replicas meets the conditions."""
-        reports = self._read_all(allow_unseen=allow_unseen)
-        found = self._of(reports, self._version)
+        found: list[Found] = []
+        reasons: list[str] = []
+
+        def is_decided() -> bool:
+            reports = self._read_all(allow_unseen=allow_unseen)
+            found[:] = self._of(reports, self._version)
+            reasons[:] = _unmet_for_promotion(reports, found, gates, allow_unseen=allow_unseen)
+            # The replicas begin the round that compares the state by themselves.
+            return not reasons or not all(STATE_NOT_COMPARED in why for why in reasons)
+
+        wait_for(is_decided, clock=self._log.admin.environment.clock, timeout_s=max(wait_s, _TRIAL_S_MIN))
         version = found[0].report.version
-        if reasons := _unmet_for_promotion(reports, found, gates, allow_unseen=allow_unseen):
-            raise UnmetConditionsError(f"Version {version} is not ready", reasons)
+        if reasons:
+            advice = " ".join(dict.fromkeys(advise(one.report, gates) for one in found))
+            raise UnmetConditionsError(f"Version {version} is not ready", reasons, advice)
         return self._switch(found, LogVersion.of(version), at, wait_s, on_progress)
 
     def rollback(

@@ -302,7 +302,8 @@ class ReportReader:
         if self._states:
             raise FailedError(
                 f"{place} contains no report of a canary of {self._log.name} in this cluster. Check the path, and "
-                "that the replica runs with --previous or --recompute."
+                "that the replica runs with --previous or --recompute. Other canaries need cluster version 3, and the "
+                "admin endpoint of a node: add one with --node."
             )
         return None
 

@@ -1,6 +1,7 @@
 """Switches to a canary or back with a `promote` frame, and reports success only when the replicas have done it."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from sequencer._bodies import continue_body, promote_body
@@ -55,7 +56,7 @@ def follow_frame(
     Args:
         refresh: Returns the newest reports of the replicas that have allowed the switch.
     """
-    on_progress(switch)
+    on_progress(switch := replace(switch, run_by=None if to.runner == to.version else to.runner))
     if not wait_s:
         return switch
     _wait_for_replicas(log, refresh, to, switch.epoch, wait_s)

@@ -2,14 +2,13 @@
 
 import contextlib
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sequencer._bodies import deletion_body, promote_body, registered_body, rollback_body, take_over_sequence
 from sequencer._switch_records import SwitchMethod
 from sequencer.admin._canary import Canary
-from sequencer.admin._canary_reports import ReportReader
+from sequencer.admin._canary_reports import Found, ReportReader, Reports
 from sequencer.admin._log import Appended
 from sequencer.admin._rewind_check import (
     History,
@@ -330,8 +329,21 @@ class Service:
             name=self.name,
             service=self.id,
             registered_at=registered_at,
-            read_reports=partial(ReportReader(self._log).read, wait_for_leader=True),
+            read_reports=self._read_reports,
         )
+
+    def _read_reports(self) -> Reports:
+        """Return the reports of the canaries: from the leader if it has those of all replicas, else from these."""
+        view = self._view(is_needed=False)
+        replicas = [] if view is None else read_replicas(view)
+        if not any(one.is_active for one in replicas) or any(one.report is None for one in replicas):
+            return ReportReader(self._log).read(wait_for_leader=True)
+        found = [
+            Found(one.report.canary, "leader", one.age_s)
+            for one in replicas
+            if one.report and one.report.canary
+        ]
+        return Reports(self.name, found)
 
 
 def _has_standbys(view: ServiceView, version: int) -> bool:

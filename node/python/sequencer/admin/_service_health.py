@@ -246,7 +246,21 @@ def _is_followed(service: ServiceStatus) -> bool:
     return service.until is not None and service.next_run_by != runner_of(service)
 
 
+def _versions_since_base(service: ServiceStatus) -> set[int]:
+    """Return the versions whose code a replica without a state needs to compute the present one."""
+    versions = {service.version}
+    for entry in reversed(service.history if isinstance(service, ServiceView) else ()):
+        if entry.outcome is not SwitchOutcome.CONVERTED or entry.version == entry.continues:
+            continue
+        is_in_base = service.base is not None and entry.epoch <= service.base.epoch
+        if is_in_base or entry.method not in (SwitchMethod.IN_PROCESS, SwitchMethod.FRAME_CONTINUED):
+            break
+        versions.add(entry.continues)
+    return versions
+
+
 def _run(service: ServiceStatus, version: int, replica: int) -> str:
     """Return the command that starts a replica."""
-    previous = f" --previous {service.version}=DIRECTORY" if service.run_by == version else ""
+    older = _versions_since_base(service) if version == runner_of(service) else set()
+    previous = "".join(f" --previous {one}=DIRECTORY" for one in sorted(older) if one < version)
     return f"run MODULE:CLASS --name {shlex.quote(service.name)} --version {version} --replica {replica}{previous}"

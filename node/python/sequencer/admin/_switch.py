@@ -54,6 +54,7 @@ class Switch:
     Attributes:
         request: The leader's reply.
         version: Version whose code answers from `start` on; None after a rewind, whose frame does not name it.
+        run_by: Version whose replicas run that code after a rollback inside their process; otherwise None.
         epoch: Epoch that the switch begins. `Service.cancel` takes this number.
         start: First position that the next version answers. After a halt, it moves back to the halting message once
             the state is converted.
@@ -65,6 +66,7 @@ class Switch:
 
     request: Appended
     version: int | None
+    run_by: int | None = None
     epoch: int
     start: Position
     end: EpochEnd | None = None

@@ -170,6 +170,7 @@ class ServiceRehearse(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Have the replicas of a version rehearse their switch on the current state."""
 
     version: Version
+    is_planned: Annotated[bool, Meta(description="As for the verdict.")] = False
     lease: Lease | None = None
 
 

@@ -67,7 +67,8 @@ def get_verdict(surface: Surface, service_id: ServiceId, terms: Terms, gates: Ga
 
 def rehearse_switch(surface: Surface, service_id: ServiceId, data: ServiceRehearse) -> Done:
     """Request a rehearsal; it is done once the verdict has a `rehearsed_at` of at least the returned position."""
-    verdict = judge(_leaders_view(surface, service_id), Terms(version=data.version), Gates())
+    terms = Terms(version=data.version, is_planned=data.is_planned)
+    verdict = judge(_leaders_view(surface, service_id), terms, Gates())
     # Replicas with the old code have the state themselves, and need only the answers to queries.
     has_state = verdict.method in (SwitchMethod.IN_PROCESS, SwitchMethod.FRAME_CONTINUED)
     purpose = ExportPurpose.SAMPLES if has_state else ExportPurpose.REHEARSAL

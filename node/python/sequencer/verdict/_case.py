@@ -61,7 +61,7 @@ def read_case(view: ServiceView, terms: Terms) -> Case:
     # Replicas of the older version bring back its dependencies too, so they are preferred to a copy of its code.
     has_standby = any(one.report is not None and SwitchMethod.TRANSFER in one.report.methods for one in new)
     has_copy = any(one.report is not None and version in one.report.previous for one in old)
-    if version < view.version and has_copy and not (has_standby or is_halted):
+    if version < view.version and has_copy and not is_halted and (terms.is_planned or not has_standby):
         new, run_by = old, runner_of(view)
     elif version < view.version and has_standby:
         # A replica that computes its own state since a frame switch takes no part, and does not need to.

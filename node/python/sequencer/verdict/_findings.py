@@ -10,6 +10,7 @@ from sequencer.verdict._case import Case
 from sequencer.verdict._values import Obstacle, Terms
 
 _CORRECT: Final = "Correct the code, or declare intended differences with --expect, and restart the replicas."
+_READERS: Final = "If all services and gateways read the new schema version, pass --readers-know."
 _UNACCEPTABLE: Final = 2**32 - 1
 """Count of an objection that no gate accepts, such as a violated invariant."""
 
@@ -58,6 +59,7 @@ def judge_schemas(case: Case) -> tuple[list[Obstacle], list[str]]:
 
 
 def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obstacle]:
+    """Yield the losses that the caller has not accepted."""
     if "*" not in terms.may_lose and (names := ", ".join(one for one in lost if one not in terms.may_lose)):
         advice = "Convert attributes in a method marked with `@migrates`, or accept the loss with --may-lose."
         yield Obstacle(f"version {case.version} would lose {names}", advice, is_lasting=True)
@@ -74,9 +76,10 @@ def judge_comparison(case: Case, gates: Gates, *, known: set[str]) -> Iterator[O
         reasons = ["it has compared nothing yet"] if canary is None else _unmet(case, canary, gates)
         is_failed = canary is not None and _has_failed(canary)
         is_failed |= canary is not None and canary.differing > gates.max_differences
+        advice = "" if canary is None else advise(canary, gates)
         for why in reasons:
             if why not in known:
-                yield Obstacle(f"replica {report.replica}: {why}", _CORRECT if is_failed else "", is_failed)
+                yield Obstacle(f"replica {report.replica}: {why}", advice, is_failed)
     codes, canaries = {one.code for one in case.reports}, [one.canary for one in case.reports if one.canary]
     if any(one.differing > gates.max_differences or _has_failed(one) for one in canaries):
         # The replicas still know their findings.
@@ -90,6 +93,22 @@ def judge_comparison(case: Case, gates: Gates, *, known: set[str]) -> Iterator[O
                 _CORRECT,
                 is_lasting=True,
             )
+
+
+def advise(canary: CanaryReport, gates: Gates) -> str:
+    """Return the next steps for the findings of one replica that the gates do not accept, as sentences."""
+    steps, rehearsal = [], canary.rehearsal
+    if _has_failed(canary) or canary.differing > gates.max_differences:
+        steps.append(_CORRECT)
+    if canary.differing > gates.max_differences:
+        steps.append(f"To accept the other answers as they are, pass --max-differences {canary.differing}.")
+    if gates.needs_way_back and rehearsal is not None and (rehearsal.way_back or rehearsal.lost):
+        steps.append(
+            "Make a rollback possible with `@migrates(to_version=...)`, or do without one: pass --no-way-back."
+        )
+    if canary.newer and not gates.readers_know:
+        steps.append(_READERS)
+    return " ".join(steps)
 
 
 def _unmet(case: Case, canary: CanaryReport, gates: Gates) -> Iterator[str]:
@@ -117,4 +136,4 @@ def judge_successor(case: Case, gates: Gates) -> Iterator[Obstacle]:
             yield Obstacle(f"replica {report.replica}: {why}", is_lasting=True)
         for schema in () if gates.readers_know else canary.newer:
             text = f"version {case.version} emits {schema.name} in schema version {schema.version}"
-            yield Obstacle(text, "If all services and gateways read that version, pass --readers-know.")
+            yield Obstacle(text, _READERS)

@@ -30,7 +30,7 @@ from sequencer.verdict._values import Obstacle, Terms, Verdict
 def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
     """Return the verdict on a switch, from the leader's view of a service, which contains the replicas' reports."""
     case = read_case(view, terms)
-    method = choose_method(case)
+    method = choose_method(case, terms)
     is_withdrawn = any(one.version == case.version for one in view.withdrawn)
     obstacles = list(judge_log(case, terms))
     is_possible, rehearsed, may_rehearse = not obstacles, Rehearsed(), False

@@ -61,7 +61,7 @@ def _silent(replica: Replica) -> Obstacle:
     )
 
 
-def choose_method(case: Case) -> SwitchMethod | None:
+def choose_method(case: Case, terms: Terms) -> SwitchMethod | None:
     """Return the best method that all replicas of the next version list; `judge_method` checks the old ones."""
     if not case.reports:
         return None
@@ -70,7 +70,7 @@ def choose_method(case: Case) -> SwitchMethod | None:
         methods = (methods & {SwitchMethod.IN_PROCESS}) | {SwitchMethod.FRAME_CONTINUED}
     if SwitchMethod.TRANSFER in methods and (case.is_halted or _have_other_environments(case)):
         return SwitchMethod.TRANSFER
-    if any(_judge_old_replicas(case, SwitchMethod.IN_PROCESS)):
+    if terms.is_planned or any(_judge_old_replicas(case, SwitchMethod.IN_PROCESS)):
         methods.discard(SwitchMethod.IN_PROCESS)
     return next((one for one in _PREFERENCE if one in methods), None)
 

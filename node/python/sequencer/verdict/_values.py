@@ -82,6 +82,7 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True):
         may_lose: Names of the losses that the caller accepts; `*` accepts all.
         reinstate: Whether to accept a version that was withdrawn.
         force: Whether a transfer ignores the gates and all comparisons. Its rehearsal must still succeed.
+        is_planned: Whether the switch is for a later position, so that only a `promote` frame can make it.
         rehearsed_since: Only a rehearsal that was requested at this position or later counts.
     """
 
@@ -92,6 +93,7 @@ class Terms(msgspec.Struct, frozen=True, kw_only=True):
     may_lose: tuple[str, ...] = ()
     reinstate: bool = False
     force: bool = False
+    is_planned: bool = False
     rehearsed_since: Annotated[int, Meta(ge=0)] = 0
 
 

@@ -375,7 +375,8 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
         if switch.is_answering:
             ended = [] if switch.end is None else [describe_end(switch.end)]
             lost = [f"It has dropped {', '.join(switch.lost)}."] if switch.lost else []
-            return [f"{name}: version {switch.version} answers all messages {where}.", *ended, *lost]
+            who = f"The replicas of version {switch.run_by or switch.version} run it, so keep these running."
+            return [f"{name}: version {switch.version} answers all messages {where}.", who, *ended, *lost]
         if is_waiting:
             return []
         return [
