@@ -43,6 +43,7 @@ from sequencer.errors import TooLargeError
 from sequencer.node.service_view import SwitchOutcome, decode_view, record_command, skip_command, view_command
 from sequencer.types import FrameKind, Position, Term
 from support.stepped.cluster import SteppedCluster
+from support.stepped.requester import Requester
 
 BANK = 7
 SWITCH = SwitchRecord(seen=1, version=2, continues=1, kind=SwitchKind.PROMOTION, method=SwitchMethod.TRANSFER)
@@ -126,6 +127,16 @@ def test_a_transfer_is_in_the_log_in_the_view_and_in_the_answer_to_find_base(clu
     place = whereabouts(cluster)
     assert (place.base, place.epochs) == (Base(at, 2, 2, at), (OpenEpoch(2, 2, at, is_continued=True),))
     assert (place.end, place.schemas) == (cluster.log.end, (SchemaRow(3, 2, OwnerKind.CLASS, 0),))
+
+
+def test_the_role_client_may_answer_a_switch_but_not_begin_one(cluster):
+    replica = Requester(cluster.connect("client"), "replica")
+    assert (
+        replica.ask(FrameKind.CLUSTER_VERSION, encode(SWITCH), source_id=BANK)["refusal"] == "reserved_kind"
+    )
+    void = Void(request=send(cluster, SWITCH)["position"], reason=VoidReason.FAILED)
+    replica.command(FrameKind.CLUSTER_VERSION, encode(void), source_id=BANK)
+    assert replica.ask(FrameKind.CLUSTER_VERSION, find_base_request(), source_id=BANK)["pending"] == 0
 
 
 def test_the_view_keeps_what_did_not_happen(cluster):

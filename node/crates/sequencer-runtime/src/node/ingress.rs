@@ -20,6 +20,7 @@ use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
 use crate::node::egress::{Egress, Subscription};
 use crate::node::pending_replies::{Answers, Asker};
+use crate::node::permissions::is_of_replicas;
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
 use crate::node::service_view;
@@ -394,10 +395,11 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
             if let Some(request) = of_replica(kind, &command)? {
                 return Ok(request);
             }
-            if client.role != Role::Operator {
+            let is_record = kind == FrameKind::ClusterVersion && command.epoch == 0;
+            if client.role != Role::Operator && !(is_record && is_of_replicas(&command)) {
                 return Err(Refusal::ReservedKind { kind });
             }
-            if kind == FrameKind::ClusterVersion && command.epoch == 0 {
+            if is_record {
                 let Command { source_id: service, replica, body: envelope, .. } = command;
                 return Ok(Request::Record { service, replica, envelope });
             }

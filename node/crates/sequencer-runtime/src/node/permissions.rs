@@ -35,7 +35,7 @@ fn has(ids: &Ids, id: u32) -> bool {
 }
 
 /// Whether replicas send this typed record or request. Only administrators begin a switch, withdraw a version, or name an image.
-fn is_of_replicas(command: &Command<'_>) -> bool {
+pub(crate) fn is_of_replicas(command: &Command<'_>) -> bool {
     use Record::{Converted, ExportPart, ExportWanted, Exported, Objection, Void};
     let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0);
     matches!(
