@@ -243,6 +243,21 @@ def test_a_halted_version_stays_halted_after_void_and_takes_a_skip(bank):
     bank.cluster.run_until(lambda: bank.balances() == [100, 109, 128])
 
 
+def test_corrected_code_that_passes_the_halt_during_a_rollback_answers_nothing(bank):
+    poison = halt(bank)
+    bank.pause(10, 11)
+    at = bank.begin_switch(1)
+    bank.cluster.run_until(lambda: [one for _, one in bank.records(Exported, at) if one.request == at])
+    bank.frames_per_event = 1
+    host = bank.start(FeeTill, 22)
+    bank.cluster.run_until(lambda: host.mode is Mode.HOLDING and host.outputs)
+    bank.cluster.run(0.1)
+    bank.pause(10, 11, is_paused=False)
+    assert bank.decision(at).start == poison
+    bank.check_books()
+    assert host.mode is Mode.STANDBY
+
+
 def test_a_halted_version_is_not_rolled_back_over_a_message_that_the_older_one_cannot_read(bank):
     halt(bank)
     at = bank.publish(msgspec.msgpack.encode(Deposit(5)), 401, 2)
@@ -259,7 +274,7 @@ def test_a_rehearsal_gets_the_current_state_and_recent_queries_or_the_state_in_f
     later = bank.rehearse(1)
     bank.cluster.run_until(lambda: exports(bank)[-1].record.request == later)
     found = {one.record.request: read_export(one.load()) for one in exports(bank)}
-    assert found[at].position > at and (found[later].position, found[later].for_version) == (poison, 1)
+    assert found[at].position == at and (found[later].position, found[later].for_version) == (poison, 1)
     assert found[at].digest == found[later].digest
     assert bank.modes()[20] is Mode.STOPPED
 

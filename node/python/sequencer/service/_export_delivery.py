@@ -19,7 +19,7 @@ from sequencer import _native
 from sequencer._switch_records import LOG_EXPORT_BYTES_MAX, PART_BYTES_MAX, Exported, ExportPart, ExportPlace
 from sequencer.environment import Environment
 from sequencer.hosting.exports import ExportStores
-from sequencer.service._record_sender import BUSY_S, VOTE_AGAIN_S, read_answer, send_record
+from sequencer.service._record_sender import VOTE_AGAIN_S, busy_pause_s, read_answer, send_record
 from sequencer.service._settings import ServiceSettings
 
 _LOG = logging.getLogger(__name__)
@@ -70,6 +70,7 @@ class ExportDelivery:
         self._sent = self._admitted = 0
         self._is_second = False
         """Whether another replica sends the parts."""
+        self._refusals = 0
         self.votes = 0
         self.is_refused = False
         self.exported = exported
@@ -136,8 +137,8 @@ class ExportDelivery:
             self._is_second = True
 
     def on_leader(self) -> None:
-        """Repeat a vote, because a new leader knows none."""
-        if self.votes and not self._asked:
+        """End a pause: a new leader knows neither votes nor a sender of parts."""
+        if self.due_s < math.inf:
             self.due_s = 0.0
 
     def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
@@ -156,15 +157,17 @@ class ExportDelivery:
             self._begin_again(0, now_s + _OTHER_SENDER_S)
             self.votes += refusal is None
         elif refusal in {"export_taken", "export_gap"}:
-            self._begin_again(0, now_s + BUSY_S)
+            self._begin_again(0, now_s + busy_pause_s(self._refusals))
+            self._refusals += 1
         elif answer is None or reply.get("is_retryable"):
-            self._begin_again(self._admitted, now_s + BUSY_S)
+            self._begin_again(self._admitted, now_s + busy_pause_s(self._refusals))
+            self._refusals += 1
         elif refusal is not None:
             self.is_refused = True
             facts = {"request": self.exported.request, "why": reply.get("message")}
             _LOG.info("an export is not needed", extra={"facts": facts})
         elif end is not None:
-            self._admitted = end
+            self._admitted, self._refusals = end, 0
             if self._sent < self.exported.size:
                 self.due_s = now_s
         elif reply.get("outcome") == "voted":

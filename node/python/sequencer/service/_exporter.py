@@ -4,7 +4,7 @@
 | --- | --- | --- |
 | a switch | in front of the `switch` record | in this process, which has nothing else to do |
 | samples | none: only recent queries | in this process |
-| a rehearsal | wherever the replica stands once it has caught up | in a copy of the process |
+| a rehearsal | in front of the request, or where the replica has caught up | in a copy of the process |
 | the base | in front of the request, so that all replicas export the same | in a copy, which also restores it |
 
 A version that has halted exports its state in front of the halting input instead. Any failure becomes the `problem` of

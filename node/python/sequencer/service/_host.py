@@ -460,6 +460,10 @@ class Host:
             ):
                 self.sending.retry_later(now_s)
                 return
+        if kind == "cause_outside" and (self.switches.is_pending or not self.reader.has_read_all):
+            # Other replicas have halted at an input that this one has handled, and a switch continues their state.
+            self.sending.retry_later(now_s)
+            return
         error = self.sending.on_refused(why, now_s)
         if error is not None:
             facts = {"k": k, "why": message}

@@ -10,8 +10,8 @@ previous version keeps applying messages behind a promotion, with its own rules.
 """
 
 import heapq
-from collections import deque
 from collections.abc import Callable
+from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from sequencer._native import Client as NativeClient
@@ -30,6 +30,7 @@ TURN_S: Final = 0.002
 _SENTENCE_CHARACTERS: Final = 500
 _ALIGNMENT: Final = 8
 _SAMPLES_MAX: Final = 64
+_SAMPLES_PER_TYPE: Final = 16
 _SAMPLE_BYTES_MAX: Final = 4096
 
 
@@ -63,7 +64,8 @@ class QueryQueue:
         self._clock = clock
         self._waiting: list[_WaitingQuery] = []
         self._arrived = 0
-        self._recent: deque[Query] = deque(maxlen=_SAMPLES_MAX)
+        self._recent: dict[int, dict[Query, None]] = {}
+        """Different queries that were answered last, oldest first, by schema id."""
         self.outcomes: dict[str, int] = {}
         self.replace(kernel)
 
@@ -71,8 +73,16 @@ class QueryQueue:
         return len(self._waiting)
 
     def sample(self) -> list[Query]:
-        """Return different queries that have arrived recently, so that a canary can compare their answers."""
-        return list(dict.fromkeys(self._recent))
+        """Return different recent queries of each type, so that a canary can compare its answers."""
+        rows = zip_longest(*(reversed(queries) for queries in self._recent.values()))
+        return [query for row in rows for query in row if query is not None][:_SAMPLES_MAX]
+
+    def _remember(self, query: Query) -> None:
+        recent = self._recent.setdefault(query[0], {})
+        recent.pop(query, None)
+        recent[query] = None
+        if len(recent) > _SAMPLES_PER_TYPE:
+            del recent[next(iter(recent))]
 
     def replace(self, kernel: Kernel | NativeKernel) -> None:
         """Continue with a restored kernel."""
@@ -90,8 +100,6 @@ class QueryQueue:
             self._refuse(query_id, "replica_busy", f"this replica already has {WAITING_MAX} pending queries")
             return
         self._arrived += 1
-        if len(query[2]) <= _SAMPLE_BYTES_MAX:
-            self._recent.append(query)
         one = _WaitingQuery(at_least, self._arrived, now_s + timeout_ms / 1000, query_id, query)
         heapq.heappush(self._waiting, one)
 
@@ -155,6 +163,8 @@ class QueryQueue:
             schema_version=version,
         )
         self._count("answered")
+        if len(one.query[2]) <= _SAMPLE_BYTES_MAX:
+            self._remember(one.query)
 
     def _refuse(self, query_id: int, outcome: str, sentence: str) -> None:
         self._native.refuse_query(query_id, outcome, sentence[:_SENTENCE_CHARACTERS])

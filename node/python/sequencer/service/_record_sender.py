@@ -13,8 +13,10 @@ from sequencer.service._settings import ServiceSettings
 from sequencer.types import FrameKind
 
 _LOG = logging.getLogger(__name__)
-BUSY_S: Final = 0.005
-"""Pause after a refusal that passes by itself, such as a full log buffer."""
+_BUSY_S_MIN: Final = 0.002
+_BUSY_S_MAX: Final = 1.0
+_LATER: Final = frozenset({"switch_pending", "replica_outdated"})
+"""Refusals of a request for an export that may last. Whoever has made the request repeats it, if it is still needed."""
 VOTE_AGAIN_S: Final = 0.5
 """Pause after a vote that was not the deciding one. A new leader gets it again at once."""
 
@@ -24,6 +26,11 @@ def send_record(native: _native.Client, settings: ServiceSettings, record: Recor
     return native.command(
         FrameKind.CLUSTER_VERSION, encode(record), source_id=settings.service, replica=settings.replica
     )
+
+
+def busy_pause_s(refusals: int) -> float:
+    """Return the pause after so many refusals in a row that pass by themselves, such as a full log buffer."""
+    return min(_BUSY_S_MAX, _BUSY_S_MIN * 2.0 ** min(refusals, 16))
 
 
 def read_answer(answer: bytes) -> dict[str, Any]:
@@ -36,6 +43,7 @@ class _Waiting:
     record: Record
     tag: int | None = None
     due_s: float = math.inf
+    refusals: int = 0
 
 
 class RecordSender:
@@ -81,8 +89,9 @@ class RecordSender:
         if key is None:
             return
         one, reply = self._waiting[key], {} if answer is None else read_answer(answer)
-        if answer is None or reply.get("is_retryable"):
-            one.tag, one.due_s = None, now_s + BUSY_S
+        if answer is None or (reply.get("is_retryable") and reply["refusal"] not in _LATER):
+            one.tag, one.due_s = None, now_s + busy_pause_s(one.refusals)
+            one.refusals += 1
         elif reply.get("outcome") == "voted":
             one.tag, one.due_s = None, now_s + VOTE_AGAIN_S
         else:

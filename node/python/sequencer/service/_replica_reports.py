@@ -8,6 +8,7 @@ import msgspec
 from sequencer import _native
 from sequencer._switch_records import REPORT_BYTES_MAX, SwitchMethod
 from sequencer.canary import CanaryReport
+from sequencer.canary._report import shortened
 from sequencer.service._mode import DIFFERING, Mode
 from sequencer.service._native_kernel import can_transfer
 from sequencer.service.machine_loader import handled_messages, native_of
@@ -49,6 +50,10 @@ class ReplicaReports:
         self._due_s, self._news, self._canary = now_s + _EVERY_S, news, canary
         report = self._make(mode, canary, now_s)
         data = msgspec.json.encode(report)
+        if len(data) > REPORT_BYTES_MAX and canary is not None:
+            data = msgspec.json.encode(
+                msgspec.structs.replace(report, canary=shortened(canary, REPORT_BYTES_MAX // 2))
+            )
         if len(data) > REPORT_BYTES_MAX:
             # Without its findings, a canary passes no verdict.
             problem = f"the report of its canary has {len(data)} bytes, more than the leader takes"

@@ -198,15 +198,21 @@ class Switches:
         follower = self._follower
         if not follower.kernel.is_in_charge:
             return
+        kernel = follower.kernel
+        is_current = follower.mode is Mode.RUNNING and at >= max(
+            self._start.end, self._reader.commit - LAG_BYTES_MAX
+        )
         if request.purpose is not ExportPurpose.BASE:
             self._exporter.want(at, request)
+            # The canary then compares all messages behind its request.
+            if is_current and self._exporter.is_wanted:
+                self._rehearse(Mode.RUNNING)
         elif (
-            follower.mode is Mode.RUNNING
-            and follower.kernel.awaited is None
-            and self._start.end <= at >= self._reader.commit - LAG_BYTES_MAX
-            and request.version == LogVersion.read(follower.kernel.epoch_version).version
+            is_current
+            and kernel.awaited is None
+            and request.version == LogVersion.read(kernel.epoch_version).version
         ):
-            self._exporter.export_base(at, request, follower.kernel)
+            self._exporter.export_base(at, request, kernel)
 
     def _on_exported(self, export: LoggedExport) -> None:
         record, request, pending, origin = export.record, export.request, self._pending, self._start.origin
