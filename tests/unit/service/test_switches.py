@@ -258,6 +258,16 @@ def test_corrected_code_that_passes_the_halt_during_a_rollback_answers_nothing(b
     assert host.mode is Mode.STANDBY
 
 
+def test_replicas_with_the_role_of_a_client_switch_too(bank):
+    bank.start_version(FreeTill, 1)
+    bank.deposit(100)
+    bank.check_books()
+    bank.kill()
+    bank.start_version(FreeTill, 1, role="client")
+    bank.start_version(FeeTill, 2, standby=True, role="client")
+    assert isinstance(bank.switch(2, timeout_ns=10**9), Converted)
+
+
 def test_a_halted_version_is_not_rolled_back_over_a_message_that_the_older_one_cannot_read(bank):
     halt(bank)
     at = bank.publish(msgspec.msgpack.encode(Deposit(5)), 401, 2)
