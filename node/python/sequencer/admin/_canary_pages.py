@@ -16,7 +16,7 @@ from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._switch import Switch, read_switch
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, CanaryState, Gates, unmet, unmet_for_rollback
-from sequencer.canary._report import STATE_NOT_COMPARED
+from sequencer.canary._report import STATE_NOT_COMPARED, unequal_conversions
 from sequencer.errors import FailedError, RefusedError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.verdict import advise
@@ -219,6 +219,7 @@ def _unmet_for_promotion(
 ) -> list[str]:
     first = found[0].report
     reasons = [f"replica {one.report.replica}: {why}" for one in found for why in unmet(one.report, gates)]
+    reasons += unequal_conversions([one.report for one in found if one.report.state is CanaryState.COMPARING])
     is_active = first.state in {CanaryState.ACTIVE, CanaryState.RETURNED}
     return reasons + reports.missing(first.version, is_active=is_active, allow_unseen=allow_unseen)
 

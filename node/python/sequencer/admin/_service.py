@@ -51,8 +51,8 @@ if TYPE_CHECKING:
 _BEYOND_ANY_LOG = 2**63
 _TAKE_OVER_HINTS = {
     "no_switch": "No replicas of another version wait for the end of this epoch, so there is nothing to take over. A "
-    "take-over is needed only after `force-promote` or `rewind`. If the active version has halted, or its replicas "
-    "are down, `sequencer service status` names the next step.",
+    "take-over is needed only after `force-promote` or `rewind`. If the replicas of the active version are down, "
+    "start them instead. If they have halted, `sequencer service status` names the next step.",
     "output_gap": "The leader's release cannot prevent outputs of the previous version. Upgrade the nodes, or start "
     "replicas of the previous version.",
 }

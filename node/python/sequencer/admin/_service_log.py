@@ -57,8 +57,8 @@ class ServiceLog:
         except RetryableError as error:
             if error.kind == "switch_pending":
                 error.args = (
-                    f"Nothing has changed, because a switch of {self.name} is pending. Wait for it, or cancel it with "
-                    f"`sequencer service cancel {self.name}`. (switch_pending)",
+                    f"{with_service_name(str(error), self.id, self.name)}. Nothing has changed. To cancel that switch, "
+                    f"run `sequencer service cancel {self.name}`.",
                 )
             raise
         except RejectedError as error:
