@@ -4,6 +4,7 @@
 snapshot-<position, 20 digits>[-marker]:
                                  0 "SEQSNAP1" | 8 u32 crc32 of all that follows | 12 u32 bytes of the head
                                  16 the head, msgpack | the kernel's snapshot
+secured-epoch:                   see `SnapshotDirectory.secured_epoch`
 lock:                            held by the process that uses the directory
 ```
 A snapshot is written to a temporary file, synced, and then renamed, so a crash leaves it complete or absent. The two
@@ -13,6 +14,7 @@ first difference is retained as well. A snapshot that may contain wrong state of
 `doubtful-...`.
 """
 
+import contextlib
 import fcntl
 import logging
 import os
@@ -37,11 +39,15 @@ _PREFIX = "snapshot-"
 _MARKED = "-marker"
 _TEMPORARY = "new-snapshot"
 _EXPORT = "outgoing-export-"
+_SECURED = "secured-epoch"
 _DOUBTFUL = "doubtful-"
 
 
 class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
-    """Metadata of a snapshot."""
+    """Metadata of a snapshot.
+
+    Add no field: `change_cluster` of every release refuses a head whose size changes when it is encoded again.
+    """
 
     cluster: str
     service: int
@@ -52,10 +58,6 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     """Schemas registered in the log up to there. By id: newest version, kind of the owner, owner."""
     inherited: int = 0
     """Position up to which another version has computed the state; 0 if there is none."""
-    epoch: int = 0
-    """Epoch of the service at `position`; 0 if it is not recorded."""
-    secured_epoch: int = 0
-    """Newest epoch with a snapshot at a marker that the replica has passed on to its stores, or written without any."""
     digest: int | None = None
     """Digest of the state, if the snapshot was taken at a marker; equal for all replicas of the version."""
 
@@ -160,6 +162,18 @@ class SnapshotDirectory:
         """Return the position of the newest snapshot that was taken at a marker; 0 for none."""
         marked = (position_of(path) for path in self._paths() if path.name.endswith(_MARKED))
         return next(marked, Position(0))
+
+    def secured_epoch(self) -> int:
+        """Return the newest epoch with a snapshot at a marker that has reached the uploads, if there are any."""
+        try:
+            return int((self.path / _SECURED).read_text())
+        except (OSError, ValueError):
+            return 0
+
+    def note_secured(self, epoch: int) -> None:
+        """Record that epoch. If the record is lost, a restart only requests one more marker."""
+        with contextlib.suppress(OSError):
+            (self.path / _SECURED).write_text(str(epoch))
 
     def adopt(self, file: Path, position: Position) -> None:
         """Rename a complete file in this directory to a snapshot that was taken at a marker.

@@ -49,8 +49,8 @@ class Loaded(NamedTuple):
     """Size of the snapshot; 0 without one."""
     newest: Position = Position(0)
     """Position of the newest valid snapshot, which may lie ahead of the kernel."""
-    secured_epoch: int = 0
-    """See `SnapshotHead`."""
+    is_fetched: bool = False
+    """Whether the snapshot has just come from a store."""
 
 
 class SnapshotLoader:
@@ -140,7 +140,7 @@ class SnapshotLoader:
 
         def load(snapshot: Snapshot) -> Loaded | None:
             nonlocal newest
-            if snapshot.head.position < (oldest or 0) or 0 < snapshot.head.epoch < epoch:
+            if snapshot.head.position < (oldest or 0):
                 return None
             if upto is None or snapshot.head.position <= upto:
                 loaded = self._load_one(snapshot, skips)
@@ -151,12 +151,15 @@ class SnapshotLoader:
                 newest = max(newest, Position(snapshot.head.position))
             return None
 
-        saved = self._saved
+        saved, local = self._saved, self._saved.directory.positions()
         loaded = (
             saved.restore(load, at_least=oldest, at_most=upto) if uses_stores else saved.restore_local(load)
         )
         loaded = loaded or Loaded(self.kernel(None, skips), {})
-        return loaded._replace(newest=max(newest, loaded.kernel.position))
+        return loaded._replace(
+            newest=max(newest, loaded.kernel.position),
+            is_fetched=loaded.size > 0 and loaded.kernel.position not in local,
+        )
 
     def _load_one(self, snapshot: Snapshot, skips: frozenset[int]) -> Loaded | None:
         """Create a kernel from a snapshot; log the reason and return None if it cannot be used."""
@@ -180,9 +183,7 @@ class SnapshotLoader:
             for number, (version, kind, owner) in head.schemas.items()
         }
         _LOG.info("snapshot loaded", extra={"facts": {"position": kernel.position}})
-        return Loaded(
-            kernel, schemas, self._inherited(snapshot), len(snapshot.kernel), secured_epoch=head.secured_epoch
-        )
+        return Loaded(kernel, schemas, self._inherited(snapshot), len(snapshot.kernel))
 
     def _inherited(self, snapshot: Snapshot) -> Position:
         head = snapshot.head

@@ -82,7 +82,7 @@ class ReplicaSnapshots:
         self._storing: MarkerUploads | None = None
         self._has_begun = False
         self._began_at = Position(0)
-        self._marked_epoch = self._secured_epoch = 0
+        self._marked_epoch, self._secured_epoch = 0, directory.secured_epoch()
         """Newest epochs with a marker that this kernel has passed, and with a snapshot there that is safe."""
         self._is_marker_demanded = False
         self.directory = directory
@@ -153,7 +153,8 @@ class ReplicaSnapshots:
         # The leader, or the log before a restart, may have named the schemas of a later position.
         self.schemas.update(loaded.schemas | self.schemas)
         self._use(loaded.kernel, loaded.inherited, newest=loaded.newest, size=loaded.size)
-        self._secured_epoch = loaded.secured_epoch
+        if loaded.is_fetched:
+            self._secure(loaded.kernel.epoch)
         return loaded.kernel
 
     def follow(self, kernel: Kernel | NativeKernel) -> None:
@@ -259,6 +260,14 @@ class ReplicaSnapshots:
             writer.save(kernel, head)
         if self._storing is not None:
             self._storing.turn(reported_at=reported_at, is_writing=writer.is_busy)
+            self._secure(self._storing.epoch)
+        elif self._marked_epoch > max(1, self._secured_epoch) and not writer.is_busy:
+            self._secure(self._marked_epoch)
+
+    def _secure(self, epoch: int) -> None:
+        if epoch > max(1, self._secured_epoch):
+            self._secured_epoch = epoch
+            self.directory.note_secured(epoch)
 
     def wants_marker(self, now_s: float) -> bool:
         """Return whether to request a marker now, after a switch or because the stores are due for a snapshot."""
@@ -302,13 +311,7 @@ class ReplicaSnapshots:
             return None
         schemas = {number: (one.version, int(one.kind), one.owner) for number, one in self.schemas.items()}
         return msgspec.structs.replace(
-            self._saved.head(kernel.position),
-            inherited=self.inherited,
-            schemas=schemas,
-            epoch=kernel.epoch,
-            secured_epoch=max(
-                self._secured_epoch, self._marked_epoch if self._storing is None else self._storing.epoch
-            ),
+            self._saved.head(kernel.position), inherited=self.inherited, schemas=schemas
         )
 
     # Ending.
