@@ -37,12 +37,13 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def compared(replica: ReplicaProcess, count: int) -> None:
-    """Wait until a canary has compared some messages."""
+def compared(replica: ReplicaProcess, count: int, *, starts: int = 1) -> None:
+    """Wait until a canary has been started so often, and has compared some messages."""
 
     def look() -> bool | None:
         report = read_report(replica.state / REPORT)
-        return True if report and report.state == "comparing" and report.compared >= count else None
+        is_comparing = report and report.state == "comparing" and report.starts >= starts
+        return True if report and is_comparing and report.compared >= count else None
 
     wait_for(look, f"{count} compared messages")
 
@@ -80,7 +81,8 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         ]
         states = [argument for replica in new for argument in ("--state", str(replica.state))]
         for replica in new:
-            replica.wait_for_text("another version is active, this one sends no outputs")
+            # Only messages behind the beginning of the first round are compared.
+            compared(replica, 0)
         asker.ask(500)
         asker.until_answered()
         for replica in new:
@@ -88,7 +90,7 @@ def test_a_version_is_compared_continues_the_state_and_gives_it_back_while_repli
         new[0].kill()
         new[0].again()
         # The comparison begins again, at the end of the log.
-        new[0].wait_for_text("(?s)(another version is active.*){2}")
+        compared(new[0], 0, starts=2)
         asker.ask(500)
         asker.until_answered()
         promote(cluster, "both", *states)
