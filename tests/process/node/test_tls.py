@@ -19,7 +19,7 @@ from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, UnavailableError
 from sequencer.local.setup import free_ports
-from sequencer.types import FrameKind, Position
+from sequencer.types import FrameKind, Position, service_id
 from sequencer_operator.certificates import new_authority
 from support.machines.typed import Divide, Quotient
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
@@ -202,6 +202,24 @@ def test_an_image_cannot_exceed_what_is_declared(cluster: SecureCluster) -> None
         assert undeclared.wait() != 0
         assert "Rest (schema 803)" in undeclared.text()
         other.wait_for_text("permission `run`")
+
+
+def test_only_the_leader_gives_a_verdict_and_only_to_an_administrator(cluster: SecureCluster) -> None:
+    def get(node: int, identity: str, path: str) -> dict:
+        endpoint = AdminClient(cluster.configs[node].admin, tls=cluster.certificates.write(identity))
+        return endpoint.send("GET", f"/v1/services/{service_id('divider')}{path}", None)
+
+    with replica(cluster, "Divider", 4) as one:
+        one.wait_until_ready()
+        cluster.wait_until_all_agree()
+        leader = cluster.leader()
+        assert get(leader, "monitor", "")["name"] == "divider"
+        with pytest.raises(RefusedError, match="lacks the permission `administer`"):
+            get(leader, "monitor", "/verdict")
+        assert not get(leader, "operator", "/verdict")["is_ready"]
+        with pytest.raises(RefusedError, match=f"Ask node {leader}") as refusal:
+            get(leader % 3 + 1, "operator", "/verdict")
+        assert (refusal.value.kind, refusal.value.facts["leader"]) == ("not_leader", leader)
 
 
 def test_a_replica_serves_only_probes_without_a_certificate(cluster: SecureCluster) -> None:

@@ -314,6 +314,19 @@ def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
     assert desk.switches() == []
 
 
+def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(desk):
+    desk.start(Till, 1, 1)
+    desk.deposit(1)
+    floor = desk.cluster.end_segment()
+    desk.start(Till, 2, 2)
+    desk.run("force-promote till --version 2")
+    desk.cluster.trim(floor)
+    desk.start(Till, 3, 3)
+    assert "trimmed and not archived" in desk.refused("force-promote till --version 3 --discard-state")
+    desk.run("force-promote till --version 3")
+    assert desk.deposit(1) == 2
+
+
 def test_a_service_whose_replica_hangs_is_not_up(desk):
     desk.start(Till, 1, 1)
     desk.programs[1].is_paused = True

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from sequencer._bodies import continues_state, is_take_over, read_promotion
-from sequencer._switch_records import Converted, read_records
+from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, read_records
 from sequencer.admin._canary_reports import Reports
 from sequencer.errors import SubscriptionEndedError
 from sequencer.hosting.service_frames import frames_of_service
@@ -117,8 +117,21 @@ def find_promotion_harm(history: History, runner: int) -> str | None:
     return None
 
 
-def find_rewind_obstacle(view: ServiceView, *, discard_state: bool) -> str | None:
-    """Return why a rewind behind a conversion of the state is refused, and what to do instead; None if it is not."""
+def first_needed_position(view: ServiceView, version: int) -> int:
+    """Return the position from which standbys of a version compute a state of their own: its last export, if any."""
+    for entry in reversed(view.history):
+        is_own_export = entry.method is SwitchMethod.TRANSFER and entry.kind is SwitchKind.PROMOTION
+        if is_own_export and entry.continues == version and entry.start is not None:
+            return entry.start
+    return view.registered_at
+
+
+def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bool) -> str | None:
+    """Return why a rewind behind a conversion of the state is refused, and what to do instead; None if it is not.
+
+    Args:
+        kept_from: First position of the log that still exists.
+    """
     begun = [one for one in view.history if one.outcome is not SwitchOutcome.VOID]
     if not begun or not _has_converted(last := begun[-1]):
         return None
@@ -127,6 +140,11 @@ def find_rewind_obstacle(view: ServiceView, *, discard_state: bool) -> str | Non
             f"Version {last.version} continues the state of version {last.continues}, whose own state lacks the "
             "changes since then. Return to older code, and keep the state, with "
             f"{command(view, 'canary rollback NAME')}. --discard-state rewinds regardless."
+        )
+    if kept_from > (last.start or last.at):
+        return (
+            f"The log behind position {last.start} is trimmed and not archived, so version {last.continues} cannot "
+            "compute its state. Restart the active version with corrected code, and roll back then."
         )
     before = begun[-2] if len(begun) > 1 else None
     runner = last.continues if before is None else before.run_by or before.version

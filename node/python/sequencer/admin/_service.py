@@ -16,6 +16,7 @@ from sequencer.admin._rewind_check import (
     find_promotion_obstacle,
     find_rewind_harm,
     find_rewind_obstacle,
+    first_needed_position,
     read_history,
 )
 from sequencer.admin._service_health import ServiceHealth, judge_service
@@ -209,6 +210,12 @@ class Service:
                 raise FailedError(
                     f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
                 )
+        elif (view := self._view(is_needed=False)) is not None and _has_standbys(view, to.runner):
+            if self._kept_from() > (needed := first_needed_position(view, to.runner)):
+                raise FailedError(
+                    f"Version {version} is not promoted: its standbys would need the log from position {needed} on, "
+                    "which is trimmed and not archived. Omit --discard-state to hand them the present state."
+                )
         request = self._log.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at))
         return self._follow(read_switch(self._log, request, version=version, at=at), wait_s, on_progress)
 
@@ -234,7 +241,9 @@ class Service:
                 and the replicas cannot rule that out.
         """
         view = self._view(is_needed=not discard_state)
-        if view is not None and (why := find_rewind_obstacle(view, discard_state=discard_state)):
+        if view is not None and (
+            why := find_rewind_obstacle(view, self._kept_from(), discard_state=discard_state)
+        ):
             raise FailedError(f"{self.name} is not rewound. {why}")
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise FailedError(f"{self.name} is not rewound. {harm} --discard-state rewinds regardless.")
@@ -313,6 +322,11 @@ class Service:
             # The caller goes on with the log alone, where the leader refuses an unknown service too.
             pass
         return None
+
+    def _kept_from(self) -> int:
+        """Return the first position of the log that the nodes or their stores have."""
+        leader = self._admin.leader()
+        return leader.positions.start if leader.retention.archived is None else 0
 
     def _may_be_lower(self, runner: int) -> bool:
         """Return False if the leader's status shows that no higher version runs; that saves reading the log."""

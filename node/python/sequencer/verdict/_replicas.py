@@ -34,7 +34,10 @@ def judge_replicas(case: Case, terms: Terms) -> Iterator[Obstacle]:
         elif one.is_stale:
             yield Obstacle(f"replica {one.number} has sent its last report {one.age_s:.0f} s ago")
         elif one.report.problem and not (case.is_halted and one.report.methods):
-            yield Obstacle(f"replica {one.number}: {one.report.problem}", is_lasting=True)
+            advice = f"Stop it, and do without --previous. {case.start_advice}" if one.report.previous else ""
+            yield Obstacle(
+                f"replica {one.number}: {one.report.problem}", "" if one.is_active else advice, True
+            )
         elif one.report.epoch != view.epoch:
             yield Obstacle(f"replica {one.number} has not read the log up to epoch {view.epoch} yet")
     count = len({one.number for one in case.new})
