@@ -21,7 +21,6 @@ import msgspec
 from sequencer._bodies import is_wanted
 from sequencer._switch_records import ExportPart, ExportPurpose, ExportWanted, Record
 from sequencer.canary import Round, Trial
-from sequencer.errors import SequencerError
 from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.state_machine import Kernel
@@ -152,7 +151,8 @@ class RoundDriver:
                 self._take_samples(self._loading.pop(purpose))
             elif trial.has_room:
                 self._begin(self._loading.pop(purpose))
-        for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s]:
+        # An observer that has stopped gets no samples any more.
+        for request in [one for one, due_s in self._unsampled.items() if now_s >= due_s or not is_observer]:
             self._sample(request)
         trial.work()
         if (missing := trial.take_missing()) is not None:
@@ -171,7 +171,7 @@ class RoundDriver:
         self._answered()
         try:
             data, load_s = loading.future.result()
-        except SequencerError as error:
+        except Exception as error:  # noqa: BLE001  # no rehearsal may end the replica
             what = (
                 "the active version cannot export its state"
                 if record.problem
@@ -187,7 +187,7 @@ class RoundDriver:
         self._trial.pace.every_s_min, self._samples_s = _EVERY_S_MIN, _KNOWN_SAMPLES_S
         try:
             self._queries = [one.query for one in read_export(loading.future.result()[0]).queries]
-        except SequencerError as error:
+        except Exception as error:  # noqa: BLE001  # no rehearsal may end the replica
             problem = f"the active version cannot supply its queries: {str(error).rstrip('.')}"
             record = loading.export.record
             failed = Round(
