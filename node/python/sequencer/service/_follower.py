@@ -19,7 +19,7 @@ from sequencer.service._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
 from sequencer.service._markers import cut_frames
-from sequencer.service._missing_log import ended_error
+from sequencer.service._missing_log import ended_error, lost_base_error
 from sequencer.service._mode import Mode, Stage, mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._processing_times import ProcessingTimes
@@ -240,10 +240,15 @@ class Follower:
 
     def _bridge(self, to: Position) -> None:
         """Continue from a stored snapshot, or with stored log."""
+        at, is_restoring = self._reader.position, self.stage is Stage.RESTORING
         if self.takeover.restart.upto is None and self._snapshots.recover(to):
             self.restart()
-        elif not self._reader.bridge(to, has_state=self.kernel.position > 0 or self.stage is Stage.RESTORING):
-            self._on_missing_log(ended_error(self._settings, self._reader.position, "trimmed", to))
+        elif self._reader.bridge(to, has_state=self.kernel.position > 0 or is_restoring):
+            return
+        elif is_restoring:
+            self._on_missing_log(lost_base_error(self._settings, to, at))
+        else:
+            self._on_missing_log(ended_error(self._settings, at, "trimmed", to))
 
     def _on_missing_log(self, error: SubscriptionEndedError) -> None:
         """End with the error, unless only a takeover needed that part of the log."""

@@ -18,6 +18,17 @@ def lost_beginning_error(
     )
 
 
+def lost_base_error(settings: ServiceSettings, start: Position, base: Position) -> SubscriptionEndedError:
+    """Return the error for a replica without state whose service has its base before the start of the log."""
+    return SubscriptionEndedError(
+        f"The log begins at {start}, but the newest exported state of {settings.name!r} lies in the log from {base} "
+        "on. Name an object store with that log or with a later snapshot (--store), or copy a snapshot of another "
+        f"replica into {settings.state}.",
+        reason="trimmed",
+        position=start,
+    )
+
+
 def ended_error(
     settings: ServiceSettings, at: Position, reason: str, position: Position
 ) -> SubscriptionEndedError:

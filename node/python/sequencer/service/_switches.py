@@ -195,10 +195,9 @@ class Switches:
             follower.stage = Stage.CONVERTING
 
     def _on_wanted(self, at: Position, request: ExportWanted) -> None:
-        follower = self._follower
-        if not follower.kernel.is_in_charge:
+        follower, kernel = self._follower, self._follower.kernel
+        if not kernel.is_in_charge:
             return
-        kernel = follower.kernel
         is_current = follower.mode is Mode.RUNNING and at >= max(
             self._start.end, self._reader.commit - LAG_BYTES_MAX
         )

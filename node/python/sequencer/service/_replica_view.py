@@ -1,0 +1,85 @@
+"""Where a replica stands, for its metrics, its reports and its canary."""
+
+from sequencer.service._follower import Follower
+from sequencer.service._log_reader import LogReader
+from sequencer.service._mode import Mode, Stage
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service._snapshots import ReplicaSnapshots
+from sequencer.service.machine_loader import Machines
+from sequencer.state_machine import Kernel, StoppedError
+from sequencer.types import Position
+
+
+class ReplicaView:
+    """The part of `Host` that changes nothing. Other threads may read all of it except `active_version`."""
+
+    reader: LogReader
+    snapshots: ReplicaSnapshots
+    _follower: Follower
+    _machines: Machines
+
+    @property
+    def kernel(self) -> Kernel | NativeKernel:
+        """Kernel that runs the state machines; a blank one in a standby."""
+        return self._follower.kernel
+
+    @property
+    def mode(self) -> Mode:
+        """What the replica does at the moment, and so what it may do."""
+        return self._follower.mode
+
+    @property
+    def is_standby(self) -> bool:
+        """Whether the replica has no state."""
+        return not self._follower.stage.has_state
+
+    @property
+    def halt(self) -> StoppedError | None:
+        """Error of the input at which the replica has stopped; None while it runs."""
+        return self._follower.halt
+
+    @property
+    def problem(self) -> str:
+        """Why the replica lacks the state of its own epoch; empty unless it does."""
+        return self._follower.problem
+
+    @property
+    def position(self) -> Position:
+        """Position up to which the log is applied, or, in a standby, read."""
+        return self._follower.read_to if self.is_standby else self.kernel.position
+
+    @property
+    def epoch(self) -> int:
+        """Epoch of the service at `position`; 0 before its registration."""
+        return self._follower.epoch
+
+    @property
+    def active_version(self) -> int:
+        """Number of the version that answers in that epoch, as `LogVersion.read` takes it."""
+        return self._follower.active_version
+
+    @property
+    def answering_machines(self) -> Machines:
+        """State machines with which this replica answers, or would: older ones after a return to them."""
+        kernel = self.kernel
+        if isinstance(kernel, Kernel) and kernel.is_in_charge:
+            return self.snapshots.previous.get(kernel.acting.version, self._machines)
+        return self._machines
+
+    @property
+    def inputs(self) -> int:
+        """Number of inputs applied so far."""
+        return self._follower.inputs
+
+    @property
+    def commit(self) -> Position:
+        """Newest known commit position of the log."""
+        return self.reader.commit
+
+    @property
+    def lag_bytes(self) -> int:
+        """Committed log that is not processed yet. Behind a kernel that stands still, it only has to be read."""
+        follower = self._follower
+        is_applying = follower.stage is Stage.APPLYING and follower.kernel.stopped is None
+        read_to = follower.kernel.position if is_applying else max(self.reader.position, follower.read_to)
+        return max(0, self.reader.commit - read_to)
