@@ -16,7 +16,7 @@ import typer
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import FailedError, RefusedError
+from sequencer.errors import ConfigError, FailedError, RefusedError
 from sequencer.service import open_replica
 from sequencer.state_machine import Context, StateMachine, handles, migrates
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till, WrongTill
@@ -325,6 +325,34 @@ def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(des
     assert "trimmed and not archived" in desk.refused("force-promote till --version 3 --discard-state")
     desk.run("force-promote till --version 3")
     assert desk.deposit(1) == 2
+
+
+def test_an_abort_without_a_version_does_not_withdraw_the_target_of_a_rollback(desk):
+    promoted(desk)
+    desk.service.canary().rollback(
+        wait_s=0, on_progress=lambda _: setattr(desk.programs[1], "is_paused", True)
+    )
+    assert "No new version" in desk.run("canary abort till", ExitCode.FAILED)
+    desk.programs[1].is_paused = False
+    assert desk.deposit(1) == 4
+    assert desk.switches()[-1] == (2, 1, "converted")
+
+
+def test_numbers_that_cannot_be_meant_are_refused_before_anything_is_sent(desk):
+    service, end = desk.service, desk.cluster.log.end
+    for call in (
+        lambda: service.force_promote(0),
+        lambda: service.force_promote(2, at=-1),
+        lambda: service.rewind(at=2**64),
+        lambda: service.skip(-1),
+        lambda: service.cancel(-1),
+        lambda: service.canary(-1),
+        lambda: service.canary().promote(at=-1),
+        lambda: service.canary().rollback(to=0),
+    ):
+        with pytest.raises(ConfigError):
+            call()
+    assert desk.cluster.log.end == end
 
 
 def test_a_service_whose_replica_hangs_is_not_up(desk):

@@ -60,6 +60,7 @@ _LOADED_ON_USE = (
     "_backup",
     "_switch",
     "_switch_decision",
+    "_canary_switch",
     "_service_snapshot",
     "_canary",
     "_service",

@@ -1,42 +1,30 @@
 """Status, promotion, rollback and abort of a version, as the leader's verdict allows them.
 
-1. The leader computes the verdict from the reports of all replicas (`sequencer.verdict`).
-2. Unless that verdict rules the switch out, the replicas rehearse it once more, on the current state.
-3. The leader judges again, and appends the switch for the epoch and the code of that verdict.
-4. The caller waits until the log has decided the switch, and the service answers.
-
-Clusters below version 3, and replicas of releases before 0.3.0, give no verdict. `_canary_pages` serves them.
+The leader computes the verdict from the reports of all replicas (`sequencer.verdict`), and `_verdict_switch` makes the
+switch. Clusters below version 3, and replicas of releases before 0.3.0, give no verdict; `_canary_pages` serves them.
 """
 
-import contextlib
-import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-import msgspec
-
-from sequencer._switch_records import SwitchKind, SwitchMethod
+from sequencer._switch_records import SwitchMethod
 from sequencer.admin._canary_pages import PageCanary
 from sequencer.admin._canary_reports import ReportReader
-from sequencer.admin._canary_switch import UnmetConditionsError, follow_frame, send_frame
-from sequencer.admin._log import Appended
-from sequencer.admin._service_log import ServiceLog
-from sequencer.admin._service_routes import ServiceRoutes, as_fields
-from sequencer.admin._switch import Switch, ignore, read_switch
-from sequencer.admin._switch_decision import follow_switch
+from sequencer.admin._service_log import ServiceLog, check_numbers
+from sequencer.admin._service_routes import ServiceRoutes
+from sequencer.admin._switch import Switch, ignore
+from sequencer.admin._verdict_switch import SwitchRequest, VerdictSwitch
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, Gates
 from sequencer.canary.differences import Difference
-from sequencer.errors import FailedError, RefusedError, SequencerError, UnavailableError
-from sequencer.state_machine.versions import LogVersion
-from sequencer.types import FrameKind, Position
+from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.types import FrameKind
 from sequencer.verdict import Terms, Verdict
-from sequencer.verdict.service_facts import RECORD_METHODS
 
-_REHEARSAL_S_MIN: Final = 30.0
-"""Time for a rehearsal, unless the caller waits longer."""
 _DEFAULT_GATES: Final = Gates()
+_FIRST_REPORT_S: Final = 1.5
+"""A replica reports once per second, and a new leader has no earlier reports."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,19 +43,6 @@ class CanaryStatus:
     replicas: tuple[CanaryReport, ...]
     unmet: tuple[str, ...]
     verdict: Verdict | None = None
-
-
-@dataclass(frozen=True, kw_only=True)
-class _Request:
-    """The arguments that all switches share; `Canary.promote` describes them."""
-
-    terms: Terms
-    gates: Gates = _DEFAULT_GATES
-    code: str = ""
-    at: int = 0
-    timeout_s: float = 0.0
-    wait_s: float
-    on_progress: Callable[[Switch], None]
 
 
 class Canary:
@@ -150,6 +125,7 @@ class Canary:
             UnavailableError: There is no leader; or the switch is in the log, but has not happened in time; or it has
                 happened, and the service does not answer.
         """
+        check_numbers(at=at)
         terms = Terms(
             version=self._version or 0,
             may_lose=_names(may_lose),
@@ -157,7 +133,7 @@ class Canary:
             allow_unseen=allow_unseen,
             is_planned=at > 0,
         )
-        request = _Request(
+        request = SwitchRequest(
             terms=terms,
             gates=gates,
             code=code,
@@ -195,6 +171,7 @@ class Canary:
             to: Version to return to; None for the one that the active version has continued, according to the log.
             may_lose: Whether to accept that the older version drops attributes, timers or types of messages.
         """
+        check_numbers(to=to, at=at)
         terms = Terms(
             version=to or 0,
             rollback=True,
@@ -203,7 +180,9 @@ class Canary:
             allow_unseen=allow_unseen,
             is_planned=at > 0,
         )
-        request = _Request(terms=terms, at=at, timeout_s=timeout_s, wait_s=wait_s, on_progress=on_progress)
+        request = SwitchRequest(
+            terms=terms, at=at, timeout_s=timeout_s, wait_s=wait_s, on_progress=on_progress
+        )
         if (switch := self._switch(request)) is not None:
             return switch
         if to is not None:
@@ -223,7 +202,9 @@ class Canary:
         self._routes.require("An abort")
         view = self._routes.view()
         pending = 0 if view.switch is None else view.switch.version
-        version = self._version or pending or self._routes.verdict(Terms(), _DEFAULT_GATES).version
+        # The target of a pending rollback is no new version.
+        newer = pending if pending > view.version else 0
+        version = self._version or newer or self._routes.verdict(Terms(), _DEFAULT_GATES).version
         name = self._log.name
         if self._version is None and version in (0, view.version, view.run_by):
             raise FailedError(
@@ -250,7 +231,7 @@ class Canary:
             allow_unseen=True,
             force=True,
         )
-        switch = self._switch(_Request(terms=terms, wait_s=wait_s, on_progress=on_progress))
+        switch = self._switch(SwitchRequest(terms=terms, wait_s=wait_s, on_progress=on_progress))
         if switch is None:
             raise FailedError(f"Version {self._version} is not promoted: that needs {self._lacking}.")
         return switch
@@ -266,16 +247,29 @@ class Canary:
         """
         try:
             self._lacking = self._routes.why_unusable()
-            verdict = None if self._lacking else self._routes.verdict(terms, gates)
+            verdict = None if self._lacking else self._verdict_with_reports(terms, gates)
         except (UnavailableError, RefusedError) as error:
             if waits:
                 raise
             self._lacking = f"the leader's verdict ({str(error).rstrip('.')})"
             return None
-        if verdict is not None and verdict.lacks_reports and verdict.method is not SwitchMethod.TRANSFER:
-            self._lacking = "replicas of release 0.3.0 or later: restart them with this release"
-            return None
-        return verdict
+        if verdict is None or not verdict.lacks_reports or verdict.method is SwitchMethod.TRANSFER:
+            return verdict
+        if waits and verdict.is_withdrawn and not terms.reinstate:
+            # The replicas do not know that, and would allow the switch.
+            return verdict
+        self._lacking = "replicas of release 0.3.0 or later: restart them with this release"
+        return None
+
+    def _verdict_with_reports(self, terms: Terms, gates: Gates) -> Verdict:
+        """Return the verdict, after giving replicas that have just connected the time for their first report."""
+
+        def look() -> Verdict | None:
+            verdict = self._routes.verdict(terms, gates)
+            return None if verdict.lacks_reports else verdict
+
+        found = wait_for(look, clock=self._log.admin.environment.clock, timeout_s=_FIRST_REPORT_S)
+        return found or self._routes.verdict(terms, gates)
 
     def _comparisons(self, verdict: Verdict) -> tuple[CanaryReport, ...]:
         if not verdict.reports:
@@ -284,147 +278,14 @@ class Canary:
             raise FailedError(f"No replica of {what} of {self._log.name} was found. {advice}")
         return tuple(one.canary for one in verdict.reports if one.canary is not None)
 
-    def _switch(self, request: _Request) -> Switch | None:
+    def _switch(self, request: SwitchRequest) -> Switch | None:
         """Judge, rehearse and make a switch; return None if the leader has no verdict."""
-        if (pending := self._pending(request.terms)) is not None:
-            return self._follow(pending, request)
+        switcher = VerdictSwitch(self._log, self._routes, self._version)
+        if (resumed := switcher.resume(request)) is not None:
+            return resumed
         if (verdict := self._ask(request.terms, request.gates, waits=True)) is None:
             return None
-        self._check_request(verdict, request)
-        terms = msgspec.structs.replace(request.terms, version=verdict.version)
-        approved = verdict
-        if verdict.may_rehearse:
-            verdict, terms = self._rehearse(verdict, terms, request)
-        if not verdict.is_ready:
-            raise self._unmet(verdict, request.terms)
-        if request.at:
-            return self._switch_later(verdict, request)
-        body = as_fields(terms) | {"gates": as_fields(request.gates), "timeout_s": request.timeout_s}
-        try:
-            appended, facts = self._routes.post("switch", **body, epoch=approved.epoch, code=approved.code)
-        except RefusedError as error:
-            if error.kind != "not_ready_to_switch":
-                raise
-            refused = msgspec.structs.replace(verdict, unmet=tuple(error.body["facts"]["unmet"]))
-            raise self._unmet(refused, request.terms) from error
-        except UnavailableError as error:
-            raise UnavailableError(
-                f"{error} Repeat this command: it waits for the switch if that is in the log.",
-                retry_after_s=1.0,
-            ) from error
-        start = appended.position or Position(0)
-        switch = Switch(
-            request=appended,
-            version=verdict.version,
-            epoch=facts["epoch"],
-            start=start,
-            lost=verdict.lost,
-            run_by=verdict.run_by,
-        )
-        if facts["method"] in RECORD_METHODS:
-            return self._follow(switch, request)
-        frame = self._log.find(start, lambda one: one.kind == FrameKind.PROMOTE, "The frame of the switch")
-        return self._follow_frame(dataclasses.replace(switch, start=frame.at), verdict, request)
-
-    def _pending(self, terms: Terms) -> Switch | None:
-        """Return the pending switch if it is the one that the caller asks for."""
-        pending = None if self._routes.why_unusable() else self._routes.view().switch
-        if pending is None or terms.version not in (0, pending.version):
-            return None
-        if terms.rollback != (pending.kind is SwitchKind.ROLLBACK):
-            return None
-        request = Appended(outcome="already_admitted", last=pending.epoch)
-        return Switch(
-            request=request,
-            version=pending.version,
-            epoch=pending.epoch,
-            start=Position(pending.at),
-            run_by=pending.run_by,
-        )
-
-    def _check_request(self, verdict: Verdict, request: _Request) -> None:
-        """Refuse a request that is about another switch than the verdict."""
-        name, unmet, advice = self._log.name, "", ""
-        if request.terms.rollback and self._version not in (None, verdict.continues, verdict.run_by):
-            unmet = f"version {self._version} is not active, but version {verdict.continues}"
-        elif not request.terms.rollback and verdict.kind is SwitchKind.ROLLBACK:
-            unmet = f"it is not above the active version {verdict.continues}"
-            advice = f"Return to it with `sequencer service canary rollback {name} --to {verdict.version}`."
-        elif request.code and verdict.code and request.code != verdict.code:
-            unmet = f"its replicas have the code {verdict.code}, and not {request.code}"
-            advice = f"See what they have found with `sequencer service canary status {name}`."
-        elif request.at and verdict.method is SwitchMethod.TRANSFER:
-            unmet, advice = "a transfer of the state cannot be planned for a position", "Omit --at."
-        if unmet:
-            raise self._unmet(
-                msgspec.structs.replace(verdict, unmet=(unmet,), advice=(advice,)), request.terms
-            )
-
-    def _rehearse(self, verdict: Verdict, terms: Terms, request: _Request) -> tuple[Verdict, Terms]:
-        """Have the replicas rehearse the switch now. Return the verdict on that, and the terms that demand it."""
-        _, facts = self._routes.post("rehearse", version=verdict.version, is_planned=terms.is_planned)
-        terms = msgspec.structs.replace(terms, rehearsed_since=facts["position"])
-        epoch, wait_s = verdict.epoch, max(request.wait_s, _REHEARSAL_S_MIN) + 2 * (verdict.pause_s or 0.0)
-
-        def is_over() -> bool:
-            nonlocal verdict
-            verdict = self._routes.verdict(terms, request.gates)
-            # The reports of a replica are stale while it converts a large state, which is no reason to give up.
-            is_futile = not verdict.may_rehearse and (verdict.is_blocked or not verdict.reports)
-            return verdict.rehearsed_at is not None or verdict.epoch != epoch or is_futile
-
-        if not wait_for(is_over, clock=self._log.admin.environment.clock, timeout_s=wait_s):
-            advice = f"The rehearsal has not ended in {wait_s:.0f} s. See the logs of the replicas, or raise --wait."
-            verdict = msgspec.structs.replace(verdict, advice=(*verdict.advice, advice))
-        return verdict, terms
-
-    def _switch_later(self, verdict: Verdict, request: _Request) -> Switch:
-        """Plan a switch for a position. Only a frame can do that."""
-        to = LogVersion(verdict.version, verdict.run_by or verdict.version)
-        seen = None if verdict.method is SwitchMethod.FRAME_RECOMPUTED else verdict.epoch
-        appended = send_frame(self._log, to, at=request.at, seen=seen)
-        return self._follow_frame(
-            read_switch(self._log, appended, version=to.version, at=request.at), verdict, request
-        )
-
-    def _follow(self, switch: Switch, request: _Request) -> Switch:
-        return follow_switch(
-            self._log, self._routes, switch, wait_s=request.wait_s, on_progress=request.on_progress
-        )
-
-    def _follow_frame(self, switch: Switch, verdict: Verdict, request: _Request) -> Switch:
-        to = LogVersion(verdict.version, verdict.run_by or verdict.version)
-        known = {one.replica: one for one in self._comparisons(verdict)}
-
-        def refresh() -> list[CanaryReport]:
-            """Return the newest report of each replica. One that has gone keeps its last report."""
-            with contextlib.suppress(SequencerError):
-                found = self._routes.verdict(Terms(version=to.runner), _DEFAULT_GATES).reports
-                known.update(
-                    (one.replica, one.canary) for one in found if one.canary and one.replica in known
-                )
-            return list(known.values())
-
-        return follow_frame(self._log, switch, to, refresh, request.wait_s, request.on_progress)
-
-    def _unmet(self, verdict: Verdict, terms: Terms) -> UnmetConditionsError:
-        name = self._log.name
-        if not terms.rollback:
-            what = (
-                f"Version {verdict.version} is not ready" if verdict.version else f"{name} has no new version"
-            )
-        elif 0 < verdict.version < verdict.continues:
-            what = f"{name} is not rolled back from version {verdict.continues} to version {verdict.version}"
-        else:
-            what = f"{name} is not rolled back"
-        advice = [*verdict.advice]
-        if terms.rollback and verdict.is_blocked and verdict.method is not None:
-            advice.append("You can also deploy corrected code as a higher version.")
-        if terms.force:
-            advice.append(
-                "With --discard-state, the replicas compute a state of their own from the log instead."
-            )
-        return UnmetConditionsError(what, list(verdict.unmet), " ".join(advice))
+        return switcher.make(verdict, request)
 
 
 def _names(may_lose: bool | Sequence[str]) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from sequencer.admin._rewind_check import (
     read_history,
 )
 from sequencer.admin._service_health import ServiceHealth, judge_service
-from sequencer.admin._service_log import ServiceLog
+from sequencer.admin._service_log import ServiceLog, check_numbers
 from sequencer.admin._service_routes import ServiceRoutes
 from sequencer.admin._service_snapshot import ServiceSnapshot, take_snapshot
 from sequencer.admin._switch import (
@@ -121,6 +121,7 @@ class Service:
             states: State directories on this host with the reports of replicas; by default, all below the directory of
                 the connection. They are read only if the leader has no reports, as in a cluster below version 3.
         """
+        check_numbers(version=version)
         return Canary(self._log, ReportReader(self._log, [Path(one) for one in states]), version)
 
     def snapshot(
@@ -144,6 +145,7 @@ class Service:
         Raises:
             FailedError: No frame begins at that position.
         """
+        check_numbers(position=position)
         try:
             next(self._admin.log.read_to_end(position))
         except SubscriptionEndedError as error:
@@ -187,6 +189,7 @@ class Service:
             FailedError: A higher version has continued the state of this one, or has taken over from it; or standbys
                 cannot convert the state.
         """
+        check_numbers(version=version, run_by=run_by, at=at)
         to = LogVersion(version, run_by or version)
         if to.runner != version and not version < to.runner <= VERSION_MAX:
             raise ConfigError(
@@ -211,7 +214,8 @@ class Service:
                     f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
                 )
         elif (view := self._view(is_needed=False)) is not None and _has_standbys(view, to.runner):
-            if self._kept_from() > (needed := first_needed_position(view, to.runner)):
+            needed = first_needed_position(view, to.runner)
+            if self._kept_from() > needed:
                 raise FailedError(
                     f"Version {version} is not promoted: its standbys would need the log from position {needed} on, "
                     "which is trimmed and not archived. Omit --discard-state to hand them the present state."
@@ -240,6 +244,7 @@ class Service:
             FailedError: The active version has continued the state or has taken over, and has run since; or the log
                 and the replicas cannot rule that out.
         """
+        check_numbers(at=at)
         view = self._view(is_needed=not discard_state)
         if view is not None and (
             why := find_rewind_obstacle(view, self._kept_from(), discard_state=discard_state)
@@ -259,6 +264,7 @@ class Service:
         Raises:
             FailedError: No epoch is named, and no switch is pending.
         """
+        check_numbers(epoch=epoch)
         view = self._view(is_needed=False)
         if epoch is None:
             status = view or self.status()

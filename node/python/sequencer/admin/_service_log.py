@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from sequencer._native import Frame
 from sequencer.admin._log import WAIT_S, Appended
 from sequencer.errors import (
+    ConfigError,
     FailedError,
     NotAuthorizedError,
     RefusedError,
@@ -19,6 +20,18 @@ from sequencer.types import FrameKind, with_service_name
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
+
+
+def check_numbers(**numbers: int | None) -> None:
+    """Check the arguments of a change, by their names: versions, epochs and positions. None is always valid.
+
+    Raises:
+        ConfigError: A number does not fit into the log.
+    """
+    for name, value in numbers.items():
+        least, bits = {"at": (0, 64), "position": (0, 64), "epoch": (1, 32)}.get(name, (1, 63))
+        if value is not None and not least <= value < 2**bits:
+            raise ConfigError(f"{value} is not a number from {least} to {2**bits - 1}.", path=name)
 
 
 @dataclass(frozen=True)

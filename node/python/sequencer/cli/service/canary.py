@@ -15,24 +15,17 @@ from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import (
     Output,
     OutputOption,
-    make_table,
     print_json,
-    print_table,
     print_text,
     printing_refusal,
 )
+from sequencer.cli.service.canary_text import describe_mismatch, print_findings
 from sequencer.cli.service.options import AtOption, LoseOption, NameArgument, ReplicaOptions, WaitOption
 from sequencer.cli.service.progress import describe_end, printing_progress, switch_as_json
 
 if TYPE_CHECKING:
     from sequencer.admin import Canary, Switch
-    from sequencer.canary import CanaryReport, Gates
-    from sequencer.canary.differences import Mismatch
-    from sequencer.verdict import Verdict
-
-_COLUMNS = ("replica", "state", "compared", "different", "expected", "p99 new/active", "pause", "lag")
-_METHODS = {"transfer": ", to export, transfer and convert the state", "in_process": ", to convert the state"}
-_COUNTS = ("replica", "message", "compared", "different", "expected")
+    from sequencer.canary import Gates
 
 app = Commands(
     no_args_is_help=True,
@@ -193,21 +186,7 @@ def status(
         summary.pop("reports", None)
         print_json(summary | {"replicas": found.replicas, "unmet": found.unmet})
         return
-    continues = next((one.continues for one in found.replicas), 0)
-    how = f" It continues the state of version {continues}." if continues else ""
-    print_text(f"{name}: version {found.version}.{how}")
-    print_table(make_table(_COLUMNS, map(_row, found.replicas), right=_COLUMNS[2:]))
-    counts = [
-        (report.replica, count.name, count.compared, count.differing, count.expected)
-        for report in found.replicas
-        for count in report.messages.values()
-    ]
-    if counts:
-        print_text("")
-        print_table(make_table(_COUNTS, counts, right=_COUNTS[2:]))
-    print_text("")
-    for line in () if verdict is None else _describe_switch(verdict):
-        print_text(line)
+    print_findings(name, found)
     for reason in found.unmet:
         print_text(f"Not ready: {reason}.")
     for advice in () if verdict is None else verdict.advice:
@@ -259,7 +238,7 @@ def diff(
             print_text("")
             print_difference(difference, "difference")
         for mismatch in report.mismatches[:count]:
-            print_text("", *_describe_mismatch(mismatch))
+            print_text("", *describe_mismatch(mismatch))
         for violation in report.violations:
             print_text("", f"violation: {violation}")
 
@@ -391,42 +370,3 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
         if output is Output.JSON:
             print_json({"unmet": error.unmet})
         raise
-
-
-def _describe_switch(verdict: "Verdict") -> Iterator[str]:
-    if verdict.is_halted:
-        yield f"Version {verdict.continues} has halted. This version would continue in front of that message."
-    if verdict.pause_s is not None:
-        how = _METHODS.get(verdict.method or "", "")
-        yield f"The switch would pause the service for about {_duration(verdict.pause_s)}{how}."
-    if verdict.lost:
-        yield f"It would drop {', '.join(verdict.lost)}."
-
-
-def _describe_mismatch(mismatch: "Mismatch") -> Iterator[str]:
-    from sequencer.cli.replay_report import describe_answer
-
-    yield f"mismatch: {mismatch}"
-    if mismatch.query is not None:
-        yield f"  query: {describe_answer(mismatch.query)}"
-        for label, answer in (("this code", mismatch.computed), ("active version", mismatch.active)):
-            yield f"  {label}: {'refused' if answer is None else describe_answer(answer)}"
-
-
-def _duration(seconds: float) -> str:
-    return f"{seconds:.1f} s" if seconds >= 1 else f"{seconds * 1000:.1f} ms"
-
-
-def _row(report: "CanaryReport") -> tuple[object, ...]:
-    p99 = "" if report.p99_us is None else "{:.0f}/{:.0f} µs".format(*report.p99_us)
-    switch = "" if report.rehearsal is None else _duration(report.rehearsal.seconds)
-    return (
-        report.replica,
-        report.state.value,
-        report.compared,
-        report.differing,
-        report.expected,
-        p99,
-        switch,
-        report.lag_bytes,
-    )
