@@ -11,6 +11,7 @@ import pytest
 from sequencer.admin import Profile, Profiles
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
+from sequencer.cli.service.options import ReplicaOptions
 from support.processes.dev_cluster import WAIT_S
 
 SAVE = ["profile", "save", "prod", "--offline", "--node", "prod:7401"]
@@ -52,6 +53,7 @@ def test_a_profile_does_not_need_the_directory_in_which_it_was_saved(tmp_path, m
         (["profile", "use", "staging"], "There is no profile staging"),
         (["profile", "delete", "staging"], "There is no profile staging"),
         (["status", "--profile", ""], "the value is empty"),
+        (["status", "--cluster", ""], "the value is empty"),
         (["status", "--node", ""], "the value is empty"),
     ],
 )
@@ -82,7 +84,9 @@ def test_the_default_applies_only_to_typed_commands_without_a_local_cluster():
     Path("script").write_text(f"{command} > in-script\ntrue\n")
     lines = [f"{command} > typed", "sh script", "mkdir .sequencer", f"{command} > beside-dev"]
     lines += ["mkdir .sequencer/services", f"{command} > beside-replica"]
-    lines += ["touch .sequencer/cluster.json", f"{command} > beside-both", "exit"]
+    lines += ["touch .sequencer/cluster.json", f"{command} > beside-both"]
+    lines += ["mkdir tests", "cd tests", f"{command} > ../below-home"]
+    lines += ["touch ../pyproject.toml", f"{command} > ../in-project", "exit"]
     keyboard, terminal = os.openpty()
     shell = subprocess.Popen(
         [sys.executable, "-c", "import os; os.login_tty(0); os.execlp('sh', 'sh', '-i')"], stdin=terminal
@@ -97,3 +101,16 @@ def test_the_default_applies_only_to_typed_commands_without_a_local_cluster():
         os.close(terminal)
     assert [Path(name).read_text() for name in ("typed", "in-script", "beside-dev")] == ["prod\n", "\n", "\n"]
     assert [Path(name).read_text() for name in ("beside-replica", "beside-both")] == ["prod\n", "\n"]
+    assert [Path(name).read_text() for name in ("below-home", "in-project")] == ["prod\n", "\n"]
+
+
+def test_reports_are_read_where_replicas_with_the_same_profile_keep_their_state():
+    assert run(SAVE) == ExitCode.OK
+    assert ReplicaOptions(profile="prod").admin().connection.directory == Path(".sequencer")
+
+
+def test_a_script_is_told_that_the_default_does_not_apply(capsys, monkeypatch):
+    monkeypatch.setattr("sequencer.cli.connection._is_typed", lambda: False)
+    assert run(SAVE) == run(["profile", "use", "prod"]) == ExitCode.OK
+    assert run(["status"]) == ExitCode.FAILED
+    assert "select it with --profile prod" in " ".join(capsys.readouterr().err.split())

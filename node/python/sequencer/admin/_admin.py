@@ -1,5 +1,6 @@
 """Administers a cluster: its status, leadership, members, trims and upgrades."""
 
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
@@ -9,12 +10,13 @@ from sequencer import _native
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
-from sequencer.admin._service_health import ServiceHealth
+from sequencer.admin._service_health import ServiceHealth, is_in_use
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.status import MemberRole, NodeStatus
+from sequencer.types import service_id as derived_id
 
 if TYPE_CHECKING:
     from sequencer.admin._backup import BackupAdmin
@@ -141,7 +143,7 @@ class Admin:
 
     def services(self) -> list[ServiceHealth]:
         """Return whether each service answers. For one that does not, the result says why, and how to repair it."""
-        known = [one for one in self.leader().services if not one.is_deleted]
+        known = [one for one in self.leader().services if is_in_use(one)]
         return [self.service(one.name, service_id=one.id).health() for one in known]
 
     def service(self, service: str | int, *, service_id: int | None = None) -> "Service":
@@ -150,11 +152,28 @@ class Admin:
         Args:
             service: Name or id of the service. For an id, this call asks the leader for the name.
             service_id: Id of a service that is selected by name; needed only if the id is not derived from the name.
+
+        Raises:
+            FailedError: The leader knows `service_id` and the name as two different services.
         """
+        if isinstance(service, str) and service_id not in (None, derived_id(service)):
+            self._check_same_service(service, service_id)
         # This loads the SDK, which is slow; most commands do not need it.
         from sequencer.admin._service import Service
 
         return Service(self, service, service_id)
+
+    def _check_same_service(self, name: str, service_id: int | None) -> None:
+        """Refuse the id of another service: a change would reach that one, and print this name."""
+        names: dict[int, str] = {}
+        # Changes of services need only the log, so they must also work without an admin endpoint or its token.
+        if self.connection.admin_endpoints:
+            with suppress(RefusedError, UnavailableError):
+                names = {one.id: one.name for one in self.leader().services}
+        if name in names.values() and (other := names.get(service_id or 0, name)) != name:
+            raise FailedError(
+                f"Id {service_id} belongs to service {other}, not to {name}. Correct the name, or leave out the id."
+            )
 
     @property
     def backup(self) -> "BackupAdmin":

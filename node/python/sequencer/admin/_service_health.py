@@ -75,14 +75,22 @@ class _Trouble(NamedTuple):
 
 
 def judge_services(leader: NodeStatus | None, options: str = "") -> list[ServiceHealth]:
-    """Return the health of all services that are not deleted, from the leader's status alone.
+    """Return the health of all services that are not deleted or still run, from the leader's status alone.
 
     Args:
         leader: Status of the leader; without one, the result is empty.
         options: Text to append to each advised command, such as ` --profile prod`.
     """
     services = () if leader is None else leader.services
-    return [judge_service(service, options) for service in services if not service.is_deleted]
+    return [judge_service(service, options) for service in services if is_in_use(service)]
+
+
+def is_in_use(service: ServiceStatus) -> bool:
+    """Return whether a service is not deleted, or still has a replica.
+
+    An idle or halted replica does not undo a deletion. Its service must stay visible, or nobody would see it fail.
+    """
+    return not service.is_deleted or bool(service.connected)
 
 
 def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:

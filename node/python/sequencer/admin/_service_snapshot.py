@@ -56,6 +56,8 @@ def take_snapshot(
         if progress.cause == marker.end and (body := decode_body(FrameKind.PROGRESS, progress.payload)):
             found = {"digest": body["digest"], "epoch": progress.epoch, "outputs": progress.source_sequence}
             on_progress(snapshot := replace(snapshot, **found))
+    if not wait_s:
+        return snapshot
     clock = log.admin.environment.clock
     deadline_s = clock.monotonic() + wait_s
     for location, has in opened.items():

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from sequencer._cluster_file import DEFAULT_DIRECTORY, default_stores
+from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
 from sequencer.admin._selection import CONTRADICTION, Selection, check_stores, select_cluster, split_addresses
@@ -187,8 +187,14 @@ class ConnectionOptions:
         return "".join(f" {flag} {shlex.quote(str(value))}" for flag, value in pairs if value)
 
     def with_advice(self, error: SequencerError) -> str:
-        """Return the message of an error, with a sentence on credentials that are missing."""
+        """Return the message of an error, with a sentence on credentials or a default profile that did not apply."""
         text = str(error)
+        if text.startswith(f"{DEFAULT_DIRECTORY / CLUSTER_FILE} does not exist") and (
+            name := Profiles().default()
+        ):
+            return (
+                f"{text} The default profile does not apply to this command; select it with --profile {name}."
+            )
         # Stores refuse credentials too, but their errors have no kind.
         if not isinstance(error, RejectedError) or error.kind != "not_authorized":
             return text
@@ -225,10 +231,15 @@ class ConnectionOptions:
             ("--node", self.node or None, given.admin_endpoints),
             ("--connect", self.connect or None, given.addresses),
             ("--profile", self.profile, self.profile),
+            ("--cluster", self.cluster, self.cluster),
         ):
             if value is not None and not parsed:
                 raise typer.BadParameter("the value is empty.", param_hint=[flag])
-        default = None if _has_local_cluster() or not _is_typed() else Profiles().default()
+        default = (
+            Profiles().default()
+            if _is_typed() and not (_has_local_cluster() or _is_in_dev_project())
+            else None
+        )
         with _as_usage_error():
             return select_cluster(given, profile=self.profile or "", fallback=default or "")
 
@@ -259,6 +270,18 @@ def _has_local_cluster() -> bool:
     except OSError:
         return os.path.lexists(DEFAULT_DIRECTORY)
     return not names or not names <= {"services", "gateways"}
+
+
+def _is_in_dev_project() -> bool:
+    """Return whether the current directory lies in a project that has a cluster of `sequencer dev`.
+
+    A user who has only changed to `tests/` still means that cluster, and must not reach the default profile's.
+    """
+    with suppress(OSError):
+        for parent in Path.cwd().parents:
+            if (parent / "pyproject.toml").exists() and (parent / DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
+                return True
+    return False
 
 
 def _is_typed() -> bool:

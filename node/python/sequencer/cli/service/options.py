@@ -115,7 +115,9 @@ class ReplicaOptions(ServiceOptions):
         found = super().admin(changes=changes).connection
         addresses = split_addresses(self.replica_address or []) or found.replica_addresses
         # Replicas that were started with the same flags keep their state in the local directory.
-        directory = self.local_directory() if self.connect or self.node else found.directory
+        directory = (
+            self.local_directory() if self.connect or self.node or self.selection.profile else found.directory
+        )
         return Admin(replace(found, replica_addresses=addresses, directory=directory))
 
 
