@@ -222,6 +222,13 @@ def test_the_advice_names_the_option_that_accepts_a_finding(found, flag, gates):
     assert verdict(service, gates).is_ready
 
 
+def test_a_canary_whose_copy_of_the_old_code_differs_is_advised_to_do_without_it():
+    found = verdict(view(active(), standby(2, previous=(2,), found={"control": "the copy differs"})))
+    (advice,) = found.advice
+    assert "neither --previous nor --recompute" in advice
+    assert "canary start MODULE:CLASS --name till --version 3" in advice
+
+
 def test_a_rollback_names_the_messages_that_the_older_code_would_skip():
     emitted = [{"id": 401, "version": 2, "emitter": 77}]
     found = verdict(

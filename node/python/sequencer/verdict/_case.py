@@ -48,6 +48,11 @@ class Case:
         start = command(self.view, start_words(self.view, self.version))
         return f"Start a replica with the code of version {self.version}: {start}."
 
+    @property
+    def restart_advice(self) -> str:
+        """The sentences that say how to replace the version's replicas by standbys."""
+        return f"Stop them, and use neither --previous nor --recompute. {self.start_advice}"
+
 
 def read_case(view: ServiceView, terms: Terms) -> Case:
     """Choose the version, if the caller has left it open, and the replicas that would run it."""

@@ -77,6 +77,9 @@ def judge_comparison(case: Case, gates: Gates, *, known: set[str]) -> Iterator[O
         is_failed = canary is not None and _has_failed(canary)
         is_failed |= canary is not None and canary.differing > gates.max_differences
         advice = "" if canary is None else advise(canary, gates)
+        if canary is not None and canary.control:
+            # A correct copy of the old code differs too if a dependency has changed. A standby needs no copy.
+            advice = case.restart_advice
         for why in reasons:
             if why not in known:
                 yield Obstacle(f"replica {report.replica}: {why}", advice, is_failed)

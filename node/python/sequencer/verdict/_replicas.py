@@ -34,7 +34,7 @@ def judge_replicas(case: Case, terms: Terms) -> Iterator[Obstacle]:
         elif one.is_stale:
             yield Obstacle(f"replica {one.number} has sent its last report {one.age_s:.0f} s ago")
         elif one.report.problem and not (case.is_halted and one.report.methods):
-            advice = f"Stop it, and do without --previous. {case.start_advice}" if one.report.previous else ""
+            advice = case.restart_advice if one.report.previous else ""
             yield Obstacle(
                 f"replica {one.number}: {one.report.problem}", "" if one.is_active else advice, True
             )
@@ -80,7 +80,7 @@ def choose_method(case: Case, terms: Terms) -> SwitchMethod | None:
 
 def judge_method(case: Case, method: SwitchMethod | None) -> Iterator[Obstacle]:
     """Yield why the replicas cannot switch with this method."""
-    restart = f"Stop them, and use neither --previous nor --recompute. {case.start_advice}"
+    restart = case.restart_advice
     if method is None:
         if case.reports:
             text = f"the replicas of version {case.version} are not all canaries of the same kind"
