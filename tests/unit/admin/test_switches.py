@@ -355,6 +355,31 @@ def test_numbers_that_cannot_be_meant_are_refused_before_anything_is_sent(desk):
     assert desk.cluster.log.end == end
 
 
+def test_the_routes_skip_the_halting_message_and_record_the_image(desk):
+    desk.start(FragileTill, 1, 1)
+    position = desk.bank.deposit(13)
+    desk.cluster.run_until(lambda: desk.service.health().state == "halted")
+    desk.admin.change("POST", f"/v1/services/{SERVICE}/skip", {"position": position})
+    desk.admin.change("POST", f"/v1/services/{SERVICE}/image", {"epoch": 1, "image": "till:1"})
+    assert desk.deposit(1) == 1
+    assert desk.admin.leader_endpoint().send("GET", f"/v1/services/{SERVICE}", None)["image"] == "till:1"
+
+
+def test_a_promotion_reports_the_result_that_the_next_leader_decides(desk):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+
+    def restart_node(switch):
+        if not switch.is_converted:
+            assert desk.service.status().switch is not None
+            desk.cluster.start_node()
+
+    assert desk.service.canary().promote(on_progress=restart_node).is_answering
+    assert desk.switches() == [(1, 2, "converted")]
+    assert desk.deposit(1) == 2
+
+
 def test_a_service_whose_replica_hangs_is_not_up(desk):
     desk.start(Till, 1, 1)
     desk.programs[1].is_paused = True

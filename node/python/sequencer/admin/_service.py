@@ -300,8 +300,8 @@ class Service:
     def delete(self) -> Appended:
         """Release the service's retention hold, so that the log can be trimmed.
 
-        Stop all replicas first: one that still runs restores the hold. After a trim, only snapshots can restore the
-        state.
+        Stop all replicas first: one that still runs restores the hold at its next progress report. After a trim,
+        only snapshots can restore the state.
         """
         body = deletion_body(name=self.name)
         return self._log.send(FrameKind.SERVICE_REGISTRATION, body, hints=_DELETE_HINTS)
