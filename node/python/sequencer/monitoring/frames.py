@@ -43,6 +43,9 @@ def heartbeat_text(frame: Frame) -> str | None:
 
 def is_from_service(frame: Frame) -> bool:
     """Return whether the source of a frame is a service."""
+    if frame.kind == FrameKind.CLUSTER_VERSION:
+        # Only the typed records of a service have a source.
+        return frame.source_id != 0
     # A sequenced query concerns a service, but comes from a session.
     return frame.kind != FrameKind.SEQUENCED_QUERY and bool(SERVICE_KINDS & 1 << frame.kind)
 
