@@ -26,7 +26,7 @@ FAULTS = {
     "Crashing": r"CrashLoopBackOff|has started \d+ times",
     "Slow": r"needs \d+ µs for a message \(p99\)",
     "Leaking": r"CrashLoopBackOff|OOMKilled|has started \d+ times",
-    "Forgetful": r"would lose Risk\.keys",
+    "Forgetful": r"Risk\.keys",
     "Unreadable": r"accounts",
 }
 """Classes in `exchange.trial`, and how the status names their faults."""

@@ -1125,18 +1125,18 @@ spec:
                     default: []
                     description: Intended differences, which do not count.
                     items:
-                      description: Intended difference between the outputs of two versions.
+                      description: Intended difference between the outputs, states or answers to queries of two versions.
                       properties:
                         message:
-                          description: Name of the message class.
+                          description: Name of the message class, of the query, or of the state machine.
                           maxLength: 128
-                          pattern: ^[A-Za-z_][A-Za-z0-9_]*$
+                          pattern: ^[^.=\s]+$
                           type: string
                         field:
-                          description: The only field that may differ; empty if whole messages may differ, be added or be
-                            missing.
+                          description: The only field or attribute that may differ, or `timers(NAME)`; empty if whole messages
+                            may differ, be added or be missing.
                           maxLength: 256
-                          pattern: ^[A-Za-z0-9_.]*$
+                          pattern: ^[^=]*$
                           type: string
                         reason:
                           description: Why the difference is intended.

@@ -109,12 +109,13 @@ class Approval(StrEnum):
 
 
 class ExpectedDifference(Model):
-    """Intended difference between the outputs of two versions."""
+    """Intended difference between the outputs, states or answers to queries of two versions."""
 
-    message: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]*$", max_length=128)]
-    """Name of the message class."""
-    field: Annotated[str, Field(pattern=r"^[A-Za-z0-9_.]*$", max_length=256)] = ""
-    """The only field that may differ; empty if whole messages may differ, be added or be missing."""
+    message: Annotated[str, Field(pattern=r"^[^.=\s]+$", max_length=128)]
+    """Name of the message class, of the query, or of the state machine."""
+    field: Annotated[str, Field(pattern=r"^[^=]*$", max_length=256)] = ""
+    """The only field or attribute that may differ, or `timers(NAME)`; empty if whole messages may differ, be added or
+    be missing."""
     reason: Annotated[str, Field(min_length=1, max_length=512)]
     """Why the difference is intended."""
 

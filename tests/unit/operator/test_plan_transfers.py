@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
+import yaml
 from sequencer_operator.observe.service_facts import read_service, verdict_path
 from sequencer_operator.plan import judge_service, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeleteObject, DeletePod, PatchObject, ServiceOrder
@@ -306,6 +307,14 @@ def test_nothing_is_switched_without_the_verdict_of_the_leader(verdict):
     till = Till()
     till.verdict = verdict
     assert till.apply(2).state() == (1, ["bank:1", "bank:2"], "Starting")
+
+
+def test_the_advice_for_an_intended_difference_names_the_field_of_the_resource():
+    till = Till()
+    till.verdict = {"unmet": ("declare it with `--expect Till.timers(end of day)=REASON`",)}
+    (advice,) = till.apply(2).status["canary"]["unmet"]
+    pod = till.apply(2, canary={"expected": [yaml.safe_load(advice.split("`")[1])]}).sets()["bank:2"]
+    assert "Till.timers(end of day)=REASON" in pod["containers"][0]["command"]
 
 
 def test_the_pause_is_shown_before_the_approval():

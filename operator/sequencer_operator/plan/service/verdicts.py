@@ -4,6 +4,7 @@ The leader judges the reports of the replicas, for the operator as for the comma
 in Kubernetes: that all pods exist, and that they run one image.
 """
 
+import re
 from typing import Final
 from urllib.parse import urlencode
 
@@ -18,6 +19,8 @@ from sequencer_operator.plan.service.versions import is_released
 
 ALL: Final = ("*",)
 """Consent to every loss."""
+_EXPECT: Final = re.compile(r"`--expect ([^.=`]+)\.?([^=`]*)=REASON`")
+"""Advice for the command line, which does not apply to pods."""
 
 
 def canary_gates(trial: ServiceFacts) -> JsonObject:
@@ -87,7 +90,10 @@ def unmet_by_pods(trial: ServiceFacts) -> list[str]:
 def unmet_by_verdict(trial: ServiceFacts) -> list[str]:
     """Return what the leader objects to. Without a verdict, nothing is allowed."""
     verdict = verdict_on(trial)
-    return ["the leader has given no verdict yet"] if verdict is None else list(verdict.unmet)
+    if verdict is None:
+        return ["the leader has given no verdict yet"]
+    entry = r'`{message: "\1", field: "\2", reason: REASON}` in spec.canary.expected'
+    return [_EXPECT.sub(entry, reason) for reason in verdict.unmet]
 
 
 def answering_image(active: ServiceFacts) -> LoggedImage | None:
