@@ -14,7 +14,7 @@ from life.story import Violation
 WAIT = ("--wait", "4")
 COMMON = (
     *("--client-schema", str(DEPOSIT), "--client-schema", str(HOLD), "--client-schema", str(AUDIT)),
-    *("--tick", "1", "--check-code"),
+    *("--tick", "1"),
 )
 
 
@@ -57,6 +57,8 @@ class ByHand:
         words = ["run"] if release.base is None else ["canary", "start"]
         words += ["bank:Bank", "--name", NAME, "--version", str(release.version)]
         words += [] if previous is None else ["--previous", f"{previous.version}=DIRECTORY"]
+        # With both options, a replica falls back to a transfer by itself.
+        words += ["--standby"] * (previous is not None and self._setting.seed % 3 == 0)
         for number in range(10 * release.version, 10 * release.version + self._setting.replicas):
             self.install(Unit(number, release, [*words, "--replica", str(number)], previous))
 
@@ -73,6 +75,7 @@ class ByHand:
         words = ["sequencer", "service", *unit.words, *COMMON, "--state", str(self._state(unit))]
         words += ["--replicas", str(self._setting.replicas), "--agree", str(self._setting.agree)]
         words += [word for one in unit.release.expected for word in ("--expect", f"{one}=intended")]
+        words += ["--check-code"] * (unit.previous is None)
         words += ["--store", self._ground.store] if self._ground.store else []
         self._ground.story.tell(f"$ sequencer service {shlex.join(unit.words)} &")
         name = f"replica {unit.number}"

@@ -1,233 +1,22 @@
-"""Plays the steps of one history, and checks the properties after each.
+"""The steps of a history: what clients, the administrator and bad luck do, and what each of them may expect."""
 
-Each public method of `History` with the parameters `what` and `dice` is a step. A step that does not apply to the
-present state does nothing.
-"""
-
-import random
-import shlex
-from collections import Counter
 from dataclasses import replace
-from functools import partial
 
 from life.by_hand import ByHand, Unit
-from life.customer import Customer
-from life.log_facts import NAME, LogFacts
-from life.properties import Properties
-from life.releases import CHANGES, GOOD, LARGE, LUCKY, POISON, STRANGER, Release, Rules, next_release
+from life.log_facts import NAME
+from life.player import ANSWER_S, CONSENTS, Player
+from life.releases import CHANGES, GOOD, LARGE, LUCKY, POISON, STRANGER, next_release
 from life.story import Violation, require
 
-ANSWER_S = 8.0
-"""Time within which a service that works answers, also behind a restart of its node."""
-INSIST_S = 40.0
-"""Time within which a good switch must succeed."""
-_CONSENTS = ("--no-way-back", "--may-lose", "--reinstate", "--readers-know")
 _SAFE = ("equal", "fee", "shape", "corrected")
 """Changes that need no rehearsal, so that `force-promote` may promote them."""
 
 
-class History:
-    """The life of one service.
+class History(Player):
+    """Each public method is a step. It takes the argument of the step, and a generator for its choices.
 
-    Attributes:
-        canary: The newest release, until it is promoted or aborted.
-        counts: How often each thing has happened.
+    A step that does not apply to the present state does nothing.
     """
-
-    def __init__(self, ground, make_site=ByHand):
-        self.ground, self.story, first = ground, ground.story, Release(1, Rules())
-        self.releases, self.canary, self.counts = [first], None, Counter()
-        self.log = LogFacts(first, ground.read_frames, self._tell_record)
-        self.properties = Properties(self.log, first)
-        self.customer = ground.customer(Customer)
-        self.site = make_site(self)
-        self._ambushes, self._is_ambushing, self._surprises, self._frozen = [], False, 0, []
-        self._deployed_at, self._halted_at, self._is_plain, self._unlisted = 0, None, True, set()
-
-    def play(self, steps):
-        """Play all steps, and then follow the advice until the service answers.
-
-        Raises:
-            Violation: A property is broken.
-        """
-        self.story.tell("start version 1", depth=0)
-        self.site.deploy(self.releases[0])
-        require(self._answers(), "advice works", "the first version does not answer")
-        for step in steps:
-            self.story.tell(str(step), depth=0)
-            if step.after is not None:
-                self._arm(step)
-                continue
-            self._do(step)
-            while self._ambushes:
-                self._ambushes.pop().kill()
-            self._check()
-        self.story.tell("the end: advice", depth=0)
-        self.advice("", random.Random(self.ground.setting.seed))  # noqa: S311  # a test must be repeatable
-        self.properties.check_queries(self.customer.answers)
-        self.counts.update(outputs=len(self.log.outputs), queries=len(self.customer.answers))
-        self.counts.update(self.log.counts)
-
-    def _do(self, step):
-        getattr(self, step.kind)(step.what, random.Random(step.dice))  # noqa: S311  # as above
-
-    def _arm(self, step):
-        """Let a step happen in the middle of the next one: behind a record of its switch, or of its rehearsals."""
-        log, began = self.log.read(), self.log.records
-        waits_for_request, rounds = step.after and step.dice % 4, step.dice // 4 % 3
-
-        def turn():
-            nonlocal rounds
-            first = log.read().requested if waits_for_request else began
-            if first < began or log.records < first + step.after or self._is_ambushing:
-                return
-            rounds -= 1
-            if rounds < 0 and not self.ground.is_in_a_replica:
-                program.kill()
-                self.story.tell(f"now: {step._replace(after=None)}")
-                self.counts["faults within a switch"] += log.pending is not None
-                self._is_ambushing, self._surprises = True, self._surprises + 1
-                self._do(step)
-                self._is_ambushing = False
-
-        program = self.ground.program("ambush", turn)
-        self._ambushes.append(program)
-
-    def _check(self):
-        books = self.properties.check()
-        self._halted_at = books.halted_at or self._halted_at
-        if self.canary in self.properties.line:
-            self.canary = None
-        return books
-
-    def _tell_record(self, text, time_ns):
-        self.story.tell(text, at_s=self.ground.seconds(time_ns))
-
-    # For the sites.
-
-    def command(self, words, flags=()):
-        """Run a command line, and add it to the story."""
-        self.story.tell(f"$ {shlex.join(words)}")
-        try:
-            result = self.ground.command([*words, *flags])
-        except Exception as error:
-            raise Violation("no crash", f"{shlex.join(words)} ends with {error!r}") from error
-        self.story.tell(f"{result.text[:1500]}" + f"(exit code {result.code})" * bool(result.code), depth=2)
-        require(result.code != 2, "advice works", f"{shlex.join(words)} is no valid command line")
-        return result
-
-    def starting(self, release):
-        """Note that a replica of a release starts."""
-        if release not in self._unlisted:
-            self.log.started.append((self.log.read().end, release))
-
-    def release_of(self, version):
-        """Return the code that an advice means: a release that has answered, or else corrected code."""
-        if found := [one for one in self.properties.line if one.version == version]:
-            return found[-1]
-        if self.log.awaits_end or version == self.log.runner(self.releases).version:
-            return next(one for one in reversed(self.releases) if one.version == version)
-        self.releases.append(next_release(self.active, "corrected", version, self.releases))
-        self.canary, self._is_plain, self._deployed_at = self.releases[-1], True, self.log.end
-        self.site.remove(version)
-        return self.canary
-
-    # What the steps share.
-
-    @property
-    def active(self):
-        """The release that answers, according to the oracle."""
-        return self.log.books().release
-
-    def _pause(self, seconds):
-        if not self._is_ambushing:
-            self.ground.run(seconds)
-
-    def _is_answered(self):
-        return not self.customer.waiting and len(self.log.read().outputs) >= self._owed()
-
-    def _owed(self):
-        return len(self.log.books().outputs)
-
-    def _answers(self, seconds=ANSWER_S, schema=1):
-        """Make a deposit, and return whether it and all before it are answered in time."""
-        seconds *= self.ground.patience
-        end_s, began = self.story.now_s() + seconds, self.log.read().end
-        while self.customer.acknowledged < began and self.story.now_s() < end_s:
-            self.customer.deposit("ann", 5, schema)
-            self.ground.run(seconds, lambda: not self.customer.waiting)
-            if self.customer.acknowledged < began:
-                self.ground.run(0.2)
-        self.ground.run(1.0, lambda: self.log.read().end > self.customer.acknowledged)
-        if self.customer.acknowledged < began or self.log.books().halted_at is not None:
-            return False
-        position = self.customer.acknowledged
-        return self.ground.run(
-            seconds, lambda: self.log.read().outputs and self.log.outputs[-1][0] >= position
-        )
-
-    def _thaw(self):
-        while self._frozen:
-            self._frozen.pop().freeze(is_frozen=False)
-
-    def _order(self, give, version=None):
-        """Give an order, and check that its exit code is true. `version` is the one that it asks for."""
-        before, surprises = (len(self.log.read().decisions), self.log.pending), self._surprises
-        if version is not None:
-            self.properties.wishes.add(version)
-        result = give()
-        books = self._check()
-        if surprises == self._surprises and before[1] is None and self.site.is_synchronous:
-            if result.is_refused and not self.log.awaits_end:
-                changes = self.log.decisions[before[0] :]
-                require(
-                    not changes, "a refusal changes nothing", f"the log has decided something at {changes}"
-                )
-                require(self.log.pending is None, "a refusal changes nothing", "a switch is pending")
-            self.counts["refusals"] += result.is_refused
-        if version is not None and result.claims_switch:
-            require(books.release.version == version, "success is true", f"{books.release} answers")
-        return result
-
-    def _insist(self, give, release, is_due, name):
-        """Repeat an order with the consents that its refusals advise, while traffic flows, until a release answers."""
-        flags, end_s, pause_s = [], self.story.now_s() + INSIST_S * self.ground.patience, 0.05
-        for attempt in range(1, 100):
-            self._thaw()
-            self.site.revive(self.log.runner(self.releases), release)
-            self.ground.run(pause_s)
-            for _ in range(2):
-                self.customer.deposit("bob", 20)
-            self.ground.run(0.11)
-            if self._check().release == release or not self._is_target(release):
-                return
-            if "--may-lose" in flags:
-                self.properties.consents.add(release.version)
-            result = self._order(partial(give, flags), release.version)
-            advised = [one for one in _CONSENTS if one in result.text and one not in flags]
-            if "--to" in result.text and "--to" not in flags:
-                advised += ["--to", str(release.version)]
-            flags, pause_s = flags + advised, 0.0 if advised else min(0.05 * 2**attempt, 3.0)
-            if self._check().release == release or (attempt >= 3 and not advised and not is_due()):
-                return
-            if self.story.now_s() > end_s:
-                require(not is_due(), name, f"{release} is refused for {INSIST_S:g} s")
-                return
-
-    def _is_target(self, release):
-        return release == self.canary or [release] == self.properties.line[-2:-1]
-
-    def _is_sound(self, release):
-        """Return whether nothing in the state speaks against a switch to a release."""
-        books = self.log.books()
-        sums = books.sums
-        adds_up = sum(books.balances.values()) + sums["fees"] + sums["held"] == sums["turnover"]
-        return (
-            adds_up
-            and not release.rules.leak
-            and not books.obstacles(release.rules)
-            and not self.log.awaits_end
-        )
 
     # Steps of clients.
 
@@ -261,9 +50,9 @@ class History:
         self._pause(dice.choice((0.3, 1.2, 3.0)))
         self._thaw()
 
-    def jump(self, _, dice):
+    def jump(self, what, dice):
         """Let minutes or days pass."""
-        self.ground.jump(dice.choice((100, 7200, 2 * 86_400)))
+        self.ground.jump(2 * 86_400 if what else dice.choice((100, 7200, 2 * 86_400)))
         self._pause(0.1)
 
     # Steps of the administrator.
@@ -290,12 +79,10 @@ class History:
         previous = base if has_previous else None
         if what == "wrong previous":
             previous = replace(base, rules=replace(base.rules, drift=base.rules.drift + 1))
-        # With other packages, the old code in the new process does not do what it did.
-        self._is_plain = previous is None or (
-            previous == base and base.rules.surcharge == release.rules.surcharge
-        )
+        self._is_plain = previous in (None, base)
         self.releases.append(release)
         self.canary, self._deployed_at = release, self.log.end
+        self._had_timers = bool(self.log.books().timers)
         self.properties.wishes.discard(version)
         self.site.deploy(release, previous, keeps_disks=dice.random() < 0.5)
         self._pause(dice.choice((0.0, 0.1)))
@@ -315,6 +102,7 @@ class History:
         def is_good():
             books, rules = self.log.books(), release.rules
             has_poison = self.log.poisoned_at >= self._deployed_at or books.halted_at is not None
+            has_timers = self._had_timers or self.log.held_at >= self._deployed_at
             return (
                 release.change in GOOD
                 and (release.base, self._is_plain) == (books.release, True)
@@ -322,6 +110,8 @@ class History:
                 and not (release.change == "picky migration" and STRANGER in books.balances)
                 and not (has_poison and rules.halts != books.release.rules.halts and books.halted_at is None)
                 and not (has_poison and rules.halts)
+                # The canary does not answer a timer that it has no method for.
+                and (dict(release.base.rules.timers).keys() <= dict(rules.timers).keys() or not has_timers)
             )
 
         self._insist(
@@ -362,7 +152,7 @@ class History:
         """Skip the input at which the service has halted, now or earlier."""
         position = self._halted_at if what else self.log.books().halted_at
         if position is not None:
-            self._pause(0.3)
+            self._pause(0.005 if what else 0.3)
             self._order(lambda: self.site.skip(position))
 
     def force_promote(self, what, _):
@@ -391,7 +181,7 @@ class History:
 
     def rewind(self, *_):
         """Return to the replicas of the version before, and to their state; only a lossless rewind may pass."""
-        self.properties.wishes.update(one.version for one in self.properties.line[-2:-1])
+        self.properties.wishes.update(one.version for one in self.properties.line[-2:])
         self._order(lambda: self.site.run("rewind", NAME, "--wait", 0))
 
     def snapshot(self, *_):
@@ -457,27 +247,34 @@ class History:
         raise Violation("a bad version never passes", f"the canary of {release} shows no difference")
 
     def patch(self, *_):
-        """Start a replica of the active version with other code, which fails at a past input, and restart it."""
+        """Restart a further replica of the active version twice with other code, which fails at a past input."""
         site, active = self.site, self.active
-        if not isinstance(site, ByHand) or active.rules.halts or self.canary is not None:
+        if (
+            not isinstance(site, ByHand)
+            or active.rules.halts
+            or self.canary
+            or self.log.runner(self.releases) != active
+        ):
             return
         self.revive()
+        words = ["run", "bank:Bank", "--name", NAME, "--version", str(active.version), "--replica", "9"]
+        site.install(unit := Unit(9, active, words))
         self.customer.deposit("ann", POISON)
-        if self.log.runner(self.releases) == active and self._answers():
-            wrong = replace(active, rules=replace(active.rules, halts=True, skew=active.rules.skew + 1))
-            self._unlisted.add(wrong)
-            words = ["run", "bank:Bank", "--name", NAME, "--version", str(active.version), "--replica", "9"]
-            unit = Unit(9, wrong, words)
-            site.install(unit)
-            self.ground.run(0.5)
-            unit.process.stop()
-            site.start(unit)
-            for _ in range(4):
-                self.customer.deposit("bob", 21)
-                self.customer.query()
+        if self._answers():
+            unit.release = replace(
+                active, rules=replace(active.rules, halts=True, luck=active.rules.luck + 1)
+            )
+            self._unlisted.add(unit.release)
+            for _ in range(2):
                 self.ground.run(0.2)
-            site.units.pop(unit.number).process.kill()
-            site.wipe(unit)
+                unit.process.stop()
+                site.start(unit)
+            for _ in range(3):
+                self.ground.run(0.1)
+                self.customer.deposit("bob", LUCKY)
+            self.ground.run(0.2)
+        site.units.pop(unit.number).process.kill()
+        site.wipe(unit)
 
     def status(self, *_):
         """If the status says that the service is up, it must answer, with that version."""
@@ -507,8 +304,11 @@ class History:
             self._check()
         else:
             raise Violation("advice works", "the service does not answer after ten rounds of advice")
-        books = self._check()
+        # The answer to this query shows the whole state.
+        self.customer.ask()
+        self._answers()
         self.ground.run(ANSWER_S, self._is_answered)
+        books = self._check()
         require(self._is_answered(), "answered once", f"{books.outputs[len(self.log.outputs) :]} are missing")
         if books.release.rules.schema == 2 and self.log.pending is None:
             require(self._answers(schema=2), "a refusal changes nothing", "the newest schema is not admitted")
@@ -521,7 +321,7 @@ class History:
             result = self.site.follow(words)
             if result is None or not result.is_refused:
                 return
-            advised = [one for one in _CONSENTS if one in result.text and one not in words]
+            advised = [one for one in CONSENTS if one in result.text and one not in words]
             words = [*words, *advised]
             self.properties.consents.update(versions if "--may-lose" in words else ())
             self.ground.run(1.0)

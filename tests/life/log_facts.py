@@ -30,6 +30,7 @@ class LogFacts:
         requested: That number in front of the newest request for a switch.
         poisoned_at: Position of the newest deposit of `POISON`.
         newer_at: Position of the newest deposit in version 2 of its schema.
+        held_at: Position of the newest message that sets a timer.
         pending: Position of the switch that waits for its decision.
         divergences: Positions of the reports that a replica differs from the log.
     """
@@ -41,7 +42,7 @@ class LogFacts:
         self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
         self.starts, self.returns = {}, set()
         self.end, self.records, self.requested, self.pending = 0, 0, -1, None
-        self.poisoned_at, self.newer_at, self.counts = -1, -1, Counter()
+        self.poisoned_at, self.newer_at, self.held_at, self.counts = -1, -1, -1, Counter()
         self._open, self._runners, self.switched_ns = 1, {}, 0
 
     @property
@@ -70,6 +71,8 @@ class LogFacts:
                     frame.at if self._frames[-1].fields["cents"] == POISON else self.poisoned_at
                 )
                 self.newer_at = frame.at if frame.schema_version > 1 else self.newer_at
+            elif frame.kind == FrameKind.MESSAGE and frame.schema_id == HOLD:
+                self.held_at = frame.at
             elif frame.source_id == SERVICE and frame.kind == FrameKind.OUTPUT:
                 self.outputs.append((frame.cause, msgspec.msgpack.decode(frame.payload)))
             elif frame.source_id == SERVICE and frame.kind in _TOLD:

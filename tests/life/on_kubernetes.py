@@ -235,7 +235,7 @@ class OnKubernetes:
         """Return whether the status of the resource shows that the canary differs from the active version."""
         canary = self._resource.get("status", {}).get("canary", {})
         return canary.get("version") == release.version and any(
-            "other" in one for one in canary.get("unmet", ())
+            "other" in one or "differ" in one for one in canary.get("unmet", ())
         )
 
     def answering_version(self):

@@ -40,7 +40,8 @@ class Process:
         """Send SIGTERM, and wait for its end."""
         self._process.terminate()
         self.freeze(is_frozen=False)
-        self._process.communicate(timeout=60)
+        self._process.wait(60)
+        self._process.stdin.close()
 
     def kill(self):
         """Send SIGKILL."""
@@ -82,6 +83,11 @@ class ProcessGround:
     def seconds(self, time_ns):
         """Return a time of the log as the seconds since the start of the history."""
         return (time_ns - self._began_ns) / 1e9
+
+    @property
+    def run_s(self):
+        """Time since the start of the history."""
+        return self.seconds(time.time_ns())
 
     def run(self, seconds, until=lambda: False):
         """Serve the customer for a time, or until a condition holds; return whether it holds."""

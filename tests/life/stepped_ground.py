@@ -131,6 +131,8 @@ class SteppedGround:
         self.setting, self.directory, self.story = setting, directory, story
         self.dice = random.Random(setting.seed)  # noqa: S311  # a test must be repeatable
         self.cluster = SteppedCluster(setting.seed)
+        self.cluster.before_request = self._before_request
+        self.is_switch_arriving, self._jumped_s = False, 0
         self.store = str(directory / "store") if setting.has_store else ""
         self._replicas, self._read, self._began_ns = [], (0, 0), self.cluster.node.wall_ns
         self._stack = contextlib.ExitStack()
@@ -170,6 +172,12 @@ class SteppedGround:
     def jump(self, seconds):
         """Advance all clocks while nothing runs."""
         self.cluster.jump(seconds)
+        self._jumped_s += seconds
+
+    @property
+    def run_s(self):
+        """Time for which everything has run, without the jumps."""
+        return self.seconds(self.cluster.node.wall_ns) - self._jumped_s
 
     def program(self, name, turn):
         """Call a function again and again while everything runs, and return its program."""
@@ -191,6 +199,13 @@ class SteppedGround:
     def is_in_a_replica(self):
         """Whether a replica waits further down in this thread, so that it cannot be killed now."""
         return any(one.program.is_running for one in self._replicas)
+
+    def _before_request(self, method, target):
+        """Delay a request for a switch by some rounds, so that an ambush can overtake it."""
+        if target.endswith("/switch"):
+            self.is_switch_arriving = True
+            self.run(0.0005)
+            self.is_switch_arriving = False
 
     # The cluster.
 

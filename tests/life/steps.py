@@ -10,6 +10,9 @@ from typing import NamedTuple
 
 from life.releases import BAD, GOOD, SUBTLE
 
+BEFORE = -1
+"""Time of an ambush that happens between the last rehearsal and the request for the switch."""
+
 
 class Setting(NamedTuple):
     """What stays the same during a history.
@@ -41,7 +44,8 @@ class Step(NamedTuple):
     after: int | None = None
 
     def __str__(self):
-        ambush = "" if self.after is None else f"behind record {self.after} of the next step: "
+        ambushes = {None: "", BEFORE: "in front of the next switch: "}
+        ambush = ambushes.get(self.after, f"behind record {self.after} of the next step: ")
         return f"{ambush}{self.kind.replace('_', ' ')} {self.what}".strip()
 
 
@@ -55,7 +59,7 @@ FAULTS = (
 )
 SURPRISES = (
     *(f"traffic:{what}" for what in ("", "poison", "stranger", "large", "timer", "newest")),
-    *("query", "query", "cancel", "skip", "abort"),
+    *("query", "jump", "cancel", "skip", "abort"),
 )
 CHORES = (
     "traffic",
@@ -75,7 +79,8 @@ STRAYS = ("promote", "rollback", "abort", "cancel", "skip", "take_over", "rewind
 
 def _release(dice):
     change = dice.choice([one for one in GOOD if one != "corrected"])
-    return [f"deploy:{change}", "traffic", "!promote:insist", "traffic"]
+    stale = ["jump:days", "reapply:before"] if change in ("equal", "shape") else []
+    return [f"deploy:{change}", "traffic", "query@1", "!promote:insist", "traffic", *stale]
 
 
 def _hasty_release(dice):
@@ -102,15 +107,19 @@ def _regret(dice):
         )
     )
     rollback = dice.choice(("!rollback:insist", "!rollback:insist", "!rollback", "!reapply:before"))
-    return [f"deploy:{change}", "!promote:insist", f"traffic:{traffic}", rollback, f"traffic:{traffic}"]
+    late = dice.choice(("", "", f"@{BEFORE}"))
+    return [f"deploy:{change}", "!promote:insist", f"traffic:{traffic}{late}", rollback, f"traffic:{traffic}"]
 
 
 def _rollback(dice):
-    return [dice.choice(("!rollback:insist", "!rollback", "rewind")), "traffic"]
+    ways = (["!rollback:insist"], ["!rollback"], ["rewind"], ["jump:days", "reapply:before"])
+    return [*dice.choice(ways), "traffic"]
 
 
 def _old_timer(dice):
     change = dice.choice(("renamed timer", "timer payload"))
+    if dice.random() < 0.5:
+        return [f"deploy:{change}", f"traffic:timer@{BEFORE}", "promote:insist", "promote:insist"]
     return ["traffic:timer", f"deploy:{change}", "traffic", "!promote", "!promote:insist"]
 
 
@@ -120,14 +129,23 @@ def _halt(dice):
         ["!rollback:insist"],
         ["deploy:corrected", "!promote:insist"],
         ["deploy:corrected", "force_promote", "!take_over"],
-        ["deploy:corrected", "force_promote", "take_over:now", "skip:again", "lose_disk:others"],
+        ["deploy:corrected", "force_promote", "take_over:now", "skip:again", "lose_disk:all"],
+        ["deploy:corrected", "force_promote:later", "cancel", "force_promote", "take_over"],
+        ["deploy:corrected", "wait", "skip", "traffic", "traffic:poison", "!rollback:insist"],
         ["advice"],
     )
     return ["deploy:halting", "promote:insist", "traffic:poison", "traffic", "status", *dice.choice(ways)]
 
 
 def _late_failure(dice):
-    return ["deploy:picky migration", "traffic", "traffic:stranger@0", "promote:insist", "traffic", "status"]
+    return [
+        "deploy:picky migration",
+        "traffic",
+        f"traffic:stranger@{BEFORE}",
+        "promote:insist",
+        "traffic",
+        "status",
+    ]
 
 
 def _planned(dice):
@@ -137,7 +155,7 @@ def _planned(dice):
 
 def _wrong_code(dice):
     return dice.choice(
-        (["patch"], ["deploy:wrong previous", "traffic", "snapshot", "deploy:right previous", "promote"])
+        (["patch"], ["deploy:wrong previous", "wait", "deploy:right previous", "promote:insist"])
     )
 
 
@@ -174,7 +192,7 @@ def plan(seed):
     episodes = dice.sample(EPISODES, 3)
     ambushes = dice.sample(FAULTS, 3) + dice.sample(SURPRISES, 3)
     extras = ambushes + dice.sample(CHORES, 4) + dice.sample(STRAYS, 2)
-    ambush_share, extra_share = dice.choice((0.0, 0.5, 0.9)), dice.choice((0.1, 0.2, 0.4))
+    ambush_share, extra_share = dice.choice((0.2, 0.6, 0.9)), dice.choice((0.1, 0.2, 0.4))
     words = ["traffic"]
     for episode in [
         dice.choice((_release, _regret, *episodes)),
@@ -185,7 +203,9 @@ def plan(seed):
                 words.append(dice.choice(extras))
             for _ in range(2 * word.startswith("!")):
                 if dice.random() < ambush_share:
-                    words.append(f"{dice.choice(ambushes)}@{dice.choice((0, 1, 1, 2, 3, 4))}")
+                    words.append(
+                        f"{dice.choice(ambushes)}@{dice.choice((BEFORE, BEFORE, 0, 1, 1, 1, 2, 3, 4))}"
+                    )
             words.append(word.lstrip("!"))
     return setting, [parse(word, dice.getrandbits(32)) for word in words]
 

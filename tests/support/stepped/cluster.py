@@ -73,6 +73,7 @@ class SteppedCluster:
         environment: For code that the test calls itself, such as `sequencer.admin`.
         connection: The cluster's addresses, id and token.
         log: The committed log.
+        before_request: Called with method and target of each request to the admin endpoint, in front of the node.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class SteppedCluster:
         self.config = NodeConfig(**{**fields, "limits": SMALL_LIMITS, **settings})
         self.node = _native.SteppedNode(config_to_json(self.config), seed)
         self.scheduler = Scheduler(self.node, seed)
+        self.before_request: Callable[[str, str], None] = lambda *_: None
         self._servers: dict[str, Server] = {}
         self.environment = self.program().environment
         self.connection = Connection(
@@ -190,6 +192,7 @@ class SteppedCluster:
     def _serve_admin(
         self, method: str, target: str, body: bytes, headers: Mapping[str, str]
     ) -> Response | None:
+        self.before_request(method, target)
         if self.scheduler.is_node_paused:
             return None
         self.surface.watch.hear()
