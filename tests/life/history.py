@@ -169,6 +169,9 @@ class History(Player):
             return
         if any(unit.previous is None for unit in site.units.values() if unit.release == release):
             site.deploy(release, release.base)
+        # The command promotes the state that the replicas have, so they must run.
+        self._thaw()
+        site.revive(release)
         self.ground.run(0.3)
         words = ["force-promote", NAME, "--version", release.version, "--wait", 0]
         words += ["--at", self.log.read().end + 1000] if what else []

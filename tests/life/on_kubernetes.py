@@ -257,7 +257,7 @@ class OnKubernetes:
 
     def follow(self, words):
         """Run an advised command line."""
-        words = shell.without(words, "-n", "--namespace")[2:]
+        words = shell.without(words, "-n", "--namespace", "--cluster")[2:]
         history = self._history
         if words[0] == "service":
             return self.run(*words[1:])
