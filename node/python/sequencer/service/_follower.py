@@ -233,6 +233,10 @@ class Follower:
         self._reader.unsubscribe()
         self._question.ask()
 
+    def ask_leader(self) -> None:
+        """Ask the leader where the service stands, and begin again if that has changed."""
+        self._question.ask()
+
     def on_trimmed(self, to: Position) -> None:
         """Find another way, because the log of the nodes begins at a later position. The base may have moved."""
         self._trimmed_to = to

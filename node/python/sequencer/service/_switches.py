@@ -233,6 +233,9 @@ class Switches:
             self._on_export(export)
         elif isinstance(request, ExportWanted) and not record.problem:
             self._start.note_base(record.epoch)
+            if self._follower.kernel.stopped is not None and record.epoch > self._follower.kernel.epoch:
+                # Another version has taken over, so this replica can stand by instead of waiting for a skip.
+                self._follower.ask_leader()
             if differs:
                 # The marker shows which replica is wrong, and the others then replace the base.
                 self._start.base_epoch = 0
