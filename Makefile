@@ -43,12 +43,16 @@ SEED ?= 1
 # What the simulator runs: `messages` between members, or `streams` with connection handling.
 WORLD ?= messages
 STREAM_SEEDS ?= 300
+# Options of `make life`, such as LIFE=--story. By default it also plants the known faults.
+LIFE ?= --mutations
+LIFE_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
+SOAK_LIFE_SEEDS ?= 5000
 SOAK_SEEDS ?= 50000
 SOAK_FUZZ_SECONDS ?= 600
 SOAK_MUTATIONS_FROM ?= 1 10001 20001 30001 40001
 SOAK_CHAOS ?= 1 2 3 4 5 6
 SOAK_EXCHANGES ?= 1 2 3 4 5 6 7 8 9 10
-SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations
+SUITES ?= test-python test-process chaos test-released e2e test-rust check sim second-opinion sim-mutations life
 
 PROCESS_TESTS ?= tests/process
 QUICK_PROCESS_TESTS := $(addprefix tests/process/,node/test_durability.py service/test_service.py service/test_promotion.py \
@@ -64,7 +68,7 @@ BENCH ?= compare
 K ?=
 
 .PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-programs e2e-down images audit clean
+	second-opinion sim-mutations life sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-programs e2e-down images audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -145,6 +149,9 @@ second-opinion: setup  ## Check traces of the simulator with an independent chec
 sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
 	$(CARGO) run $(SIMULATOR) -- mutations
 
+life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
+	PYTHONPATH=.:tests $(BIN)/python -m life --first $(FIRST) --seeds $(LIFE_SEEDS) $(LIFE)
+
 sim-teeth: sim-mutations  ## Old name of sim-mutations.
 
 bench-core: setup  ## Measure appends by core and storage in one thread, and the recovery scan.
@@ -154,13 +161,14 @@ bench: setup  ## Measure this project beside others, and write docs/reference/be
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
 	$(BIN)/python -m bench $(BENCH)
 
-soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes.
+soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, 5,000 lives of a service, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes.
 	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --seeds $(SOAK_SEEDS)
 	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --world streams --seeds $(SOAK_SEEDS)
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
 		cargo run $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test suite fuzz_
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
+	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS)
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from sequencer._native import encode_record, encode_version
+from sequencer._switch_records import ActiveImage, Withdrawal, encode
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.types import FrameKind
@@ -63,6 +64,16 @@ def test_json_keeps_the_kind_and_gains_the_record(tmp_path, places, capsys) -> N
     assert all(message.keys() - {"text"} <= frame.keys() for frame in frames)
     (continuation,) = (frame for frame in frames if frame["record"] == "continuation")
     assert continuation["record_fields"] == {"version": 2, "at": 0}
+
+
+def test_a_filter_selects_typed_records_by_their_name_and_their_service(tmp_path, capsys) -> None:
+    log = LogWriter(tmp_path / "log")
+    log.new_term(1)
+    log.add(FrameKind.CLUSTER_VERSION, encode(Withdrawal(version=3, image="a b")))
+    log.add(FrameKind.CLUSTER_VERSION, encode(ActiveImage(epoch=1, image="c")))
+    log.write()
+    _, line = printed(capsys, "log", "dump", tmp_path, "--kind", "withdrawal", "--service", 7).splitlines()
+    assert line.endswith("withdrawal version=3 is_withdrawn=1 image='a b'")
 
 
 def test_a_trace_names_a_take_over(tmp_path, places, capsys) -> None:

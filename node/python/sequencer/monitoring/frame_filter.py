@@ -4,17 +4,20 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from sequencer._bodies import read_record
 from sequencer._native import Frame
+from sequencer._switch_records import RECORD_NAMES
 from sequencer.errors import ConfigError
 from sequencer.monitoring.frames import KINDS, WITH_MESSAGES, heartbeat_text, is_from_service, kind_name
-from sequencer.types import parse_service
+from sequencer.types import FrameKind, parse_service
 
 if TYPE_CHECKING:
     from sequencer.state_machine.message_types import MessageTypes
 
 HEARTBEAT = "heartbeat"
 """In the log, a heartbeat is a message. A filter treats it as a kind of its own."""
-Kind = StrEnum("Kind", [*KINDS, HEARTBEAT])  # type: ignore[misc]  # the members come from FrameKind
+Kind = StrEnum("Kind", [*KINDS, HEARTBEAT, *RECORD_NAMES])  # type: ignore[misc]  # the members are computed
+"""Kinds of frames, and names of the typed records, which all have the kind `cluster_version`."""
 
 
 class FrameFilter:
@@ -48,6 +51,12 @@ class FrameFilter:
             self._seen.add(frame.source_id)
         if self._schemas and not (frame.kind in WITH_MESSAGES and frame.schema_id in self._schemas):
             return False
+        if (
+            frame.kind == FrameKind.CLUSTER_VERSION
+            and (record := read_record(frame))
+            and record.name in self._kinds
+        ):
+            return True
         return (
             not self._kinds or (HEARTBEAT if heartbeat_text(frame) else kind_name(frame.kind)) in self._kinds
         )
