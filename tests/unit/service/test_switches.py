@@ -202,6 +202,20 @@ def test_a_replica_whose_last_output_differs_from_the_log_exports_nothing(bank):
     assert not bank.records(Exported)
 
 
+class DriftedTill(FreeTill, name="Till"):
+    def __init__(self) -> None:
+        super().__init__()
+        self.ballast = b"shows in no output"
+
+
+def test_old_replicas_with_different_states_make_the_switch_void(bank):
+    bank.options = {"progress_idle_s": 3600}
+    hosts = [bank.start(FreeTill, 10), bank.start(DriftedTill, 11)]
+    bank.cluster.run_until(lambda: all(host.ready_state is ReadyState.READY for host in hosts))
+    void = bank.switch(2, timeout_ns=10**9)
+    assert void.reason is VoidReason.DIFFERS and "exported different states" in void.text
+
+
 @pytest.mark.parametrize("other", [FreeTill, None])
 def test_with_two_matching_outputs_one_replica_alone_gives_nobody_its_state(tmp_path, other):
     bank = SwitchingBank(tmp_path, agree=2)
