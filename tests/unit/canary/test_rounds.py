@@ -158,11 +158,11 @@ class Stage(Bank):
         super().__init__(directory, cluster, is_registered=False)
         self._stack, self._is_observer, self._stacks = stack, is_observer, {}
 
-    def start(self, machine, number, version, **options):
+    def start(self, machine, number, version, stores=(), **options):
         program = self.cluster.program()
         stack = self._stacks[number] = self._stack.enter_context(contextlib.ExitStack())
         stack.callback(program.kill)
-        settings = self.settings(number, version=version, tick_s=0.5)
+        settings = self.settings(number, version=version, tick_s=0.5, stores=stores)
         host = stack.enter_context(
             open_replica(settings, [machine], environment=program.environment, **options)
         )
@@ -447,3 +447,14 @@ def test_a_pending_timer_without_a_method_is_a_loss_or_an_obstacle_if_a_frame_ma
         assert report.rounds[-1].lost == ["pending timers Books.remind"]
     else:
         assert "timer 'remind'" in report.rounds[-1].problem
+
+
+@only_standby
+def test_a_large_state_is_rehearsed_through_a_store_that_both_versions_need(stage, tmp_path, monkeypatch):
+    monkeypatch.setattr("sequencer.hosting.exports.SMALL_BYTES_MAX", 0)
+    stores = ((tmp_path / "store").as_uri(),)
+    stage.start(Books, 1, 1, stores)
+    with_store, without = stage.start(Books, 2, 2, stores, standby=True), stage.canary(Books, number=3)
+    stage.pay(7)
+    assert {one.place.value for one in stage.records(Exported)} == {"store"}
+    assert (reasons(with_store), "(--store)" in reasons(without)) == ("", True)
