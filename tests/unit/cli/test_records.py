@@ -72,7 +72,7 @@ def test_a_filter_selects_typed_records_by_their_name_and_their_service(tmp_path
     log.add(FrameKind.CLUSTER_VERSION, encode(Withdrawal(version=3, image="a b")))
     log.add(FrameKind.CLUSTER_VERSION, encode(ActiveImage(epoch=1, image="c")))
     log.write()
-    _, line = printed(capsys, "log", "dump", tmp_path, "--kind", "withdrawal", "--service", 7).splitlines()
+    (line,) = printed(capsys, "log", "dump", tmp_path, "--kind", "withdrawal", "--service", 7).splitlines()
     assert line.endswith("withdrawal version=3 is_withdrawn=1 image='a b'")
 
 
