@@ -256,7 +256,7 @@ def test_commands_that_switch_by_a_frame_do_not_undo_a_transfer(desk):
     desk.start(WrongTill, 3, 3)
     assert desk.deposit(1) == 4
     assert "canary rollback till" in desk.refused("rewind till")
-    assert "canary rollback till --to 1" in desk.refused("force-promote till --version 1")
+    assert "canary rollback till --to-version 1" in desk.refused("force-promote till --version 1")
     assert "canary start MODULE:CLASS" in desk.refused("force-promote till --version 4")
     assert "Omit --at" in desk.refused("canary promote till --at 99999999")
     assert "get other answers" in desk.refused("canary promote till")
@@ -378,6 +378,21 @@ def test_a_promotion_reports_the_result_that_the_next_leader_decides(desk):
     assert desk.service.canary().promote(on_progress=restart_node).is_answering
     assert desk.switches() == [(1, 2, "converted")]
     assert desk.deposit(1) == 2
+
+
+@pytest.mark.parametrize("cents", [1, 13])
+def test_a_forced_promotion_tells_the_log_that_replicas_with_the_previous_code_continue_the_state(
+    desk, cents
+):
+    desk.start(FragileTill, 1, 1)
+    desk.start(Till, 2, 2, previous={1: [FragileTill]})
+    desk.deposit(0)
+    desk.deposit(cents)
+    desk.run("force-promote till --version 2 --wait 0")
+    if cents == 13:
+        desk.run("take-over till")
+    assert desk.deposit(1) == cents + 1
+    assert [one.method for one in desk.service.history()] == ["frame_continued"]
 
 
 def test_a_service_whose_replica_hangs_is_not_up(desk):

@@ -186,7 +186,7 @@ class Canary:
         if (switch := self._switch(request)) is not None:
             return switch
         if to is not None:
-            raise FailedError(f"Nothing is rolled back: --to needs {self._lacking}.")
+            raise FailedError(f"Nothing is rolled back: --to-version needs {self._lacking}.")
         return self._pages().rollback(
             at, may_lose=may_lose is True, allow_unseen=allow_unseen, wait_s=wait_s, on_progress=on_progress
         )

@@ -160,7 +160,7 @@ def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
     if runner == runner_of(view) or not conversions:
         return None
     if runner < runner_of(view) and any((one.run_by or one.version) > runner for one in conversions):
-        rollback = command(view, f"canary rollback NAME --to {runner}")
+        rollback = command(view, f"canary rollback NAME --to-version {runner}")
         return (
             "A higher version continues the state, and the replicas of this one lack the changes since then. Return to "
             f"its code, and keep the state, with {rollback}."

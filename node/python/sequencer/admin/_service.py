@@ -5,10 +5,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer._bodies import deletion_body, promote_body, registered_body, rollback_body, take_over_sequence
+from sequencer._bodies import deletion_body, registered_body, rollback_body, take_over_sequence
 from sequencer._switch_records import SwitchMethod
 from sequencer.admin._canary import Canary
 from sequencer.admin._canary_reports import Found, ReportReader, Reports
+from sequencer.admin._canary_switch import send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._rewind_check import (
     History,
@@ -197,8 +198,8 @@ class Service:
                 f"only up to version {VERSION_MAX}.",
                 path="run_by",
             )
+        view = self._view(is_needed=not discard_state)
         if not discard_state:
-            view = self._view()
             if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
                 if at or to.runner != version:
                     raise FailedError(
@@ -213,14 +214,17 @@ class Service:
                 raise FailedError(
                     f"Version {version} is not promoted. {harm} --discard-state promotes it regardless."
                 )
-        elif (view := self._view(is_needed=False)) is not None and _has_standbys(view, to.runner):
+        elif view is not None and _has_standbys(view, to.runner):
             needed = first_needed_position(view, to.runner)
             if self._kept_from() > needed:
                 raise FailedError(
                     f"Version {version} is not promoted: its standbys would need the log from position {needed} on, "
                     "which is trimmed and not archived. Omit --discard-state to hand them the present state."
                 )
-        request = self._log.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at))
+        # Invariant: the log says whether a version continues the state. Otherwise a replica that starts later without
+        # the old code would compute the past with the new rules.
+        seen = view.newest_epoch if view is not None and _continues_state(view, to) else None
+        request = send_frame(self._log, to, at=at, seen=seen)
         return self._follow(read_switch(self._log, request, version=version, at=at), wait_s, on_progress)
 
     def rewind(
@@ -364,6 +368,12 @@ class Service:
             if one.report and one.report.canary
         ]
         return Reports(self.name, found)
+
+
+def _continues_state(view: ServiceView, to: LogVersion) -> bool:
+    """Return whether the replicas of a higher version compute the present state with the active version's code."""
+    reports = [one.report for one in read_replicas(view) if one.version == to.runner and one.report]
+    return to.version == to.runner and any(view.version in one.previous for one in reports)
 
 
 def _has_standbys(view: ServiceView, version: int) -> bool:

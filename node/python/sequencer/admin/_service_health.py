@@ -206,7 +206,7 @@ def _other_versions(service: ServiceStatus) -> dict[str, str]:
         remedies = {"If the code is wrong, start a corrected version": start_words(service, version)}
         remedies["and promote it"] = promote
     if 0 < (before := continued_version(service)) < service.version and before not in withdrawn:
-        rollback = f"canary rollback {name} --to {before}"
+        rollback = f"canary rollback {name} --to-version {before}"
         if before in ready:
             remedies[f"Or return to version {before}"] = rollback
         else:

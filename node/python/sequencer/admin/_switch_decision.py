@@ -113,7 +113,7 @@ def _wait_for_answer(log: ServiceLog, routes: ServiceRoutes, switch: Switch, wai
 
 
 def _explain_void(view: ServiceView, entry: SwitchEntry) -> str:
-    words = "rollback NAME --to" if entry.kind is SwitchKind.ROLLBACK else "promote NAME --version"
+    words = "rollback NAME --to-version" if entry.kind is SwitchKind.ROLLBACK else "promote NAME --version"
     again = command(view, f"canary {words} {entry.version}")
     advice = {
         VoidReason.FAILED: f"Run {again} again: it rehearses the switch on the current state, and names the next step.",

@@ -125,7 +125,7 @@ class VerdictSwitch:
             unmet = f"version {self._version} is not active, but version {verdict.continues}"
         elif not request.terms.rollback and verdict.kind is SwitchKind.ROLLBACK:
             unmet = f"it is not above the active version {verdict.continues}"
-            advice = f"Return to it with `sequencer service canary rollback {name} --to {verdict.version}`."
+            advice = f"Return to it with `sequencer service canary rollback {name} --to-version {verdict.version}`."
         elif request.code and verdict.code and request.code != verdict.code:
             unmet = f"its replicas have the code {verdict.code}, and not {request.code}"
             advice = f"See what they have found with `sequencer service canary status {name}`."

@@ -102,14 +102,14 @@ def judge_log(case: Case, terms: Terms) -> Iterator[Obstacle]:
             f"{cancel} {status} names the next step if that version does not run.",
         )
     elif terms.rollback and not terms.version and version > view.version:
-        further = command(view, "canary rollback NAME --to VERSION")
+        further = command(view, "canary rollback NAME --to-version VERSION")
         yield Obstacle(
             f"the service has returned to version {view.version} already",
             f"To go back further, name the version: {further}.",
             is_lasting=True,
         )
     elif terms.rollback and not version:
-        advice = "" if view.epoch == 1 else "Name the version with --to."
+        advice = "" if view.epoch == 1 else "Name the version with --to-version."
         yield Obstacle(f"the log names no version before version {view.version}", advice, is_lasting=True)
     elif not version:
         yield Obstacle("no replica of a new version is connected to the leader", start)

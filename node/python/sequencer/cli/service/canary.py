@@ -197,7 +197,7 @@ def status(
     if verdict is not None and verdict.kind == "rollback":
         flags += replace(options, version=None).replica_flags()
         print_text(
-            f"Ready: return to it with `sequencer service canary rollback {name} --to {found.version}{flags}`."
+            f"Ready: return to it with `sequencer service canary rollback {name} --to-version {found.version}{flags}`."
         )
         return
     flags += options.replica_flags() + conditions.flags()
@@ -294,7 +294,7 @@ def rollback(
     to: Annotated[
         int | None,
         typer.Option(
-            "--to",
+            "--to-version",
             metavar="VERSION",
             help="Older version; default: the one that the active version has continued.",
             min=1,
