@@ -17,6 +17,7 @@ def finalize(
     to: Annotated[
         int | None,
         typer.Option(
+            "--to-version",
             metavar="VERSION",
             min=2,
             max=CLUSTER_VERSION,
