@@ -46,6 +46,11 @@ def play(seed, kept=None, *, tells=False):
     """Play the history of a seed, or some of its steps."""
     setting, steps = plan(seed)
     kept = tuple(range(len(steps))) if kept is None else tuple(kept)
+    return play_steps(setting, [steps[index] for index in kept], tells=tells)._replace(kept=kept)
+
+
+def play_steps(setting, steps, *, tells=False):
+    """Play any steps."""
     story, began_s, broken, text = Story(), time.process_time(), "", ""
     with (
         tempfile.TemporaryDirectory(prefix="life-", dir=_MEMORY) as directory,
@@ -53,7 +58,7 @@ def play(seed, kept=None, *, tells=False):
     ):
         history = History(ground, _site(setting))
         try:
-            history.play([steps[index] for index in kept])
+            history.play(steps)
         except Violation as violation:
             broken, text = violation.name, str(violation)
             if violation.__cause__ is not None:
@@ -64,7 +69,7 @@ def play(seed, kept=None, *, tells=False):
             history.log.read()
         log = hashlib.sha256(ground.cluster.log.data).hexdigest()
     told = f"{setting}\n{story}" if broken or tells else ""
-    return Outcome(seed, kept, broken, text, told, history.counts, log, time.process_time() - began_s)
+    return Outcome(setting.seed, (), broken, text, told, history.counts, log, time.process_time() - began_s)
 
 
 def _site(setting):

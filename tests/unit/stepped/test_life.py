@@ -5,7 +5,25 @@ from pathlib import Path
 
 import pytest
 from life import mutations, oracle, search
-from life.steps import plan
+from life.steps import Setting, parse, plan
+
+ONCE_FAILED = {
+    "a canary with --previous directly behind a switch in process": (
+        "deploy:fee, promote:insist, deploy:equal, promote:insist"
+    ),
+    "all replicas are lost before they have exported a base": "traffic, deploy:fee, promote:insist, crash:all",
+    "the same behind a forced promotion": "traffic, deploy:fee, force_promote, traffic, crash:all",
+    "a changed dependency with --previous": "traffic, deploy:dependency, promote:insist",
+    "an attribute is dropped": "deploy:points, promote:insist, traffic, deploy:points, promote:insist",
+}
+"""Histories that have found faults. They are kept as steps, because a seed changes with `steps.py`."""
+
+
+@pytest.mark.parametrize("words", ONCE_FAILED.values(), ids=ONCE_FAILED)
+def test_a_history_that_once_failed(words):
+    steps = [parse(word, dice) for dice, word in enumerate(words.split(", "))]
+    outcome = search.play_steps(Setting(seed=1, replicas=1, previous=1.0), steps)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
 
 
 @pytest.mark.parametrize("is_kubernetes", [False, True])
