@@ -259,6 +259,10 @@ class History(Player):
             or self.log.runner(self.releases) != active
         ):
             return
+        status = self.ground.service_status(NAME)
+        # The check of changed code begins at the base, or in the log of the nodes. It must meet that input.
+        if self.ground.is_trimmed or status.epoch != (1 if status.base is None else status.base.epoch):
+            return
         self.revive()
         words = ["run", "bank:Bank", "--name", NAME, "--version", str(active.version), "--replica", "9"]
         site.install(unit := Unit(9, active, words))

@@ -223,6 +223,11 @@ class SteppedGround:
         self.cluster.run_until(lambda: self.cluster.status().admits)
         return next(one for one in self.cluster.status().services if one.name == name)
 
+    @property
+    def is_trimmed(self):
+        """Whether the node lacks the beginning of the log."""
+        return self.cluster.status().positions.start > 0
+
     def cut(self):
         """Cut all connections."""
         self.cluster.cut_connections()
