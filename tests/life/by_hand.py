@@ -25,7 +25,7 @@ class Unit:
     number: int
     release: Release
     words: list
-    previous: Release | None = None
+    previous: tuple = ()
     process: Any = None
 
     @property
@@ -60,7 +60,9 @@ class ByHand:
         # With both options, a replica falls back to a transfer by itself.
         words += ["--standby"] * (previous is not None and self._setting.seed % 3 == 0)
         for number in range(10 * release.version, 10 * release.version + self._setting.replicas):
-            self.install(Unit(number, release, [*words, "--replica", str(number)], previous))
+            self.install(
+                Unit(number, release, [*words, "--replica", str(number)], (previous,) if previous else ())
+            )
 
     def install(self, unit):
         """Start a replica, in place of the one with the same number."""
@@ -75,7 +77,7 @@ class ByHand:
         words = ["sequencer", "service", *unit.words, *COMMON, "--state", str(self._state(unit))]
         words += ["--replicas", str(self._setting.replicas), "--agree", str(self._setting.agree)]
         words += [word for one in unit.release.expected for word in ("--expect", f"{one}=intended")]
-        words += ["--check-code"] * (unit.previous is None)
+        words += ["--check-code"] * (not unit.previous)
         words += ["--store", self._ground.store] if self._ground.store else []
         self._ground.story.tell(f"$ sequencer service {shlex.join(unit.words)} &")
         name = f"replica {unit.number}"
@@ -184,7 +186,7 @@ class ByHand:
             and self.units[number].process.is_running
         ):
             raise Violation("advice works", f"the advised replica number {number} is in use")
-        older = shell.option(words, "--previous")
-        previous = older and self._history.release_of(int(older.partition("=")[0]))
+        older = [int(word.partition("=")[0]) for word in words if word.endswith("=DIRECTORY")]
+        previous = tuple(map(self._history.release_of, older))
         words = ["bank:Bank" if word == "MODULE:CLASS" else word for word in words]
         return self.install(Unit(number, self._history.release_of(version), words, previous))

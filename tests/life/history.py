@@ -167,7 +167,7 @@ class History(Player):
             return
         if not isinstance(site, ByHand) or self.log.pending is not None or self.log.awaits_end:
             return
-        if any(unit.previous is None for unit in site.units.values() if unit.release == release):
+        if any(not unit.previous for unit in site.units.values() if unit.release == release):
             site.deploy(release, release.base)
         # The command promotes the state that the replicas have, so they must run.
         self._thaw()

@@ -104,7 +104,7 @@ class Pod:
     uid: str
     release: Release
     words: list
-    previous: Release | None
+    previous: tuple
     process: Any = None
     ended_s: float | None = None
     restarts: int = -1
@@ -188,7 +188,7 @@ class Kubelet:
         assert len(older) <= 1, "a pod must not grow with the number of versions"
         release = self._find_image(container["image"])
         self._ground.story.tell(f"pod {name} runs {release}: {' '.join(words[1:])}")
-        return Pod(name, found["metadata"]["uid"], release, words, next(iter(older), None))
+        return Pod(name, found["metadata"]["uid"], release, words, tuple(older))
 
     def _watch(self, pod, found):
         now_s = self._ground.story.now_s()

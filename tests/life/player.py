@@ -206,8 +206,8 @@ class Player:
             advised = [one for one in CONSENTS if one in result.text and one not in flags]
             if "use neither --previous" in result.text and release == self.canary:
                 self.site.deploy(release)
-            if "--to" in result.text and "--to" not in flags:
-                advised += ["--to", str(release.version)]
+            if "--to-version" in result.text and "--to-version" not in flags:
+                advised += ["--to-version", str(release.version)]
             flags, pause_s = flags + advised, 0.0 if advised else min(0.05 * 2**attempt, 3.0)
             if self._check().release == release or (attempt >= 3 and not advised and not is_due()):
                 return

@@ -124,10 +124,10 @@ class ProcessGround:
         """Run a command line to its end."""
         return shell.run(words)
 
-    def start(self, name, words, release, previous=None):
-        """Run the command line of a replica in the image of a release; `previous` is what `--previous` contains."""
-        if previous is not None:
-            words = [word.replace("DIRECTORY", str(self._image(previous) / "app")) for word in words]
+    def start(self, name, words, release, previous=()):
+        """Run the command line of a replica in the image of a release; `previous` has the releases in `--previous`."""
+        places = {f"{one.version}=DIRECTORY": f"{one.version}={self._image(one) / 'app'}" for one in previous}
+        words = [places.get(word, word) for word in words]
         require("DIRECTORY" not in shlex.join(words), "advice works", "the previous code is not known")
         self._processes.append(Process(words, self._image(release), self.directory / f"{name}.log"))
         return self._processes[-1]

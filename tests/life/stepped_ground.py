@@ -268,12 +268,12 @@ class SteppedGround:
         finally:
             program.kill()
 
-    def start(self, name, words, release, previous=None):
-        """Run the command line of a replica in the image of a release; `previous` is what `--previous` contains."""
+    def start(self, name, words, release, previous=()):
+        """Run the command line of a replica in the image of a release; `previous` has the releases in `--previous`."""
         started, surcharge = [], release.rules.surcharge
         machines = [_load(release.source, surcharge).Bank]
         # The old code runs with the packages of the new image.
-        older = {} if previous is None else {previous.version: [_load(previous.source, surcharge).Bank]}
+        older = {one.version: [_load(one.source, surcharge).Bank] for one in previous}
 
         def run_service(settings, machines, *, is_stopping, on_start, **options):
             started.append((settings, machines, options))
@@ -289,7 +289,7 @@ class SteppedGround:
         if not started:
             raise Violation("advice works", f"{' '.join(words)} ends at once: {result.text}")
         self._replicas = [one for one in self._replicas if one.is_running]
-        code = f"{release.digest} {previous and previous.digest}"
+        code = " ".join(one.digest for one in (release, *previous))
         with (
             mock.patch.multiple(
                 _identity, environment_digest=lambda _: str(surcharge), code_digest=lambda _: code
