@@ -61,6 +61,22 @@ def test_a_base_in_archived_log_is_found(tmp_path):
     bank.kill()
 
 
+def test_a_halt_in_archived_log_is_rehearsed_and_corrected(tmp_path):
+    bank, store = SwitchingBank(tmp_path, hold_bytes=0), str(tmp_path / "store")
+    bank.options = {"stores": (store,)}
+    promote(bank, HaltingTill)
+    poison = bank.deposit(POISON)
+    bank.cluster.run(0.1)
+    trimmed_to = bank.cluster.trim()
+    archive = LogArchive(ObjectStore(store), cluster=bank.cluster.connection.cluster)
+    archive.save(bank.log.data[:trimmed_to], 0, Term(0))
+    hosts = bank.start_version(FeeTill, 3, standby=True)
+    bank.cluster.run_until(lambda: all(host.canary.report.rounds for host in hosts), 10)
+    assert bank.switch(3).start == poison < trimmed_to
+    bank.check_books()
+    bank.kill()
+
+
 def test_a_snapshot_of_an_earlier_epoch_is_ignored(bank):
     promote(bank)
     bank.replicas[20].host.save()

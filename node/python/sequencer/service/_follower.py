@@ -36,6 +36,8 @@ from sequencer.types import FrameKind, Position
 _LOG = logging.getLogger(__name__)
 _ASK_AGAIN_S: Final = 0.5
 """Time between two questions of a replica that waits for a base, or for the registration of its service."""
+_MISSING_LOG_S: Final = 5.0
+"""Pause of a standby whose rehearsal lacks log. Each attempt makes the active replicas export their state."""
 _FRAME_SWITCHES: Final = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL)
 _KERNEL_RUNS: Final = (Stage.APPLYING, Stage.RETRACING)
 
@@ -239,6 +241,15 @@ class Follower:
 
     def on_trimmed(self, to: Position) -> None:
         """Find another way, because the log of the nodes begins at a later position. The base may have moved."""
+        if self.stage is Stage.STANDING_BY and self._reader.position < self.read_to:
+            # The canary reads again from a halt, which may be older than the log of the nodes.
+            if self._reader.bridge(to, has_state=True):
+                return
+            text = "a rehearsal needs log that the nodes have trimmed: name an object store that has it (--store)"
+            _LOG.warning(text, extra={"facts": {"start": self._reader.position, "end": to}})
+            self._trimmed_to = to
+            self._question.ask(pause_s=_MISSING_LOG_S)
+            return
         self._trimmed_to = to
         self._question.ask()
 
