@@ -93,7 +93,7 @@ MUTATIONS = {
         ("sequencer.admin._rewind_check:find_rewind_obstacle", "", "return None"),
     ),
     "old-code-needs-the-new-packages": _mutation(
-        0,
+        57,
         "dependency",
         (f"{_SERVICE}._starting_point:StartingPoint.may_fall_back", "", "return False"),
         (f"{_VERDICT}._case:Case.restart_advice", "", "return ''"),
