@@ -58,7 +58,7 @@ class ByHand:
         words += ["bank:Bank", "--name", NAME, "--version", str(release.version)]
         words += [] if previous is None else ["--previous", f"{previous.version}=DIRECTORY"]
         # With both options, a replica falls back to a transfer by itself.
-        words += ["--standby"] * (previous is not None and self._setting.seed % 3 == 0)
+        words += ["--standby"] * (previous is not None and self._setting.seed % 7 == 6)
         for number in range(10 * release.version, 10 * release.version + self._setting.replicas):
             self.install(
                 Unit(number, release, [*words, "--replica", str(number)], (previous,) if previous else ())

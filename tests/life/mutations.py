@@ -174,7 +174,7 @@ MUTATIONS = {
         (f"{_SERVICE}._canary_objections:objection_of", "", "return None"),
     ),
     "expectation-hides-long-text": _mutation(
-        10,
+        128,
         "wrong long text",
         (f"{_CANARY}._expectations:_reduced", "[leaf for leaf", "[str(leaf)[:200] for leaf"),
     ),

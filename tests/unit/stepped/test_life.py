@@ -14,6 +14,12 @@ ONCE_FAILED = {
     "all replicas are lost before they have exported a base": "traffic, deploy:fee, promote:insist, crash:all",
     "the same behind a forced promotion": "traffic, deploy:fee, force_promote, traffic, crash:all",
     "a changed dependency with --previous": "traffic, deploy:dependency, promote:insist",
+    "a rollback to a version that was taken over": (
+        "deploy:halting, promote:insist, traffic:poison, deploy:corrected, force_promote, take_over, rollback:insist"
+    ),
+    "the log is trimmed beyond a halt": (
+        "traffic, deploy:halting, promote:insist, traffic:poison, trim, deploy:corrected, promote:insist"
+    ),
     "an attribute is dropped": "deploy:points, promote:insist, traffic, deploy:points, promote:insist",
 }
 """Histories that have found faults. They are kept as steps, because a seed changes with `steps.py`."""
@@ -22,7 +28,10 @@ ONCE_FAILED = {
 @pytest.mark.parametrize("words", ONCE_FAILED.values(), ids=ONCE_FAILED)
 def test_a_history_that_once_failed(words):
     steps = [parse(word, dice) for dice, word in enumerate(words.split(", "))]
-    outcome = search.play_steps(Setting(seed=1, replicas=1, previous=1.0), steps)
+    previous = 0.0 if "halting" in words else 1.0
+    outcome = search.play_steps(
+        Setting(seed=1, replicas=1, has_store="trim" in words, previous=previous), steps
+    )
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
 
 
@@ -38,7 +47,7 @@ def test_a_failing_history_shrinks_to_a_story_that_fails_in_the_same_way():
     name = "expectation-hides-long-text"
     with mutations.planted(name):
         found = search.play(mutations.MUTATIONS[name].hint)
-        short = search.shrink(found, tries=12)
+        short = search.shrink(found, tries=6)
         assert short.broken == found.broken == search.play(short.seed, short.kept).broken != ""
     assert len(short.kept) < len(found.kept)
     assert "deploy wrong long text" in short.story and "$ " in short.story
