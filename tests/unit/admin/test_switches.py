@@ -395,6 +395,20 @@ def test_a_forced_promotion_tells_the_log_that_replicas_with_the_previous_code_c
     assert [one.method for one in desk.service.history()] == ["frame_continued"]
 
 
+def test_a_repeated_forced_promotion_is_refused_and_a_rewind_never_stays_with_the_same_version(desk):
+    desk.start(Till, 1, 1)
+    desk.deposit(1)
+    desk.start(WrongTill, 2, 2)
+    desk.run("force-promote till --version 2")
+    assert "Version 2 is active already" in desk.refused("force-promote till --version 2")
+    assert desk.deposit(1) == 3
+    # The repair of a divergence begins such an epoch.
+    desk.bank.promote(2)
+    desk.cluster.run(4)
+    desk.run(advised(desk.refused("rewind till --discard-state"))[0])
+    assert (desk.service.status().version, desk.deposit(1)) == (1, 3)
+
+
 def test_a_service_whose_replica_hangs_is_not_up(desk):
     desk.start(Till, 1, 1)
     desk.programs[1].is_paused = True

@@ -102,6 +102,7 @@ def test_a_ready_version_has_its_pause_and_a_record_that_is_bound_to_epoch_and_c
         (view(active(), standby(2), standby(2)), "the same number"),
         (view(active(), standby(2), standby(3, code="other")), "differ in their code"),
         (view(active(), standby(2), standby(3, methods=())), "not all canaries"),
+        (view(active(), standby(2, methods=())), "a state of their own"),
         (view(active(), standby(2, epoch=4)), "up to epoch 5"),
         (view(active(), standby(2, canary=None)), "compared nothing"),
         (view(active(), standby(2, rounds=[])), "not rehearsed"),
@@ -227,6 +228,11 @@ def test_a_canary_whose_copy_of_the_old_code_differs_is_advised_to_do_without_it
     (advice,) = found.advice
     assert "neither --previous nor --recompute" in advice
     assert "canary start MODULE:CLASS --name till --version 3" in advice
+
+
+def test_a_canary_without_a_round_may_rehearse_whatever_it_has_compared():
+    assert verdict(view(active(), standby(2, rounds=[], found={"messages": {}}))).may_rehearse
+    assert not verdict(view(active(), standby(2, found={"messages": {}}))).may_rehearse
 
 
 def test_a_rollback_names_the_messages_that_the_older_code_would_skip():

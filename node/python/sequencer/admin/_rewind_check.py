@@ -22,7 +22,14 @@ from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SEQUENCE
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
-from sequencer.verdict.service_facts import RECORD_METHODS, command, read_replicas, runner_of, start_words
+from sequencer.verdict.service_facts import (
+    RECORD_METHODS,
+    command,
+    continued_version,
+    read_replicas,
+    runner_of,
+    start_words,
+)
 
 _SWITCHES = (FrameKind.PROMOTE, FrameKind.ROLLBACK, FrameKind.CANCEL, FrameKind.DIVERGENCE_REPORT)
 
@@ -127,12 +134,18 @@ def first_needed_position(view: ServiceView, version: int) -> int:
 
 
 def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bool) -> str | None:
-    """Return why a rewind behind a conversion of the state is refused, and what to do instead; None if it is not.
+    """Return why the history rules out a rewind, and what to do instead; None if it is not.
 
     Args:
         kept_from: First position of the log that still exists.
     """
     begun = [one for one in view.history if one.outcome is not SwitchOutcome.VOID]
+    if begun and begun[-1].version == begun[-1].continues and begun[-1].outcome is SwitchOutcome.CONVERTED:
+        text = f"The previous epoch belongs to version {view.version} too."
+        if not (before := continued_version(view)):
+            return f"{text} Name another version with `sequencer service force-promote`."
+        words = f"force-promote NAME --version {before}{' --discard-state' if discard_state else ''}"
+        return f"{text} Return to version {before}, and to its own state, with {command(view, words)}."
     if not begun or not _has_converted(last := begun[-1]):
         return None
     if not discard_state:

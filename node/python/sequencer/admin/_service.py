@@ -199,6 +199,19 @@ class Service:
                 path="run_by",
             )
         view = self._view(is_needed=not discard_state)
+        is_active = view is not None and to == (view.version, runner_of(view))
+        if (
+            view is not None
+            and is_active
+            and not view.diverged
+            and view.until is None
+            and view.switch is None
+        ):
+            # Another epoch of the same version would hide the previous one from `rewind`.
+            raise FailedError(
+                f"Version {version} is active already, and has not diverged. If it does not answer, `sequencer "
+                f"service status {self.name}` names the next step."
+            )
         if not discard_state:
             if view is not None and to.runner > runner_of(view) and _has_standbys(view, to.runner):
                 if at or to.runner != version:

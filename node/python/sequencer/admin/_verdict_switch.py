@@ -22,6 +22,7 @@ from sequencer.admin._switch import Switch, read_switch
 from sequencer.admin._switch_decision import follow_switch
 from sequencer.admin._waiting import wait_for
 from sequencer.canary import CanaryReport, Gates
+from sequencer.canary._report import STATE_NOT_COMPARED
 from sequencer.errors import RefusedError, SequencerError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
@@ -67,6 +68,9 @@ class VerdictSwitch:
         terms = msgspec.structs.replace(request.terms, version=verdict.version)
         approved = verdict
         if verdict.may_rehearse:
+            verdict, terms = self._rehearse(verdict, terms, request)
+        if verdict.may_rehearse and verdict.unmet and all(STATE_NOT_COMPARED in why for why in verdict.unmet):
+            # That was the canary's first round, and only the next one compares a state.
             verdict, terms = self._rehearse(verdict, terms, request)
         if not verdict.is_ready:
             raise self._unmet(verdict, request.terms)

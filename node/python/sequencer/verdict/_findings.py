@@ -17,6 +17,9 @@ _UNACCEPTABLE: Final = 2**32 - 1
 
 def has_compared_enough(case: Case, gates: Gates) -> bool:
     """Return False if the findings so far fail the gates, so that another rehearsal would be wasted."""
+    if any(one.canary is not None and not one.canary.rounds for one in case.reports):
+        # A standby compares nothing before its first round.
+        return True
     return all(
         one.canary is not None
         and one.canary.compared >= gates.min_messages

@@ -84,6 +84,8 @@ def judge_method(case: Case, method: SwitchMethod | None) -> Iterator[Obstacle]:
     if method is None:
         if case.reports:
             text = f"the replicas of version {case.version} are not all canaries of the same kind"
+            if not any(one.methods for one in case.reports):
+                text = f"the replicas of version {case.version} have a state of their own, and take no other"
             yield Obstacle(text, restart, is_lasting=True)
     elif case.is_halted and method is not SwitchMethod.TRANSFER:
         text = f"version {case.view.version} has halted, so only a canary with no state of its own can continue it"
