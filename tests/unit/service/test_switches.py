@@ -22,7 +22,7 @@ from sequencer.hosting.exports import ExportReader
 from sequencer.service import Mode, echo, native
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._readiness import ReadyState
-from sequencer.state_machine import Context, StateMachine, handles, message
+from sequencer.state_machine import Context, StateMachine, handles, message, on_timer
 from sequencer.state_machine.exports import read_export
 from sequencer.types import FrameKind
 from support.environment import outage
@@ -404,3 +404,29 @@ def test_a_new_version_without_the_store_says_so(bank):
     bank.deposit(2 * 10**6)
     bank.start_version(FeeTill, 2, standby=True)
     assert "--store" in bank.switch(2).text
+
+
+class AlarmingTill(FeeTill, name="Till"):
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        super().deposit(deposit, ctx)
+        ctx.schedule("alarm", at=ctx.time_ns + 1 + (deposit.cents - 1) * 10**8)
+
+    @on_timer("alarm")
+    def alarm(self, _: None, ctx: Context) -> None:
+        raise ZeroDivisionError
+
+
+@pytest.mark.parametrize(("cents", "kind"), [(1, FrameKind.OUTPUT), (2, FrameKind.MESSAGE)])
+def test_a_version_that_halts_in_a_timer_is_rolled_back_whichever_frame_has_made_it_due(bank, cents, kind):
+    prepare(bank, AlarmingTill)
+    bank.switch(2)
+    bank.deposit(cents)
+    bank.cluster.run(0.2)
+    bank.requester.publish(b"unrelated")
+    bank.cluster.run_until(lambda: bank.modes()[20] is Mode.STOPPED)
+    halted_at = bank.replicas[20].host.halt.position
+    assert bank.log.frames(halted_at)[0].kind == kind
+    assert bank.switch(1, may_lose=("*",), timeout_ns=10**9).start == halted_at
+    bank.deposit(10)
+    bank.check_books()

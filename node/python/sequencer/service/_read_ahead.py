@@ -42,6 +42,8 @@ class ReadAhead:
     def __init__(self, kernel: Kernel | NativeKernel, settings: ServiceSettings) -> None:
         self._settings = settings
         self._epoch, self._position = kernel.epoch, kernel.position
+        self._compared = kernel.admitted
+        """Newest output that the kernel has compared. If a timer fails at an output, it lies at the stop."""
         self._is_stopped = kernel.stopped is not None
         self._reported = dict(kernel.reported)
         self._missing = _outbox(kernel)
@@ -73,7 +75,9 @@ class ReadAhead:
             if kind == FrameKind.MESSAGE or item[SOURCE_ID] != settings.service:
                 if kind in _MESSAGES:
                     self._waiting.setdefault((item[SCHEMA_ID], item[SCHEMA_VERSION]), item[AT])
-            elif kind == FrameKind.OUTPUT and item[EPOCH] >= self._epoch:
+            elif kind == FrameKind.OUTPUT and (item[EPOCH], item[SEQUENCE]) > max(
+                self._compared, (self._epoch, 0)
+            ):
                 own = self._missing.pop(item[SEQUENCE], None)
                 self.differs |= item[EPOCH] > self._epoch or own != item[SCHEMA_ID:]
             elif (
