@@ -267,6 +267,10 @@ def test_commands_that_switch_by_a_frame_do_not_undo_a_transfer(desk):
     desk.start(Till, 2, 2)
     desk.run("rewind till --discard-state")
     assert desk.deposit(1) == 6
+    said = desk.refused("rewind till --discard-state")
+    assert "rewound to version 2 already" in said
+    desk.run(advised(said)[0])
+    assert desk.service.status().version == 3
 
 
 @pytest.mark.parametrize("is_planned", [False, True])

@@ -146,6 +146,17 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
             return f"{text} Name another version with `sequencer service force-promote`."
         words = f"force-promote NAME --version {before}{' --discard-state' if discard_state else ''}"
         return f"{text} Return to version {before}, and to its own state, with {command(view, words)}."
+    is_rewound = bool(begun) and (begun[-1].kind, begun[-1].outcome) == (
+        SwitchKind.REWIND,
+        SwitchOutcome.CONVERTED,
+    )
+    if is_rewound and discard_state:
+        # Without this, a repeated command would bring back the version that the first one has left.
+        left = begun[-1].continues
+        again = command(view, f"force-promote NAME --version {left} --discard-state")
+        return (
+            f"It was rewound to version {view.version} already. If you want version {left} back, run {again}."
+        )
     if not begun or not _has_converted(last := begun[-1]):
         return None
     if not discard_state:
