@@ -7,6 +7,8 @@ import json
 import logging
 
 import pytest
+from sequencer._native import encode_version
+from sequencer.client.messages import addressing
 from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import (
     BackpressureError,
@@ -91,3 +93,13 @@ def test_what_is_tried_again_is_told_once(caplog: pytest.LogCaptureFixture) -> N
         "a:1: it closed the connection",
         "a:1: it closed the connection",
     ]
+
+
+@pytest.mark.parametrize(
+    ("code", "runner", "named"), [(15, 15, "version 15"), (12, 15, "version 15, which runs version 12,")]
+)
+def test_a_refused_query_names_the_version_whose_replicas_are_missing(code, runner, named):
+    text = f"no replica of service 7 with version {encode_version(code, runner)} is connected"
+    with pytest.raises(RejectedError) as caught, addressing(7):
+        raise RejectedError(text, kind="no_replica")
+    assert f"no replica of service 7 with {named} is connected" in str(caught.value)

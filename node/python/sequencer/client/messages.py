@@ -1,6 +1,7 @@
 """Encodes and decodes messages of state machines for clients."""
 
 import contextlib
+import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import groupby
@@ -8,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
+from sequencer._native import decode_version
 from sequencer.errors import RejectedError, SequencerError
 from sequencer.types import service_id, with_service_name
 
@@ -92,8 +94,15 @@ def addressing(service: int | str) -> Iterator[int]:
     try:
         yield number
     except SequencerError as error:
-        error.args = (with_service_name(str(error), number, service),)
+        text = re.sub(rf"(?<=service {number} with version )\d{{1,20}}\b", _name_version, str(error))
+        error.args = (with_service_name(text, number, service),)
         raise
+
+
+def _name_version(number: re.Match[str]) -> str:
+    """Decode a version that a node has printed as in the log. After a rollback in the replicas, it holds two."""
+    code, runner = decode_version(int(number[0]))
+    return str(code) if code == runner else f"{runner}, which runs version {code},"
 
 
 def version_of(schema_id: int, version: int | None) -> int:
