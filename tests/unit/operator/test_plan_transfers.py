@@ -311,7 +311,7 @@ def test_nothing_is_switched_without_the_verdict_of_the_leader(verdict):
 
 def test_the_advice_for_an_intended_difference_names_the_field_of_the_resource():
     till = Till()
-    till.verdict = {"unmet": ("declare it with `--expect Till.timers(end of day)=REASON`",)}
+    till.verdict = {"unmet": ("declare it with `--expect 'Till.timers(end of day)=REASON'`",)}
     (advice,) = till.apply(2).status["canary"]["unmet"]
     pod = till.apply(2, canary={"expected": [yaml.safe_load(advice.split("`")[1])]}).sets()["bank:2"]
     assert "Till.timers(end of day)=REASON" in pod["containers"][0]["command"]

@@ -1,5 +1,6 @@
 """Differences between code and the log, or the active version, as plain values that can be written as JSON."""
 
+import shlex
 from enum import StrEnum
 from typing import Literal
 
@@ -94,5 +95,5 @@ class Mismatch(msgspec.Struct, frozen=True, kw_only=True):
             when = f"directly after the conversion at {self.position}"
         return (
             f"{subject} differs from that of the active version {when}; if this is intended, declare it with "
-            f"`--expect {self.name}=REASON`"
+            f"`--expect {shlex.quote(f'{self.name}=REASON')}`"
         )

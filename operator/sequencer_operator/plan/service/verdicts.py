@@ -19,7 +19,7 @@ from sequencer_operator.plan.service.versions import is_released
 
 ALL: Final = ("*",)
 """Consent to every loss."""
-_EXPECT: Final = re.compile(r"`--expect ([^.=`]+)\.?([^=`]*)=REASON`")
+_EXPECT: Final = re.compile(r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`")
 """Advice for the command line, which does not apply to pods."""
 
 
