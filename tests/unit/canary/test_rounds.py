@@ -158,7 +158,7 @@ class Stage(Bank):
         super().__init__(directory, cluster, is_registered=False)
         self._stack, self._is_observer, self._stacks = stack, is_observer, {}
 
-    def start(self, machine, number, version, stores=(), **options):
+    def start(self, machine, number, version, stores=(), seconds=0.5, **options):
         program = self.cluster.program()
         stack = self._stacks[number] = self._stack.enter_context(contextlib.ExitStack())
         stack.callback(program.kill)
@@ -168,13 +168,18 @@ class Stage(Bank):
         )
         host.begin()
         program.run(host.turn)
-        self.cluster.run(0.5)
+        self.cluster.run(seconds)
         return host
 
-    def canary(self, machine, *expected, number=2, active=Books):
+    def canary(self, machine, *expected, number=2, active=Books, seconds=0.5):
         how = {"previous": {1: [active]}} if self._is_observer else {"standby": True}
         return self.start(
-            machine, number, 2, expectations=[read_expectation(f"{it}=why") for it in expected], **how
+            machine,
+            number,
+            2,
+            expectations=[read_expectation(f"{it}=why") for it in expected],
+            seconds=seconds,
+            **how,
         )
 
     def kill(self, number):
@@ -458,3 +463,20 @@ def test_a_large_state_is_rehearsed_through_a_store_that_both_versions_need(stag
     stage.pay(7)
     assert {one.place.value for one in stage.records(Exported)} == {"store"}
     assert (reasons(with_store), "(--store)" in reasons(without)) == ("", True)
+
+
+def test_a_canary_calls_itself_ready_only_once_the_next_message_is_compared(running, caplog):
+    caplog.set_level("INFO")
+    host = running.canary(Dearer, seconds=0)
+    running.cluster.run_until(lambda: "ready: another version" in caplog.text)
+    assert host.canary.trial.has_begun
+    running.pay(7)
+    assert host.canary.report.differing == 1
+
+
+@only_standby
+def test_a_canary_gets_ready_although_the_active_version_is_down(running, caplog):
+    caplog.set_level("INFO")
+    running.kill(1)
+    running.canary(Books)
+    running.cluster.run_until(lambda: "ready: another version" in caplog.text, 6)

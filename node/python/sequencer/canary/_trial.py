@@ -119,6 +119,11 @@ class Trial(Findings):
         return bool(self._listed)
 
     @property
+    def has_begun(self) -> bool:
+        """Whether a round has its state, so that later inputs are compared, or has failed to get it."""
+        return bool(self._running or self._listed)
+
+    @property
     def violations(self) -> list[str]:
         """Invariants that the new code has broken, and those that the newest converted state violates."""
         return list(({invariant_of(one): one for one in self._violations} | self.broken).values())

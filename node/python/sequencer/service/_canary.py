@@ -12,6 +12,7 @@ Invariants:
 
 import contextlib
 import logging
+import math
 import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
@@ -46,6 +47,8 @@ _WRITE_EVERY_S: Final = 1.0
 _WRITE_AGAIN_S: Final = 0.02
 """Time between two reports with news."""
 _LOGGED_MAX: Final = 10
+_FIRST_ROUND_S: Final = 5.0
+"""Longest wait for the first round before a canary calls itself ready; the active version may be down."""
 
 
 class Canary:
@@ -130,7 +133,7 @@ class Canary:
         """Drop all rounds: the replica has another kernel or role, or reads the log from another position."""
         host = self._host
         self._rounds.restart()
-        self._epoch, self._has_caught_up = host.epoch, False
+        self._epoch, self._has_caught_up, self._first_round_s = host.epoch, False, -math.inf
         self._digests = DigestCheck(self._settings.service, host.requests.request_marker)
         if host.is_standby:
             self._recount = None
@@ -152,6 +155,11 @@ class Canary:
     def is_busy(self) -> bool:
         """Whether background work is about to finish, so that the replica should not wait long for the log."""
         return self._rounds.is_busy and not self._host.switches.is_pending
+
+    @property
+    def awaits_round(self) -> bool:
+        """Whether the first round is about to begin. A message that arrives before it is never compared."""
+        return not self.trial.has_begun and self.clock.monotonic() < self._first_round_s
 
     @property
     def _observer(self) -> Kernel | None:
@@ -200,7 +208,7 @@ class Canary:
         """Adapt the trial to the current epoch; return whether it runs."""
         host = self._host
         if host.epoch != self._epoch:
-            self._epoch = host.epoch
+            self._epoch, self._first_round_s = host.epoch, -math.inf
             self._rounds.restart()
         if not (self._has_caught_up and self._is_on_trial):
             return False
@@ -242,6 +250,8 @@ class Canary:
         if host.switches.is_pending:
             return
         is_candidate = self._is_candidate and self._is_higher and not self._has_answered
+        if is_candidate and self._first_round_s == -math.inf:
+            self._first_round_s = now_s + _FIRST_ROUND_S
         self._rounds.turn(now_s, is_observer=observer is not None, is_candidate=is_candidate)
         if (
             observer is not None

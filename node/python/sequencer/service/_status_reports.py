@@ -51,6 +51,7 @@ class StatusReports:
         """None once the progress after the last input has been reported."""
         self._diverged_s: float | None = None
         self.offered: int | None = None
+        self._unannounced: tuple[str, dict[str, int]] | None = None
         self.ready_epoch = 0
         self.ready_at = Position(0)
 
@@ -82,7 +83,13 @@ class StatusReports:
         if epoch != self.ready_epoch:
             self.ready_epoch, self.ready_at = epoch, position
             facts = {"epoch": epoch, "position": position}
-            _LOG.info("ready: another version is active, this one stands by", extra={"facts": facts})
+            self._unannounced = "ready: another version is active, this one stands by", facts
+
+    def announce(self) -> None:
+        """Log that the replica is ready beside another version, if that is news."""
+        if self._unannounced is not None:
+            (text, facts), self._unannounced = self._unannounced, None
+            _LOG.info(text, extra={"facts": facts})
 
     def turn(self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool) -> None:
         """Tell the leader of registrations, progress or a divergence, for a replica with a state.
@@ -117,12 +124,12 @@ class StatusReports:
             is_known = self._requests.register(now_s, is_registered=kernel.is_registered, epoch=kernel.epoch)
         if is_known and kernel.epoch != self.ready_epoch:
             self.ready_epoch, self.ready_at = kernel.epoch, kernel.position
-            _LOG.info(
-                "ready: this version is active"
-                if kernel.is_in_charge
-                else "ready: another version is active, this one sends no outputs",
-                extra={"facts": {"epoch": kernel.epoch, "position": kernel.position}},
-            )
+            facts = {"epoch": kernel.epoch, "position": kernel.position}
+            if kernel.is_in_charge:
+                self._unannounced = None
+                _LOG.info("ready: this version is active", extra={"facts": facts})
+            else:
+                self._unannounced = "ready: another version is active, this one sends no outputs", facts
 
     def _on_difference(
         self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool
