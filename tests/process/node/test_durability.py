@@ -159,6 +159,7 @@ def too_early(traces: list[Trace]) -> tuple[int, list[int]]:
 async def publish_one_by_one(cluster: Cluster, count: int) -> list[float]:
     """Publish each message after the previous one is acknowledged; return the duration of each in seconds."""
     took_s = []
+    cluster.leader()
     async with Client(list(cluster.addresses.values()), cluster=cluster.name) as client:
         session = await client.open_session("one-by-one")
         for number in range(1, count + 1):

@@ -113,10 +113,11 @@ class Service:
         return err
 
     def until_ready(self, version):
-        self.deposit(0)
         path = self.dev.directory / "services" / f"{self.name}-{version}-{version}" / REPORT
 
         def look():
+            # A message counts only if it comes after the start of the canary's first round.
+            self.deposit(0)
             report = read_report(path)
             return True if report is not None and report.compared and not report.awaits_digest else None
 
