@@ -10,6 +10,7 @@ from uuid import uuid4
 
 import pytest
 from sequencer.admin import Profile, Profiles
+from sequencer.backup import SnapshotFacts
 from sequencer.cli.app import run
 from sequencer.cli.backup import restore as backup_restore
 from sequencer.cli.exits import ExitCode
@@ -287,3 +288,22 @@ def test_a_profile_selects_its_own_cluster_in_a_store(backup, stored, tmp_path, 
     for words in (["--profile", "own"], ["--profile", "other", "--cluster", OLD]):
         assert backup("verify", *words)[0] == backup("status", *words)[0] == ExitCode.OK
     assert f"It replaces {OLD}" in restore(backup, "new", "--profile", "own", "--replace")[1]
+
+
+def test_a_snapshot_of_another_cluster_in_the_same_store_is_not_deleted(backup, stored, tmp_path):
+    assert restore(backup, "new")[0] == ExitCode.OK
+    stored.save_snapshot(4)
+    for part in (4, 5):
+        facts = SnapshotFacts("bank", 1, stored.at[part], digest=9, replica=0)
+        stored.snapshots(cluster=NEW).save(tmp_path / "snapshot", facts)
+    before = stored.files()
+    for words in ([stored.at[5], "--dir", "new"], [stored.at[4]]):
+        code, said = backup("delete", "bank", *words)
+        assert (code, NEW in said, stored.files()) == (ExitCode.FAILED, True, before)
+    assert NEW in backup("list")[1]
+    assert backup("delete", "bank", stored.at[4], "--dir", "new")[0] == ExitCode.OK
+    assert (len(list(stored.snapshots().newest())), len(list(stored.snapshots(cluster=NEW).newest()))) == (
+        0,
+        2,
+    )
+    assert backup("delete", "bank", stored.at[5], "--dir", "new", "--cluster", NEW)[0] == ExitCode.OK

@@ -8,6 +8,7 @@ import msgspec
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._fetching import fetch_log, fetch_snapshots
 from sequencer.backup._log_archive import LogArchive, log_archives, unbroken_runs
+from sequencer.backup._origin import line_of
 from sequencer.backup._restoring import only_cluster
 from sequencer.backup._snapshots import SnapshotStore, snapshot_stores
 from sequencer.backup._summary import Summary, summarize
@@ -142,14 +143,29 @@ class BackupStores:
         """Check each stored log like `verify`, but read only those snapshots that a restore needs."""
         return [verify_log(archive, (), no_progress) for archive in self._archives(cluster)]
 
-    def delete_snapshot(self, service: str, position: int, *, cluster: str | None = None) -> DeletedSnapshot:
+    def delete_snapshot(
+        self, service: str, position: int, *, cluster: str | None = None, descendant: str | None = None
+    ) -> DeletedSnapshot:
         """Delete one snapshot from all stores. If some of its copies are damaged, delete only those.
 
+        Args:
+            cluster: The cluster that has stored the snapshot. May be None if only one has such a snapshot.
+            descendant: If given, the snapshot must belong to this cluster, or to one that it was restored from.
+
         Raises:
-            FailedError: No store has this snapshot.
+            FailedError: No store has this snapshot, or it may be that of another cluster.
         """
         at = Position(position)
         copies = [one for one in self._folders(service, cluster) if one.is_stored_at(at)]
+        owners = sorted({one.cluster for one in copies})
+        if descendant is not None:
+            line = {one.cluster for store in self.stores for one in line_of(store, descendant)}
+            copies = [one for one in copies if one.cluster in line]
+        if owners and len({one.cluster for one in copies}) != 1:
+            raise FailedError(
+                f"Nothing was deleted: a snapshot of {service} at {position} belongs to cluster "
+                f"{' and to cluster '.join(owners)}. Name the one that you mean with --cluster."
+            )
         # The intact copy may be the only state of the service behind a gap in the log.
         doomed = [one for one in copies if len(copies) > 1 and one.is_damaged_at(at)] or copies
         deleted = tuple(str(one.store.location) for one in doomed if one.delete_at(at))

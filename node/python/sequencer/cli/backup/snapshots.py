@@ -7,7 +7,7 @@ import msgspec
 import typer
 
 from sequencer._units import size_text
-from sequencer.cli.backup.stores import open_stores, stored_cluster
+from sequencer.cli.backup.stores import directory_cluster, open_stores, stored_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 
@@ -37,9 +37,11 @@ def list_snapshots(
     if output is Output.JSON:
         print_json([snapshot_record(copy) for copy in copies])
     elif copies:
-        columns = ("service", "version", "position", "size", "age", "digest", "store")
-        rows = [(*_cells(copy), copy.store) for copy in copies]
-        print_table(make_table(columns, rows, right=("version", "position", "size", "age")))
+        columns = ("service", "version", "position", "size", "age", "digest", "store", "cluster")
+        rows = [(*_cells(one), one.store, one.snapshot.cluster if one.snapshot else "") for one in copies]
+        shown = len(columns) if len({one.snapshot.cluster for one in copies if one.snapshot}) > 1 else -1
+        rows = [row[:shown] for row in rows]
+        print_table(make_table(columns[:shown], rows, right=("version", "position", "size", "age")))
     else:
         print_text(f"No snapshots{'' if cluster is None else f' of cluster {cluster}'} in {stores}.")
 
@@ -70,7 +72,9 @@ def delete(
 
     Example: sequencer backup delete ledger 1048576 --store s3://backups/main
     """
-    done = open_stores(options, changes=True).delete_snapshot(name, position, cluster=stored_cluster(options))
+    stores, cluster = open_stores(options, changes=True), stored_cluster(options)
+    descendant = None if cluster else directory_cluster(options)
+    done = stores.delete_snapshot(name, position, cluster=cluster, descendant=descendant)
     if output is Output.JSON:
         print_json(done)
         return

@@ -3,11 +3,13 @@
 import os
 from collections.abc import Iterable
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 from uuid import UUID
 
 import typer
 
+from sequencer._cluster_file import CLUSTER_FILE, read_local_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import old_option
 from sequencer.cli.output import print_note, print_text
@@ -84,6 +86,16 @@ def stored_cluster(
                 text = f"{error} To work without a node, select the stored cluster with --cluster."
                 raise UnavailableError(text, retry_after_s=error.retry_after_s) from error
     return default and cluster_uuid(default)
+
+
+def directory_cluster(options: ConnectionOptions) -> str | None:
+    """Return the cluster of `sequencer dev` that the command is for. With --store, only --dir selects one."""
+    if options.store and options.directory is None and options.profile is None:
+        return None
+    directory = options.selection.settings.directory
+    if not directory or not Path(directory, CLUSTER_FILE).exists():
+        return None
+    return cluster_uuid(read_local_cluster(Path(directory)).cluster)
 
 
 def require_log(stores: "BackupStores", cluster: str | None, found: Iterable[tuple[str, str]]) -> None:
