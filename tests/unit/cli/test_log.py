@@ -7,11 +7,12 @@ no node runs.
 import json
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import pytest
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from support.logs.files import LogWriter
+from support.logs.files import CLUSTER, LogWriter
 
 PAYLOAD = b"x" * 200
 MESSAGES = 200
@@ -185,3 +186,22 @@ def test_a_directory_without_a_log_is_named(
 ) -> None:
     assert run(["log", command, str(tmp_path)]) == ExitCode.FAILED
     assert str(tmp_path) in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("flag", ["--dir", "--log"])
+def test_the_disk_of_another_cluster_is_refused(written: LogWriter, tmp_path: Path, flag: str) -> None:
+    words = ["log", "tail", flag, str(tmp_path if flag == "--dir" else written.directory), "--cluster"]
+    assert run([*words, str(UUID(int=7))]) == ExitCode.USAGE
+    assert run([*words, str(UUID(bytes=CLUSTER)).upper()]) == ExitCode.OK
+
+
+def test_a_local_cluster_is_not_read_from_a_node_that_has_fallen_behind(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for node, messages in ((1, 1), (2, 3)):
+        log = LogWriter(tmp_path / f"node-{node}" / "log")
+        log.new_term(1)
+        for sequence in range(messages):
+            log.message(sequence + 1, PAYLOAD)
+        log.write()
+    assert len(printed(capsys, "log", "dump", "--dir", tmp_path, "--kind", "message")) == 3

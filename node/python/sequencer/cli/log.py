@@ -57,7 +57,7 @@ def tail(
 ) -> None:
     """Print the last frames of the log.
 
-    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+    A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
 
     Example: sequencer log tail --node 10.0.0.1:7401 --count 20
     """
@@ -89,7 +89,7 @@ def dump(
     """Print the log from a position, or from its start.
 
     The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
-    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+    A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
 
     Example: sequencer log dump --from 81504 --to 90000
     """

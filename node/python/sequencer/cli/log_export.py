@@ -26,7 +26,7 @@ def export(
 
     With one class, each field is a column. With several, each class is a column, and `type` names the filled one.
     The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
-    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+    A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
 
     Example: sequencer log export booked.parquet --types ledger:Booked
     """

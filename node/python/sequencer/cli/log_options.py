@@ -81,15 +81,25 @@ def check_range(from_position: int | None, to_position: int | None) -> None:
 def disk_of(log: Path | None, options: ConnectionOptions) -> Path | None:
     """Return the data directory to read; None to read from the cluster.
 
-    A cluster of `sequencer dev` is read from the disk of its first node, so it need not run.
+    A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
     """
-    if log is not None:
-        return log
-    # The package loads slowly, and `subscribe` does not need it.
+    # These packages load slowly, and `subscribe` does not need them.
     from sequencer.local.cluster import data_path
+    from sequencer.replay.log_directory import LogDirectory, most_committed
+    from sequencer.replay.log_records import cluster_of
 
-    directory = options.selection.settings.directory
-    return data_path(Path(directory), 1) if directory else None
+    if log is None:
+        if not (directory := options.selection.settings.directory):
+            return None
+        log = most_committed([data_path(Path(directory), 1), *sorted(Path(directory).glob("node-*/"))])
+    if options.cluster is not None:
+        found = cluster_of(LogDirectory(log).segments)
+        if found != options.cluster.lower():
+            raise typer.BadParameter(
+                f"{log} has the log of cluster {found or 'unknown'}, not of {options.cluster}. Select that one with "
+                "--node, or with --connect and --cluster."
+            )
+    return log
 
 
 def open_frames(disk: Path | None, options: ConnectionOptions) -> "LogDirectory | ClusterLog":

@@ -102,8 +102,8 @@ def replay(
     names the epochs whose code it lacks. Methods marked with @invariant must hold too.
 
     The command changes nothing. It reads the log from the cluster, or with --log from a node's disk. A cluster of
-    `sequencer dev` is read from the disk of its first node, so it need not run. The log from before a trim or a restore
-    is read from the stores, unless a snapshot in --state replaces it.
+    `sequencer dev` is read from the disk of its most advanced node, so it need not run. The log from before a
+    trim or a restore is read from the stores, unless a snapshot in --state replaces it.
 
     Example: sequencer replay ledger:Ledger --node 10.0.0.1:7401 --version 2
     """

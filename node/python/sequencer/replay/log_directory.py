@@ -93,6 +93,19 @@ class Walk:
             yield frames
 
 
+def most_committed(directories: Sequence[Path]) -> Path:
+    """Return the first of the data directories of one cluster that has the most committed log."""
+
+    def committed(directory: Path) -> int:
+        try:
+            watermark = read_watermark(directory / "log")
+        except OSError:
+            return -1
+        return -1 if watermark is None else watermark.committed
+
+    return max(directories, key=committed)
+
+
 class LogDirectory:
     """See the module's description.
 
