@@ -4,8 +4,12 @@ import contextlib
 
 import pytest
 from msgspec.structs import replace
-from sequencer.admin import Admin, judge_services
-from sequencer.errors import FailedError
+from sequencer.admin import Admin, ClusterStatus, NodeReport, judge_services
+from sequencer.cli.app import run
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.status import headlines
+from sequencer.errors import FailedError, UnavailableError
+from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.service import open_replica
 from support.machines.bank import SERVICE, Bank, Till
 
@@ -62,3 +66,56 @@ def test_a_snapshot_without_a_wait_does_not_wait_for_stores(bank, admin, tmp_pat
     with replica(bank):
         snapshot = admin.service(SERVICE).snapshot(wait_s=0, stores=[str(tmp_path)])
     assert (snapshot.digest, snapshot.stores) == (None, ())
+
+
+@pytest.fixture
+def command(admin, monkeypatch, capsys):
+    """Return a function that runs a command against the stepped cluster, and returns its code and output."""
+    monkeypatch.setattr(ConnectionOptions, "admin", lambda *_, **__: admin)
+    return lambda *words: (run(list(words)), "".join(capsys.readouterr()))
+
+
+def service_findings(admin):
+    found = diagnose(admin.connection, checks=[Check.SERVICES], environment=admin.environment)
+    return [one.code for one in found.findings]
+
+
+def test_no_command_calls_a_service_up_whose_replica_hangs(bank, admin, command):
+    program = bank.cluster.program()
+    with open_replica(bank.settings(1, replicas=1), [Till], environment=program.environment) as host:
+        host.begin()
+        program.run(host.turn)
+        bank.cluster.run(3)
+        program.run(lambda: None)
+        bank.cluster.run(11)
+        assert "so they hang" in command("status")[1]
+        assert service_findings(admin) == ["service_down"]
+        program.kill()
+
+
+def test_a_service_is_not_up_if_its_view_cannot_be_read(bank, admin):
+    def fail(*request):
+        if any("/v1/services/" in one for one in request):
+            raise UnavailableError("No answer.", retry_after_s=1.0)
+
+    with replica(bank):
+        assert service_findings(admin) == ["services_up"]
+        bank.cluster.before_request = fail
+        assert service_findings(admin) == ["no_view"]
+
+
+def test_a_lower_cluster_version_is_not_reported_as_finalized(command):
+    code, said = command("finalize", "--to-version", "2")
+    assert (code, "version 3 is finalized already" in said) == (1, True)
+    assert command("finalize", "--to-version", "3")[0] == 0
+
+
+def test_the_status_names_more_silent_members_than_it_has_rows_for(admin):
+    leader = admin.leader()
+    members = tuple(replace(leader.members[0], id=number) for number in (1, 2, 3))
+    cluster = ClusterStatus((NodeReport("a", replace(leader, members=members)), NodeReport("b", None)))
+    assert "These members have given no status: 2, 3." in headlines(cluster)
+
+
+def test_an_empty_name_selects_no_service(command):
+    assert command("service", "delete", "")[0] == 2

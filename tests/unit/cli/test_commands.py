@@ -92,6 +92,7 @@ def test_status_shows_a_row_for_each_node(
     assert run(["status", "--node", admin, "--node", nobody]) == ExitCode.OK
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == f"Node 1 is the leader of cluster {CLUSTER} in term 3."
+    assert lines.pop(1) == "These members have given no status: 2, 3."
     assert lines[1] == "The cluster is insecure: clients need no credentials."
     assert lines[2].split()[:3] == ["node", "role", "term"]
     assert lines[3].split()[:5] == ["1", "leader", "3", "1", "4096"]

@@ -41,7 +41,13 @@ def finalize(
     if supports is None:
         with printing_refusal(output):
             admin = options.admin(changes=True)
-            version = to or _next_version(admin.leader())
+            leader = admin.leader()
+            version = to or _next_version(leader)
+            if to is not None and to < leader.cluster_version:
+                raise FailedError(
+                    f"Cluster version {leader.cluster_version} is finalized already, and a cluster cannot return to "
+                    f"version {to}. Nothing was changed."
+                )
             answer = asdict(admin.finalize(version, take_lease=take_lease))
         text = f"Cluster version {version} is finalized. Older releases cannot run as members any more."
         if version < CLUSTER_VERSION:

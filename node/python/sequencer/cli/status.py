@@ -1,6 +1,7 @@
 """`sequencer status`: prints the status of all nodes of a cluster."""
 
-from sequencer.admin import ClusterStatus, judge_services
+from sequencer.admin import ClusterStatus
+from sequencer.admin._service_views import read_health
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.service.status import advice_flags, print_health
@@ -29,8 +30,11 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
 
     Example: sequencer status --node 10.0.0.1:7401 --token-file admin-token
     """
-    cluster = options.admin().status()
-    services = judge_services(leader, advice_flags(options, leader)) if (leader := cluster.leader) else []
+    admin = options.admin()
+    cluster = admin.status()
+    services = (
+        read_health(admin, cluster, advice_flags(options, leader)) if (leader := cluster.leader) else []
+    )
     if output is Output.JSON:
         print_json(to_json(cluster) | {"services": services})
     else:
@@ -70,6 +74,11 @@ def headlines(cluster: ClusterStatus) -> list[str]:
             for member in leader.members
             if len(statuses) == len(cluster.nodes) and cluster.endpoint_of(member.id) is None
         ]
+        answered = {one.node for one in statuses}
+        silent = [str(member.id) for member in leader.members if member.id not in answered]
+        # Each row without a response may be one member, and has no id.
+        if 0 < len(cluster.nodes) - len(statuses) < len(silent):
+            lines.append(f"These members have given no status: {', '.join(silent)}.")
     elif cluster.unreached_leader is not None:
         lines.append(str(cluster.why_no_leader()))
     elif statuses:

@@ -6,7 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Self
 
+import msgspec
+
 from sequencer.admin import Admin, ClusterStatus, Connection
+from sequencer.admin._service_views import read_health
 from sequencer.environment import SYSTEM
 from sequencer.monitoring.exporter import ReportCollector, serve_reports
 from sequencer.monitoring.log_reader import LogReader
@@ -47,6 +50,7 @@ class Monitor:
             metrics_url(one, is_tls=bool(connection.tls)) for one in replicas or connection.replica_addresses
         ]
         self._reporter = Reporter(window_s=window_s, command_options=command_options)
+        self._command_options = command_options
         self._collector = ReportCollector()
 
     def __enter__(self) -> Self:
@@ -78,7 +82,8 @@ class Monitor:
         hosts = [host for one in answers if not isinstance(one, str) for host in one]
         errors = [one for one in answers if isinstance(one, str)]
         report = self._reporter.report(self._reader.look(), cluster, hosts, errors, time.monotonic())
-        self._collector.report = report
+        health = read_health(self._admin, cluster, self._command_options)
+        self._collector.report = report = msgspec.structs.replace(report, health=tuple(health))
         return report
 
     def reports(self, every_s: float = 1.0) -> Iterator[Report]:

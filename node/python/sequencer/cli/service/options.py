@@ -123,7 +123,7 @@ class ReplicaOptions(ServiceOptions):
 
 def name_of(name: str | None, service_id: int | None) -> str:
     """Return the name of a service that a name or an id selects."""
-    if name is None and service_id is None:
+    if not name and service_id is None:
         raise typer.BadParameter("select a service by its name, or with --service-id.")
     return name or f"service-{service_id}"
 

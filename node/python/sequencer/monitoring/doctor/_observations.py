@@ -9,6 +9,7 @@ from msgspec import Struct
 from sequencer._certificate_dates import Validity
 from sequencer.admin import ClusterStatus, NodeReport
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
+from sequencer.node.service_view import ServiceView
 from sequencer.node.status import Member, NodeStatus, ProcessStatus
 
 
@@ -121,6 +122,7 @@ class Observations(Struct, frozen=True, kw_only=True):
         cluster: UUID of the cluster; empty if it is unknown.
         has_log_credentials: Whether this program has a secret or a certificate.
         own: Certificate of this program; None without TLS.
+        views: The leader's view of each service by its id, or why it has given none.
         options: Text to append to advised commands.
     """
 
@@ -133,6 +135,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     admins: tuple[AdminProbe, ...] = ()
     logs: tuple[LogProbe, ...] = ()
     stores: tuple[StoreProbe, ...] = ()
+    views: dict[int, ServiceView | str] = {}
     thresholds: Thresholds = Thresholds()
     options: str = ""
 

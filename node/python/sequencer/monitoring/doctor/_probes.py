@@ -2,7 +2,8 @@
 
 1. The admin endpoints of the connection.
 2. The admin endpoints of the other members, and the log ports of all.
-3. The stores. They come last, so that whatever the nodes have reported as archived must be there.
+3. The leader's views of the services, and the stores. These come last, so that whatever the nodes have
+   reported as archived must be there.
 
 All requests only read. Connections to the log open no session.
 """
@@ -23,6 +24,7 @@ from sequencer._certificate_dates import read_validities
 from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
+from sequencer.admin._service_views import read_view, services_with_views
 from sequencer.environment import Environment
 from sequencer.errors import (
     CertificateRefusedError,
@@ -94,6 +96,16 @@ def observe(
         admins=tuple(admins),
         logs=tuple(logs),
     )
+    leader = seen.leader
+    leader_url = next((one.address for one in admins if one.status is leader), "")
+    services = [one.id for one in services_with_views(leader)] if leader else []
+    views = _Round(
+        environment,
+        [str(one) for one in services],
+        lambda service: read_view(Admin(connection, environment), leader_url, int(service)),
+        lambda _, why: f"There was {why}.",
+        timeout_s,
+    )
     stores = _Round(
         environment,
         connection.stores if with_stores else (),
@@ -101,7 +113,9 @@ def observe(
         lambda url, why: StoreProbe(location=_location(url), error=why, is_silent=True),
         timeout_s,
     )
-    return msgspec.structs.replace(seen, stores=tuple(stores.results()))
+    return msgspec.structs.replace(
+        seen, stores=tuple(stores.results()), views=dict(zip(services, views.results(), strict=True))
+    )
 
 
 class _Round(Generic[T]):
