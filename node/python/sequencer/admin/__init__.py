@@ -7,7 +7,7 @@ exceptions. Nothing here prints. See docs/guides/admin-api.md.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from sequencer.admin._admin import AddedMember, Admin, Change, LeadershipTransfer, Lease
+from sequencer.admin._admin import AddedMember, Admin, Change, Finalization, LeadershipTransfer, Lease
 from sequencer.admin._cluster_status import ClusterStatus, NodeReport
 from sequencer.admin._connection import Connection
 from sequencer.admin._profiles import Profile, Profiles
@@ -38,6 +38,7 @@ __all__ = [
     "ClusterStatus",
     "Connection",
     "EpochEnd",
+    "Finalization",
     "LeadershipTransfer",
     "Lease",
     "LogAccess",

@@ -54,6 +54,17 @@ class AddedMember(Change):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Finalization(Change):
+    """A finalized upgrade.
+
+    Attributes:
+        version: Version of the cluster.
+    """
+
+    version: int
+
+
+@dataclass(frozen=True, kw_only=True)
 class LeadershipTransfer:
     """A finished transfer of the leadership.
 
@@ -312,13 +323,28 @@ class Admin:
         """Delete the log before a position, on all nodes. Refused while a service, reader or archive needs it."""
         return self.change("POST", "/v1/trim", {"floor": floor}, take_lease=take_lease)
 
-    def finalize(self, version: int = _native.CLUSTER_VERSION, *, take_lease: bool = False) -> Change:
+    def finalize(self, version: int | None = None, *, take_lease: bool = False) -> Finalization:
         """Finalize an upgrade, once all members run the new release. They cannot be downgraded afterwards.
 
         Args:
-            version: New version of the cluster; by default that of this release.
+            version: New version of the cluster; by default the newest one that all members support.
+
+        Raises:
+            FailedError: The cluster has a higher version already.
         """
-        return self.change("POST", "/v1/finalize", {"version": version}, take_lease=take_lease)
+        leader, endpoint = self._nodes.leader(LEADER_WAIT_S)
+        current, newest = leader.cluster_version, _native.CLUSTER_VERSION
+        if version is None:
+            supported = min(member.supported_version or newest for member in leader.members)
+            # If the members support no higher version, the leader's refusal names the obstacle.
+            version = min(max(supported, current + 1), newest)
+        elif version < current:
+            raise FailedError(
+                f"Cluster version {current} is finalized already, and a cluster cannot return to version {version}. "
+                "Nothing was changed."
+            )
+        done = _send(endpoint, "POST", "/v1/finalize", {"version": version}, take_lease=take_lease)
+        return Finalization(outcome=done.outcome, facts=done.facts, version=version)
 
     def give_up_claim(self, member: int, *, term: int, position: int) -> Change:
         """Give up a member's claim to a part of the log that it has lost, so that the cluster can elect a leader.

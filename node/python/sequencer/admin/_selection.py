@@ -7,6 +7,7 @@
 """
 
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -81,6 +82,23 @@ def select_cluster(flags: Profile, *, profile: str = "", fallback: str = "") -> 
         directory="" if _has_address(place) else directory,
     )
     return Selection(_with_flags(found, flags), ignored=ignored)
+
+
+def is_near_dev_cluster() -> bool:
+    """Return whether the current directory, or the project around it, may have a cluster of `sequencer dev`.
+
+    The default profile must not apply there: a user who has only changed to `tests/` still means that cluster. Replicas
+    and gateways of any cluster keep their state in ./.sequencer too, and that alone does not count.
+    """
+    with suppress(OSError):
+        for parent in Path.cwd().parents:
+            if (parent / "pyproject.toml").exists() and (parent / DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
+                return True
+    try:
+        names = {one.name for one in DEFAULT_DIRECTORY.iterdir()}
+    except OSError:
+        return os.path.lexists(DEFAULT_DIRECTORY)
+    return not names or not names <= {"services", "gateways"}
 
 
 def split_addresses(texts: list[str]) -> list[str]:

@@ -14,7 +14,14 @@ import typer
 from sequencer._cluster_file import CLUSTER_FILE, DEFAULT_DIRECTORY, default_stores
 from sequencer._text_files import marked_encoding
 from sequencer.admin import Admin, Connection, Profile, Profiles
-from sequencer.admin._selection import CONTRADICTION, Selection, check_stores, select_cluster, split_addresses
+from sequencer.admin._selection import (
+    CONTRADICTION,
+    Selection,
+    check_stores,
+    is_near_dev_cluster,
+    select_cluster,
+    split_addresses,
+)
 from sequencer.cli.old_spellings import without_variable
 from sequencer.cli.output import print_note
 from sequencer.errors import ConfigError, NotAuthorizedError, RejectedError, SequencerError
@@ -235,11 +242,7 @@ class ConnectionOptions:
         ):
             if value is not None and not parsed:
                 raise typer.BadParameter("the value is empty.", param_hint=[flag])
-        default = (
-            Profiles().default()
-            if _is_typed() and not (_has_local_cluster() or _is_in_dev_project())
-            else None
-        )
+        default = Profiles().default() if _is_typed() and not is_near_dev_cluster() else None
         with _as_usage_error():
             return select_cluster(given, profile=self.profile or "", fallback=default or "")
 
@@ -261,27 +264,6 @@ def _as_usage_error() -> Iterator[None]:
         if error.path != CONTRADICTION:
             raise
         raise typer.BadParameter(str(error)) from error
-
-
-def _has_local_cluster() -> bool:
-    """Return whether ./.sequencer may belong to `sequencer dev`. Replicas and gateways of any cluster use it too."""
-    try:
-        names = {one.name for one in DEFAULT_DIRECTORY.iterdir()}
-    except OSError:
-        return os.path.lexists(DEFAULT_DIRECTORY)
-    return not names or not names <= {"services", "gateways"}
-
-
-def _is_in_dev_project() -> bool:
-    """Return whether the current directory lies in a project that has a cluster of `sequencer dev`.
-
-    A user who has only changed to `tests/` still means that cluster, and must not reach the default profile's.
-    """
-    with suppress(OSError):
-        for parent in Path.cwd().parents:
-            if (parent / "pyproject.toml").exists() and (parent / DEFAULT_DIRECTORY / CLUSTER_FILE).exists():
-                return True
-    return False
 
 
 def _is_typed() -> bool:

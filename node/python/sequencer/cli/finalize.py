@@ -9,7 +9,6 @@ from sequencer._native import CLUSTER_VERSION
 from sequencer.cli.connection import ConnectionOptions, LeaseOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_text, printing_refusal
 from sequencer.errors import FailedError
-from sequencer.node.status import NodeStatus
 
 
 def finalize(
@@ -40,15 +39,8 @@ def finalize(
     version = CLUSTER_VERSION
     if supports is None:
         with printing_refusal(output):
-            admin = options.admin(changes=True)
-            leader = admin.leader()
-            version = to or _next_version(leader)
-            if to is not None and to < leader.cluster_version:
-                raise FailedError(
-                    f"Cluster version {leader.cluster_version} is finalized already, and a cluster cannot return to "
-                    f"version {to}. Nothing was changed."
-                )
-            answer = asdict(admin.finalize(version, take_lease=take_lease))
+            done = options.admin(changes=True).finalize(to, take_lease=take_lease)
+        answer, version = asdict(done), done.version
         text = f"Cluster version {version} is finalized. Older releases cannot run as members any more."
         if version < CLUSTER_VERSION:
             text += (
@@ -62,9 +54,3 @@ def finalize(
         print_json({"ok": True, **answer, "version": version})
     else:
         print_text(text)
-
-
-def _next_version(leader: NodeStatus) -> int:
-    """Choose the newest version that all members support. If that is no progress, the leader names the obstacle."""
-    supported = min(member.supported_version or CLUSTER_VERSION for member in leader.members)
-    return min(max(supported, leader.cluster_version + 1), CLUSTER_VERSION)
