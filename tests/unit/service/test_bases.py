@@ -166,10 +166,11 @@ def test_a_rewind_returns_to_the_state_that_the_old_version_has_exported(bank, r
 
 def test_a_halted_version_stands_by_once_the_version_that_took_over_has_a_base(bank):
     promote(bank, HaltingTill)
-    bank.deposit(POISON)
+    poison = bank.deposit(POISON)
     bank.start_version(FeeTill, 3, recomputes=True)
     bank.switch_by_frame(3)
     bank.take_over(2)
+    bank.skip(poison)
     bank.cluster.run_until(lambda: bank.modes()[20] is bank.modes()[21] is Mode.STANDBY)
     assert isinstance(bank.switch(2), Converted)
     bank.deposit(10)

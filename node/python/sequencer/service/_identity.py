@@ -30,17 +30,17 @@ class Identity(NamedTuple):
     program: str
     """The environment, and the code of the state machines, including that of previous versions."""
     code: str
-    """The program, and the declared differences. Approvals and objections name this one."""
+    """The environment, the own code, and the declared differences. Approvals and objections name this one."""
 
     @classmethod
     def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> "Identity":
         """Compute the digests, after the state machines have been imported."""
         environment = environment_digest(machines)
-        program = _digest([environment, code_digest(machines)])
+        own = _digest([environment, code_digest(machines)])
         declared = sorted(
             msgspec.json.encode(msgspec.structs.replace(one, reason="")) for one in expectations
         )
-        return cls(environment, program, _digest([program, declared]))
+        return cls(environment, _digest([own, _previous_digest()]), _digest([own, declared]))
 
 
 def environment_digest(machines: Machines) -> str:
@@ -58,9 +58,17 @@ def environment_digest(machines: Machines) -> str:
 
 
 def code_digest(machines: Machines) -> str:
-    """Return the digest of the state machines' names, of the modules in their folders, and of previous versions."""
+    """Return the digest of the state machines' names, and of the modules in their folders."""
     files = [(name, file_digest(file)) for name, file, is_own in _modules(machines) if is_own]
     return _digest([[getattr(one, "__qualname__", "") for one in machines], sorted(files)])
+
+
+def _previous_digest() -> str:
+    """Return the digest of the modules from the directories of previous versions."""
+    modules = [one for one in list(sys.modules.items()) if one[0].startswith(PACKAGE_PREFIX)]
+    return _digest(
+        sorted((name, file_digest(vars(module).get("__file__") or "")) for name, module in modules)
+    )
 
 
 def _packages(machines: Machines) -> set[str]:
@@ -84,9 +92,9 @@ def _modules(machines: Machines) -> Iterator[tuple[str, str, bool]]:
     folders = tuple(f"{folder}/" for name in own if (folder := _folder_of(name)) is not None)
     for name, module in list(sys.modules.items()):
         package, file = name.partition(".")[0], getattr(module, "__dict__", {}).get("__file__")
-        if not isinstance(file, str):
+        if not isinstance(file, str) or package.startswith(PACKAGE_PREFIX):
             continue
-        if package in own or package.startswith(PACKAGE_PREFIX):
+        if package in own:
             if package != "sequencer":
                 yield name, file, True
         elif not (

@@ -41,18 +41,20 @@ class StopResolver:
         """Versions of the epochs after the stop, by epoch; None for a rollback."""
         self._is_passed = False
         """Whether the log shows that other replicas of the epoch got past the input."""
+        self._is_abandoned = False
+        """Whether the next version has taken over the epoch of this replica, so that no skip concerns it any more."""
         self._is_reported = False
 
     def begin(self, kernel: Kernel | NativeKernel) -> None:
         """Begin to read ahead for a kernel that has just stopped."""
         self._planned = dict(kernel.planned) if isinstance(kernel, Kernel) else {}
-        self._is_passed = self._is_reported = False
+        self._is_passed = self._is_abandoned = self._is_reported = False
         facts = {"position": kernel.position}
         _LOG.info("reading ahead for a frame that resolves a stop", extra={"facts": facts})
 
     def read_ahead(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position) -> bool:
         """Process a part of the log while the kernel has stopped; return whether it must restart."""
-        if kernel.stopped is None or isinstance(kernel.stopped, HandoverError):
+        if kernel.stopped is None or isinstance(kernel.stopped, HandoverError) or self._is_abandoned:
             return False
         position, begin = kernel.stopped.position, 0
         for item in frames_of_service(frames, at, service=self._settings.service):
@@ -73,6 +75,9 @@ class StopResolver:
                     return True
                 if epoch == kernel.epoch and self._changes_early(kernel, position):
                     return True
+                if epoch == kernel.epoch and kernel.is_in_charge:
+                    self._is_abandoned = True
+                    return False
                 begin = end
         return self._is_skipped(kernel, frames[begin:], at + begin)
 

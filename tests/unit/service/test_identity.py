@@ -1,0 +1,34 @@
+"""The digests of a replica, computed in new processes with real files."""
+
+import subprocess
+import sys
+
+MACHINE = "import rates\nfrom support.machines.bank import Till\nclass Own(Till): pass\n"
+PRINT = """
+import sys
+from sequencer.service._identity import Identity
+from sequencer.service.program import ReplicaCode
+print(*Identity.of(ReplicaCode.load(["own:Own"], previous=sys.argv[1:]).machines))
+"""
+
+
+def test_code_and_environment_follow_their_files_and_not_the_previous_version(tmp_path, request):
+    for name, text in {"new/own.py": MACHINE, "old/own.py": MACHINE, "library/rates.py": ""}.items():
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(text)
+
+    def digests(*previous):
+        paths = {"PYTHONPATH": f"{tmp_path}/library:{request.config.rootpath}/tests"}
+        return subprocess.check_output(
+            [sys.executable, "-c", PRINT, *previous], cwd=tmp_path / "new", env=paths
+        ).split()
+
+    def changes(*previous):
+        return [one != other for one, other in zip(first, digests(*previous), strict=True)]
+
+    first = digests()
+    assert changes(f"1={tmp_path}/old") == [False, True, False]
+    (tmp_path / "new/own.py").write_text(MACHINE + "FEE = 1\n")
+    assert changes() == [False, True, True]
+    (tmp_path / "library/rates.py").write_text("RATE = 2\n")
+    assert changes() == [True, True, True]
