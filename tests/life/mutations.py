@@ -77,7 +77,7 @@ MUTATIONS = {
         (f"{_MACHINE}._conversion:convert", "in dropped - used if", "in () if"),
     ),
     "wrong-copy-of-the-state-is-trusted": _mutation(
-        148,
+        74,
         "wrong previous",
         (f"{_SERVICE}._digest_check:DigestCheck.turn", "", "self.epoch = epoch; return"),
     ),

@@ -292,7 +292,7 @@ class SteppedGround:
         code = " ".join(one.digest for one in (release, *previous))
         with (
             mock.patch.multiple(
-                _identity, environment_digest=lambda _: str(surcharge), code_digest=lambda _: code
+                _identity, environment_digest=lambda _: str(surcharge), code_digest=lambda _: release.digest
             ),
             mock.patch.multiple(saved_state, code_identity=lambda _: code),
         ):

@@ -17,6 +17,9 @@ ONCE_FAILED = {
     "a rollback to a version that was taken over": (
         "deploy:halting, promote:insist, traffic:poison, deploy:corrected, force_promote, take_over, rollback:insist"
     ),
+    "a skip behind a take-over": (
+        "deploy:halting, promote:insist, traffic:poison, deploy:corrected, force_promote, take_over:now, skip:again"
+    ),
     "the log is trimmed beyond a halt": (
         "traffic, deploy:halting, promote:insist, traffic:poison, trim, deploy:corrected, promote:insist"
     ),
