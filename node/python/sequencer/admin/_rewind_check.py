@@ -170,8 +170,8 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
             f"The log behind position {last.start} is trimmed and not archived, so version {last.continues} cannot "
             "compute its state. Restart the active version with corrected code, and roll back then."
         )
-    before = begun[-2] if len(begun) > 1 else None
-    runner = last.continues if before is None else before.run_by or before.version
+    earlier = begun[-2] if len(begun) > 1 else None
+    runner = last.continues if earlier is None else earlier.run_by or earlier.version
     if any(one.version == runner for one in read_replicas(view)):
         return None
     start = command(view, start_words(view, runner))
