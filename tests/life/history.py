@@ -312,9 +312,14 @@ class History(Player):
         else:
             raise Violation("advice works", "the service does not answer after ten rounds of advice")
         # The answer to this query shows the whole state.
+        was_planned = self.log.awaits_end
         self.customer.ask()
         self._answers()
         self.ground.run(ANSWER_S, self._is_answered)
+        if was_planned and not self.log.awaits_end and not self._is_answered():
+            # A switch with --at has just taken effect, and the history may have killed the replicas of its version.
+            self.advice("", dice)
+            return
         books = self._check()
         require(self._is_answered(), "answered once", f"{books.outputs[len(self.log.outputs) :]} are missing")
         if books.release.rules.schema == 2 and self.log.pending is None:

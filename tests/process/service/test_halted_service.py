@@ -120,8 +120,8 @@ def test_a_version_that_stands_still_is_taken_over_from_on_request(cluster: Clus
         assert change(cluster, "take-over", "stuck")["end"] is not None
         expected = [(1, 1)] + [(1, n + NEXT_BASE) for n in (2, 3, 4)] + [(2, n + NEXT_BASE) for n in (5, 6)]
         assert until_answered(asker, 6) == expected
-        # The old version could continue now, and reply to the same messages.
+        # The skip comes too late for the old version, which would reply to the same messages.
         change(cluster, "skip", str(asker.positions[POISON]), "--name", "stuck")
-        stuck.wait_for_text("the input is skipped")
         asker.ask(2)
         assert until_answered(asker, 8)[:6] == expected
+        assert "the input is skipped" not in stuck.text()
