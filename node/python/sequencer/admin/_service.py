@@ -370,7 +370,7 @@ class Service:
         )
 
     def _read_reports(self) -> Reports:
-        """Return the reports of the canaries: from the leader if it has those of all replicas, else from these."""
+        """Return the canaries' reports. If the leader lacks the report of a replica, ask the replicas directly."""
         view = self._view(is_needed=False)
         replicas = [] if view is None else read_replicas(view)
         if not any(one.is_active for one in replicas) or any(one.report is None for one in replicas):

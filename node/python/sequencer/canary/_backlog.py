@@ -9,7 +9,7 @@ BACKLOG_BYTES_MAX: Final = 64 << 20
 
 
 class Backlog:
-    """Whole frames without a gap. It takes no more of them while it is full.
+    """Buffer of consecutive whole frames. A full buffer accepts no further frames.
 
     Attributes:
         end: Position of the next frame that it takes.

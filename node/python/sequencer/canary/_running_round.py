@@ -1,4 +1,4 @@
-"""The trial's side of a round that has a worker: what was sent to it, and what it has returned."""
+"""Tracks one round of a trial: the log that its worker has received, and the worker's results."""
 
 from collections import deque
 from collections.abc import Callable
