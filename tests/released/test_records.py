@@ -170,6 +170,9 @@ def test_version_3_waits_for_the_archiver_and_released_programs_go_on_beside_a_t
                 wait_for(lambda: run_command(CURRENT, finalize).returncode == 0 or None, "the finalization")
                 client = _native.Client(cluster.name, list(cluster.addresses.values()), role="operator")
                 transfer_another_service(client)
+                for words in (["rollback", "other"], ["promote", "other", "--version", "1"]):
+                    refused = run_command(latest, ["service", *words, "--service", "5", *cluster.access])
+                    assert refused.returncode == ExitCode.FAILED and "canary rollback" in refused.stderr
                 base = encode(ExportWanted(purpose=ExportPurpose.BASE, version=1))
                 assert ask(client, FrameKind.CLUSTER_VERSION, base)["refusal"] == "replica_outdated"
                 scene.wait_for_more()

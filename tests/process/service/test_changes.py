@@ -9,7 +9,7 @@ import json
 from functools import partial
 
 import pytest
-from sequencer._bodies import continue_body, promote_body, take_over_sequence
+from sequencer._bodies import STANDBYS_CHECKED, continue_body, promote_body, take_over_sequence
 from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.local import LocalCluster, LocalNode
@@ -88,7 +88,8 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
         answers()
 
         # A version without replicas is promoted. It has not run, so the rewind is harmless.
-        said = run(cluster, ExitCode.UNAVAILABLE, "force-promote", "till", "--version", "7", "--wait", "2")
+        forced = ("force-promote", "till", "--version", "7", "--wait", "2")
+        said = run(cluster, ExitCode.UNAVAILABLE, *forced, "--discard-state")
         asker.until(lambda: len(asker.of(FrameKind.OUTPUT_END)) == 3, "the end of the third epoch")
         assert "The switch is in the log, but" in said
         run(cluster, ExitCode.OK, "rewind", "till", "--wait", "0")
@@ -99,7 +100,7 @@ def test_switches_that_cannot_work_are_refused_or_reported_and_the_advice_works(
 
         # After a take-over, connected replicas of the replaced version no longer count.
         new.pause()
-        send(FrameKind.PROMOTE, promote_body(version=8, at=0))
+        send(FrameKind.PROMOTE, promote_body(version=8, at=0), epoch=STANDBYS_CHECKED)
         send(FrameKind.OUTPUT_END, b"", sequence=take_over_sequence())
         new.resume()
         assert "--version 8 --replica 3" in remedies(cluster, "down")

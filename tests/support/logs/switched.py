@@ -5,7 +5,7 @@ from itertools import count
 
 import msgspec
 from sequencer import _native
-from sequencer._bodies import promote_body, take_over_sequence, wanted_body
+from sequencer._bodies import STANDBYS_CHECKED, promote_body, take_over_sequence, wanted_body
 from sequencer._switch_records import SwitchKind, SwitchMethod, SwitchRecord, encode, read_records
 from sequencer.backup import LogArchive
 from sequencer.object_store import ObjectStore
@@ -154,8 +154,8 @@ class Switched(contextlib.ExitStack):
         return outcome()
 
     def promote(self, version):
-        """Switch by a plain frame, as earlier releases do."""
-        self.command(FrameKind.PROMOTE, promote_body(version=version, at=0))
+        """Switch by a plain frame, as `force-promote --discard-state` does."""
+        self.command(FrameKind.PROMOTE, promote_body(version=version, at=0), epoch=STANDBYS_CHECKED)
         self.epoch, self.version = self.epoch + 1, version
 
     def take_over(self, epoch):

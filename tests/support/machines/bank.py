@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 from sequencer._bodies import (
+    STANDBYS_CHECKED,
     OwnerKind,
     divergence_body,
     promote_body,
@@ -189,7 +190,7 @@ class Bank:
 
     def promote(self, version: int, *, at: int = 0) -> int:
         """Promote a version."""
-        return self._command(FrameKind.PROMOTE, promote_body(version=version, at=at))
+        return self._command(FrameKind.PROMOTE, promote_body(version=version, at=at), epoch=STANDBYS_CHECKED)
 
     def cancel(self, epoch: int) -> int:
         """Cancel a planned promotion."""
@@ -197,7 +198,7 @@ class Bank:
 
     def rewind(self) -> int:
         """Return to the replicas of the version before."""
-        return self._command(FrameKind.ROLLBACK, rollback_body(at=0))
+        return self._command(FrameKind.ROLLBACK, rollback_body(at=0), epoch=STANDBYS_CHECKED)
 
     def take_over(self, epoch: int) -> int:
         """Abandon an epoch, so that the next version ends it."""

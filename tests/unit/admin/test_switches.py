@@ -13,12 +13,14 @@ from functools import cache, partial
 
 import pytest
 import typer
+from sequencer._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
 from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import ConfigError, FailedError, RefusedError
+from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedError
 from sequencer.service import open_replica
 from sequencer.state_machine import Context, StateMachine, handles, migrates
+from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till, WrongTill
 from support.stepped.cluster import ADMIN_ADDRESS
 
@@ -316,6 +318,36 @@ def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
     with pytest.raises(FailedError, match="add one with --node"):
         admin.service("till", service_id=SERVICE).canary(states=[desk.bank.directory / "2"]).promote()
     assert desk.switches() == []
+
+
+def test_no_frame_discards_the_state_unless_its_sender_has_looked_for_standbys(desk):
+    desk.start(Till, 1, 1)
+    desk.deposit(1)
+    desk.start(WrongTill, 2, 2)
+    blind = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
+    with pytest.raises(RefusedError, match="name an admin endpoint with --node"):
+        blind.service("till", service_id=SERVICE).force_promote(2)
+    desk.stop(2)
+    assert "Start them" in desk.run("force-promote till --version 2", ExitCode.REFUSED)
+    desk.start(WrongTill, 2, 2)
+    desk.run("force-promote till --version 2")
+    # Releases up to 0.2.0 send these commands.
+    for command in (
+        (FrameKind.ROLLBACK, rollback_body(at=0)),
+        (FrameKind.PROMOTE, promote_body(version=1, at=0)),
+    ):
+        with pytest.raises(RejectedError, match="canary rollback"):
+            desk.admin.log.send(*command, source_id=SERVICE)
+    assert desk.switches() == [(1, 2, "converted")]
+    assert desk.deposit(1) == 3
+
+
+def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+    desk.programs[1].is_paused = True
+    assert "The rehearsal has not ended in 2 s" in desk.refused("canary promote till --wait 2")
 
 
 def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(desk):

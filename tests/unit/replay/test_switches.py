@@ -1,7 +1,7 @@
 """Replays of logs in which the version of a service changes. Real replicas on a stepped cluster write the logs."""
 
 import pytest
-from sequencer._bodies import rollback_body
+from sequencer._bodies import STANDBYS_CHECKED, rollback_body
 from sequencer._switch_records import SwitchMethod
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
@@ -198,7 +198,7 @@ def test_a_version_with_its_own_state_is_followed_across_a_transfer_and_a_rewind
         till.start(3, recomputes=True)
         till.switch(3, SwitchMethod.FRAME_RECOMPUTED, waits=False)
         till.deposit(7, seconds=1)
-        till.command(FrameKind.ROLLBACK, rollback_body(at=0))
+        till.command(FrameKind.ROLLBACK, rollback_body(at=0), epoch=STANDBYS_CHECKED)
         till.deposit(8, seconds=2)
         assert till.balances() == [5, 10, 12, 23]
         log = till.recorded()

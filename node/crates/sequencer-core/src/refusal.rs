@@ -121,6 +121,10 @@ pub enum Refusal {
     PositionPassed { at: Position, end: Position },
     #[error("service {service} has no version before the current one")]
     NothingToRollBack { service: u32 },
+    #[error(
+        "service {service} hands its state from version to version, and this request could discard that state; use `sequencer service canary promote` or `sequencer service canary rollback` of release 0.3.0 or later"
+    )]
+    UncheckedSwitch { service: u32 },
 
     #[error("version {version} of service {service} is the active one; name another version")]
     VersionActive { service: u32, version: u64 },

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from sequencer.admin._canary_reports import Found, ReportReader, Reports
-from sequencer.admin._canary_switch import UnmetConditionsError, follow_frame, send_frame
+from sequencer.admin._canary_switch import REHEARSAL_S, UnmetConditionsError, follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._switch import Switch, read_switch
@@ -23,8 +23,6 @@ from sequencer.verdict import advise
 
 _ANSWER_S_MAX: Final = 5.0
 """Time in which a running replica takes a request and reports news."""
-_TRIAL_S_MIN: Final = 30.0
-"""Time for a round, or for the trial of a rollback, unless the caller waits longer."""
 _REPORT_S_MAX: Final = 10.0
 """Longest wait for reports of the current end of the log."""
 
@@ -71,7 +69,7 @@ class PageCanary:
             # The replicas begin the round that compares the state by themselves.
             return not reasons or not all(STATE_NOT_COMPARED in why for why in reasons)
 
-        wait_for(is_decided, clock=self._log.admin.environment.clock, timeout_s=max(wait_s, _TRIAL_S_MIN))
+        wait_for(is_decided, clock=self._log.admin.environment.clock, timeout_s=wait_s or REHEARSAL_S)
         version = found[0].report.version
         if reasons:
             advice = " ".join(dict.fromkeys(advise(one.report, gates) for one in found))
@@ -90,7 +88,7 @@ class PageCanary:
         """Have the active replicas try the code of the previous version on their state, and then run it."""
         found = self._of(self._read_all(allow_unseen=allow_unseen), self._version)
         version = found[0].report.version
-        asked_at = self._try_rollback([one for one in found if not one.is_stale], max(wait_s, _TRIAL_S_MIN))
+        asked_at = self._try_rollback([one for one in found if not one.is_stale], wait_s or REHEARSAL_S)
         reports = self._read_all(allow_unseen=allow_unseen)
         found, what = self._of(reports, version), f"Version {version} of {self._log.name} is not rolled back"
         reasons = [

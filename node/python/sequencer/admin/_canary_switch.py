@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from sequencer._bodies import continue_body, promote_body
+from sequencer._bodies import STANDBYS_CHECKED, continue_body, promote_body
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._switch import Switch, advice_for_previous_replicas, wait_for_change
@@ -14,9 +14,16 @@ from sequencer.errors import FailedError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind
 
+REHEARSAL_S: Final = 30.0
+"""Longest wait for a rehearsal, if the caller does not wait for the switch itself."""
 _ANSWERING: Final = frozenset({CanaryState.ACTIVE, CanaryState.RETURNED})
 _HINTS: Final = {
     "malformed": "The leader's release cannot promote a version with the state of the previous one. Upgrade the nodes."
+}
+_UNCHECKED_HINTS: Final = {
+    "unchecked_switch": "Nothing is promoted: the replicas of that version may be standbys, which would discard the "
+    "present state, and this command has no report of them. Start them, name an admin endpoint with --node, and repeat "
+    "the command. With --discard-state, they compute a state of their own from the log."
 }
 
 
@@ -32,14 +39,18 @@ class UnmetConditionsError(FailedError):
         self.unmet = unmet
 
 
-def send_frame(log: ServiceLog, to: LogVersion, *, at: int, seen: int | None) -> Appended:
+def send_frame(
+    log: ServiceLog, to: LogVersion, *, at: int, seen: int | None, is_checked: bool = True
+) -> Appended:
     """Append a `promote` frame.
 
     Args:
         seen: Newest epoch that the caller has seen, if the version continues the state; None if it has its own.
+        is_checked: Whether the caller knows that the replicas are no standbys, or accepts a state of their own.
     """
     if seen is None:
-        return log.send(FrameKind.PROMOTE, promote_body(version=to.number, at=at))
+        body, epoch = promote_body(version=to.number, at=at), STANDBYS_CHECKED if is_checked else 0
+        return log.send(FrameKind.PROMOTE, body, epoch=epoch, hints=_UNCHECKED_HINTS)
     return log.send(FrameKind.PROMOTE, continue_body(version=to.number, at=at, seen=seen), hints=_HINTS)
 
 

@@ -5,7 +5,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sequencer._bodies import deletion_body, registered_body, rollback_body, take_over_sequence
+from sequencer._bodies import (
+    STANDBYS_CHECKED,
+    deletion_body,
+    registered_body,
+    rollback_body,
+    take_over_sequence,
+)
 from sequencer._switch_records import SwitchMethod
 from sequencer.admin._canary import Canary
 from sequencer.admin._canary_reports import Found, ReportReader, Reports
@@ -237,7 +243,8 @@ class Service:
         # Invariant: the log says whether a version continues the state. Otherwise a replica that starts later without
         # the old code would compute the past with the new rules.
         seen = view.newest_epoch if view is not None and _continues_state(view, to) else None
-        request = send_frame(self._log, to, at=at, seen=seen)
+        is_checked = discard_state or (view is not None and _have_reported(view, to.runner))
+        request = send_frame(self._log, to, at=at, seen=seen, is_checked=is_checked)
         return self._follow(read_switch(self._log, request, version=version, at=at), wait_s, on_progress)
 
     def rewind(
@@ -269,7 +276,7 @@ class Service:
             raise FailedError(f"{self.name} is not rewound. {why}")
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise FailedError(f"{self.name} is not rewound. {harm} --discard-state rewinds regardless.")
-        request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at))
+        request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=STANDBYS_CHECKED)
         return self._follow(read_switch(self._log, request, version=None, at=at), wait_s, on_progress)
 
     def cancel(self, epoch: int | None = None) -> Appended:
@@ -387,6 +394,12 @@ def _continues_state(view: ServiceView, to: LogVersion) -> bool:
     """Return whether the replicas of a higher version compute the present state with the active version's code."""
     reports = [one.report for one in read_replicas(view) if one.version == to.runner and one.report]
     return to.version == to.runner and any(view.version in one.previous for one in reports)
+
+
+def _have_reported(view: ServiceView, version: int) -> bool:
+    """Return whether a version has replicas, and the leader knows of each whether it is a standby."""
+    reports = [one.report for one in read_replicas(view) if one.version == version]
+    return bool(reports) and all(reports)
 
 
 def _has_standbys(view: ServiceView, version: int) -> bool:

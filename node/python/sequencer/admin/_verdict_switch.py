@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from sequencer._switch_records import SwitchKind, SwitchMethod
-from sequencer.admin._canary_switch import UnmetConditionsError, follow_frame, send_frame
+from sequencer.admin._canary_switch import REHEARSAL_S, UnmetConditionsError, follow_frame, send_frame
 from sequencer.admin._log import Appended
 from sequencer.admin._service_log import ServiceLog
 from sequencer.admin._service_routes import ServiceRoutes, as_fields
@@ -29,8 +29,6 @@ from sequencer.types import FrameKind, Position
 from sequencer.verdict import Terms, Verdict
 from sequencer.verdict.service_facts import RECORD_METHODS
 
-_REHEARSAL_S_MIN: Final = 30.0
-"""Time for a rehearsal, unless the caller waits longer."""
 _DEFAULT_GATES: Final = Gates()
 
 
@@ -69,7 +67,8 @@ class VerdictSwitch:
         approved = verdict
         if verdict.may_rehearse:
             verdict, terms = self._rehearse(verdict, terms, request)
-        if verdict.may_rehearse and verdict.unmet and all(STATE_NOT_COMPARED in why for why in verdict.unmet):
+        is_rehearsed = verdict.may_rehearse and verdict.rehearsed_at is not None
+        if is_rehearsed and verdict.unmet and all(STATE_NOT_COMPARED in why for why in verdict.unmet):
             # That was the canary's first round, and only the next one compares a state.
             verdict, terms = self._rehearse(verdict, terms, request)
         if not verdict.is_ready:
@@ -144,7 +143,7 @@ class VerdictSwitch:
         """Have the replicas rehearse the switch now. Return the verdict on that, and the terms that demand it."""
         _, facts = self._routes.post("rehearse", version=verdict.version, is_planned=terms.is_planned)
         terms = msgspec.structs.replace(terms, rehearsed_since=facts["position"])
-        epoch, wait_s = verdict.epoch, max(request.wait_s, _REHEARSAL_S_MIN) + 2 * (verdict.pause_s or 0.0)
+        epoch, wait_s = verdict.epoch, (request.wait_s or REHEARSAL_S) + 2 * (verdict.pause_s or 0.0)
 
         def is_over() -> bool:
             nonlocal verdict

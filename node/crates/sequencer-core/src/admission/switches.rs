@@ -29,6 +29,14 @@ impl Core {
         self.promote(service, version, at, StartState::Continued, now)
     }
 
+    /// Checks a command for a `promote` or `rollback` frame with the epoch 0. Its sender has not looked for standbys; releases up to 0.2.0 know none.
+    ///
+    /// Invariant: no standby computes a state of its own, in place of the present one, unless somebody has asked for that.
+    pub(super) fn check_no_standbys(&self, service: u32) -> Result<(), Refusal> {
+        let may_have_standbys = self.known_service(service)?.versions.may_have_standbys();
+        if may_have_standbys { Err(Refusal::UncheckedSwitch { service }) } else { Ok(()) }
+    }
+
     pub(super) fn admit_promote(&mut self, service: u32, version: u64, at: Position, now: Now) -> Ruling {
         self.promote(service, version, at, StartState::Recomputed, now)
     }

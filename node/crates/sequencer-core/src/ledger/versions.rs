@@ -156,6 +156,13 @@ impl Versions {
         self.history.iter().rev().find(|entry| entry.epoch == epoch).map(Arc::as_ref)
     }
 
+    /// Whether replicas may wait for an export instead of having a state: a canary has asked for one, or a state has been converted.
+    pub(crate) fn may_have_standbys(&self) -> bool {
+        self.base.is_some()
+            || self.requests.iter().any(|request| request.purpose != ExportPurpose::Samples)
+            || self.history.iter().any(|entry| !entry.method.is_frame())
+    }
+
     /// Adds a switch to the history. The switch that began the `current` epoch stays, because it says to what a rollback returns.
     pub(super) fn add(&mut self, entry: Arc<SwitchEntry>, current: u32) {
         if self.history.len() == HISTORY_MAX {

@@ -502,6 +502,34 @@ fn a_version_that_computes_its_own_state_holds_the_whole_log_until_it_has_a_base
 }
 
 #[test]
+fn a_frame_that_could_discard_the_state_of_standbys_needs_a_caller_that_knows_them() {
+    fn send(bank: &mut Bank, body: Body<'_>, epoch: u32) -> Ruling {
+        let Encoded { kind, body, .. } = Encoded::of(&body, 0);
+        bank.desk.get(Request::Encoded { kind, source_id: BANK, epoch, cause: Position(0), body: &body })
+    }
+    let promote = Body::Promote(sequencer_wire::Promote { version: 3, at: Position(0) });
+    let rollback = Body::Rollback(sequencer_wire::Rollback { at: Position(0) });
+    let unchecked = Err(Refusal::UncheckedSwitch { service: BANK });
+
+    let mut bank = Bank::new(1);
+    admitted(bank.send(wanted(ExportPurpose::Samples)));
+    admitted(send(&mut bank, promote, 0));
+    admitted(send(&mut bank, rollback, 0));
+
+    let mut bank = Bank::new(1);
+    admitted(bank.send(wanted(ExportPurpose::Rehearsal)));
+    assert_eq!(send(&mut bank, promote, 0), unchecked);
+
+    for body in [promote, rollback] {
+        let mut bank = Bank::new(1);
+        bank.complete(switch(1, 1, 2));
+        assert_eq!(send(&mut bank, body, 0), unchecked);
+        admitted(send(&mut bank, body, 1));
+        assert_eq!(bank.state().newest_epoch, 3);
+    }
+}
+
+#[test]
 fn the_history_has_frames_too_and_never_loses_the_current_epoch() {
     let (mut bank, service) = (Bank::new(1), BANK);
     bank.complete(switch(1, 1, 2));

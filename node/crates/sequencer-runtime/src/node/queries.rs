@@ -21,7 +21,7 @@ use sequencer_protocol::{
     encode_tell,
 };
 use sequencer_storage::Disk;
-use sequencer_wire::{ClusterVersion, Position, Term};
+use sequencer_wire::{ClusterVersion, LogVersion, Position, Term};
 
 use crate::node::pending_replies::{Answers, Asker};
 use crate::node::queries::refusal::QueryRefusal;
@@ -382,7 +382,8 @@ impl Queries {
                     waiting.is_due = false;
                     waiting.again_ns = now.monotonic_ns + PATIENCE_NS;
                     if waiting.declined >= waiting.asked.len() {
-                        let (service, version) = (waiting.service, service.current.version);
+                        let (service, version) =
+                            (waiting.service, LogVersion::read(service.current.version).runner);
                         let why = waiting.why.take();
                         let why = why.unwrap_or(QueryRefusal::NoReplica { service, version });
                         self.refuse(id, &why, out);
