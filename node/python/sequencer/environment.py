@@ -1,4 +1,4 @@
-"""Clock, transport and executor: how hosts, the archiver and `sequencer.admin` reach the world.
+"""Clock, transport and executor: how hosts, backups and `sequencer.admin` reach the world.
 
 They take one `Environment`, and use the operating system by default. A test passes another one, and so runs the same
 code step by step, with a clock that it controls.
@@ -10,6 +10,7 @@ from concurrent.futures import Executor
 from dataclasses import dataclass, field
 
 from sequencer import _native
+from sequencer._store_provider import Provider
 from sequencer._threads import DaemonThreads
 
 __all__ = ["SYSTEM", "Clock", "Environment", "Response", "Transport"]
@@ -109,6 +110,10 @@ class Transport:
             bytes_max=bytes_max,
             is_outside=is_outside,
         )
+
+    def open_store(self, url: str) -> Provider | None:
+        """Return what keeps the objects of a store; None for the bucket or directory that the URL names."""
+        return None
 
     def nearest(self, read_at: str, addresses: Sequence[str]) -> str:
         """Return the node to read the log from, as `subscribe` takes it. This may take some seconds.

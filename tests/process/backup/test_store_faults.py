@@ -14,6 +14,7 @@ from sequencer.client.blocking import Client
 from sequencer.errors import StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
+from support.logs.stored import check_listings
 from support.processes.archiver import CopyProcess, wait_until_copied
 from support.processes.cluster import Cluster, small_disk
 from support.processes.s3_server import S3Server
@@ -41,6 +42,10 @@ def test_a_write_that_happened_counts_although_its_answer_was_lost(s3: S3Server)
         assert store.create("claim", b"two") == b"one"
         assert proxy.lost == 0
     assert ObjectStore(s3.url).read("claim") == b"one"
+
+
+def test_a_bucket_lists_from_a_name_on_and_deletes_in_batches(s3: S3Server) -> None:
+    check_listings(ObjectStore(s3.url.replace("?", "/folder?")))
 
 
 def test_the_copy_follows_through_a_slow_network(tmp_path: Path, s3: S3Server) -> None:

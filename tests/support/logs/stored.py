@@ -76,3 +76,17 @@ def damage(path: Path) -> None:
     data = bytearray(path.read_bytes())
     data[0] ^= 1
     path.write_bytes(data)
+
+
+def check_listings(store: ObjectStore) -> None:
+    """Check that an empty store lists and deletes as every provider must."""
+    names = ["a/1", "a/2.json", "a/3/x", "a/3/y", "a/4/deep/z", "a/5", "ab/1"]
+    for name in reversed(names):
+        store.create(name, b"data")
+    for after in ("", "a/0", "a/1", "a/2", "a/3", "a/3/x", "a/4/deep/z", "a/5", "a/6"):
+        assert [one.name for one in store.scan("a", after=after)] == [n for n in names[:-1] if n > after], (
+            after
+        )
+    assert (store.folders("a"), store.folders("a/3"), store.folders("none")) == (["3", "4"], [], [])
+    store.delete(["a/1", "a/missing", "a/5"])
+    assert [one.name for one in store.scan("a")] == names[1:5]

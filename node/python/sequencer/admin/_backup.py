@@ -42,7 +42,7 @@ class BackupAdmin:
         # The libraries of the stores load slowly.
         from sequencer.backup import BackupStores
 
-        return BackupStores(self._admin.connection.stores)
+        return BackupStores(self._admin.connection.stores, self._admin.environment)
 
     def release_hold(self) -> Appended:
         """Let the nodes trim log that is not stored. Stop the archiver first, because it sets its hold again.
@@ -69,7 +69,7 @@ class BackupAdmin:
 
         connection, log = self._admin.resolved(), self._admin.log
         cluster, (opening, gateways_on) = connection.cluster, activating_bodies()
-        stores = [ObjectStore(url) for url in connection.stores]
+        stores = [ObjectStore(url, environment=self._admin.environment) for url in connection.stores]
         lacking = [
             str(store.location)
             for store in stores

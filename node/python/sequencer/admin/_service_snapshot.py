@@ -80,5 +80,8 @@ def _open_stores(log: ServiceLog, urls: Sequence[str]) -> dict[str, Callable[[Po
     from sequencer.object_store import ObjectStore
 
     cluster = log.admin.resolved().cluster
-    stores = (SnapshotStore(ObjectStore(url), cluster=cluster, service=log.id) for url in urls)
+    stores = (
+        SnapshotStore(ObjectStore(url, environment=log.admin.environment), cluster=cluster, service=log.id)
+        for url in urls
+    )
     return {str(one.store.location): one.has for one in stores}

@@ -58,7 +58,7 @@ class ArchiverProcess:
             raise ConfigError("No object store is given: use --store.", path="store")
         settings, admin = settings or ArchiverSettings(), Admin(connection, environment)
         cluster, addresses = admin.resolved().cluster, list(admin.resolved().addresses)
-        stores = [ObjectStore(url) for url in connection.stores]
+        stores = [ObjectStore(url, environment=environment) for url in connection.stores]
         self.archivers = [
             Archiver(
                 admin.log_client(),

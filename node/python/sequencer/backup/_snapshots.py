@@ -141,7 +141,7 @@ class SnapshotStore:
             bytes=found.bytes,
             hash=found.hash,
             replica=facts.replica,
-            stored_at=datetime.now(UTC),
+            stored_at=datetime.fromtimestamp(self.store.environment.clock.time(), UTC),
         )
         key = self._key(facts.position, facts.version)
         return self._decode(self.store.create(f"{key}.json", msgspec.json.encode(manifest)), facts.position)

@@ -21,6 +21,7 @@ from sequencer.backup._verification import (
     verify_logs,
     verify_snapshots,
 )
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, FailedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position, service_id
@@ -83,11 +84,11 @@ class BackupStores:
         ConfigError: There is no URL, or one is invalid, or names a directory that does not exist.
     """
 
-    def __init__(self, urls: Sequence[str]) -> None:
+    def __init__(self, urls: Sequence[str], environment: Environment = SYSTEM) -> None:
         if not urls:
             raise ConfigError("No object store is given: use --store.", path="store")
         self.urls = tuple(urls)
-        self.stores = [ObjectStore(url, must_exist=True) for url in urls]
+        self.stores = [ObjectStore(url, must_exist=True, environment=environment) for url in urls]
 
     def __str__(self) -> str:
         return ", ".join(str(store.location) for store in self.stores)

@@ -71,7 +71,7 @@ class SavedState:
         self._cluster = settings.cluster
         self._owner = owner
         self.directory = directory
-        self.stores = [ObjectStore(url) for url in settings.stores]
+        self.stores = [ObjectStore(url, environment=environment) for url in settings.stores]
         is_gateway = owner.replica is None
         stores = [
             SnapshotStore(store, cluster=settings.cluster, service=owner.id, is_gateway=is_gateway)

@@ -1,9 +1,10 @@
 """A store in a bucket of S3, Google Cloud Storage or Azure, reached with obstore."""
 
+import contextlib
 import os
 import re
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -12,10 +13,10 @@ import obstore
 from obstore import store as providers
 from obstore.exceptions import AlreadyExistsError, BaseError
 
+from sequencer._store_provider import PAGE_NAMES, PARTS_AT_ONCE, Content, StoredObject
 from sequencer.errors import ConfigError, SequencerError
 from sequencer.object_store._bucket_errors import Answer, explain, reason_of
 from sequencer.object_store._location import Location
-from sequencer.object_store._provider import PARTS_AT_ONCE, Content, StoredObject
 from sequencer.object_store._sealing import PART_BYTES
 
 _REQUEST_S: Final = 30
@@ -124,13 +125,23 @@ class Bucket:
     def get_range(self, name: str, start: int, end: int) -> bytes:
         return bytes(obstore.get_range(self._store, name, start=start, end=end))
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
-        for batch in obstore.list(self._store, prefix):
+    def list(self, prefix: str, after: str) -> Iterator[StoredObject]:
+        for batch in obstore.list(self._store, prefix, offset=after or None, chunk_size=PAGE_NAMES):
             for one in batch:
                 yield StoredObject(one["path"], one["size"], one["last_modified"])
 
-    def delete(self, name: str) -> None:
-        obstore.delete(self._store, name)
+    def folders(self, prefix: str) -> Iterable[str]:
+        found = obstore.list_with_delimiter(self._store, prefix)["common_prefixes"]
+        return [folder.rpartition("/")[2] for folder in found]
+
+    def delete(self, names: Sequence[str]) -> None:
+        try:
+            obstore.delete(self._store, list(names))
+        except FileNotFoundError:
+            # Google and Azure end a batch at a missing object.
+            for name in names:
+                with contextlib.suppress(FileNotFoundError):
+                    obstore.delete(self._store, name)
 
     def explain(self, error: BaseException, failure: str) -> SequencerError | None:
         return explain(error, failure, self._location)

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple, Self
 
 from obstore.exceptions import BaseError, NotSupportedError, PermissionDeniedError, UnauthenticatedError
 
+from sequencer._store_provider import RETRY_AFTER_S
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, UnavailableError
 from sequencer.object_store._location import Location
-from sequencer.object_store._provider import RETRY_AFTER_S
 
 _DUMP: Final = "\n\nDebug source:"
 _REASON_CHARACTERS_MAX: Final = 400
@@ -81,6 +81,8 @@ def explain(error: BaseException, failure: str, location: Location) -> Sequencer
         isinstance(error, PermissionDeniedError | UnauthenticatedError)
         or answer.status in (401, 403)
         or answer.code == "InvalidToken"
+        # The answer to a deletion of several objects has status 200, and an error for each of them.
+        or "(code: AccessDenied)" in str(error)
     ):
         return NotAuthorizedError(
             f"{failure}: the store rejects the credentials, or they do not permit this ({why}). Check the "

@@ -6,19 +6,22 @@ name is on the disk. So after a power loss, an object is whole or absent.
 
 import contextlib
 import errno
+import heapq
 import os
 import re
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from sequencer._store_provider import RETRY_AFTER_S, Content, StoredObject
 from sequencer.errors import ConfigError, NotAuthorizedError, SequencerError, StorageError, UnavailableError
-from sequencer.object_store._provider import RETRY_AFTER_S, Content, StoredObject
 
 _UNFINISHED: Final = re.compile(r"#\d+$")
 """End of the name of a file that is being written. Earlier releases skip these names too."""
+_SORTED_MAX: Final = 100_000
+"""Names that a listing keeps in memory. It reads a larger directory several times."""
 
 
 class Directory:
@@ -86,21 +89,42 @@ class Directory:
             file.seek(start)
             return file.read(end - start)
 
-    def list(self, prefix: str) -> Iterator[StoredObject]:
+    def list(self, prefix: str, after: str) -> Iterator[StoredObject]:
+        last = ""
+        while True:
+            # The folder that contains `after` has a smaller name.
+            wanted = (
+                name
+                for name in self._names(prefix)
+                if name > last and (name > after or (name.endswith("/") and after.startswith(name)))
+            )
+            names = heapq.nsmallest(_SORTED_MAX, wanted)
+            for name in names:
+                if name.endswith("/"):
+                    yield from self.list(name, after)
+                    continue
+                # Another process may delete it meanwhile.
+                with contextlib.suppress(FileNotFoundError):
+                    facts = self._path(name).stat()
+                    yield StoredObject(name, facts.st_size, datetime.fromtimestamp(facts.st_mtime, UTC))
+            if len(names) < _SORTED_MAX:
+                return
+            last = names[-1]
+
+    def folders(self, prefix: str) -> Iterable[str]:
+        return [name.split("/")[-2] for name in self._names(prefix) if name.endswith("/")]
+
+    def _names(self, prefix: str) -> Iterator[str]:
+        """Yield the names directly below a prefix, in any order. Those of folders end with a slash."""
         prefix = prefix.strip("/")
         with contextlib.suppress(FileNotFoundError), os.scandir(self._path(prefix)) as entries:
             for entry in entries:
-                name = f"{prefix}/{entry.name}".lstrip("/")
-                if entry.is_dir():
-                    yield from self.list(name)
-                elif not _UNFINISHED.search(name):
-                    # Another process may delete it meanwhile.
-                    with contextlib.suppress(FileNotFoundError):
-                        facts = entry.stat()
-                        yield StoredObject(name, facts.st_size, datetime.fromtimestamp(facts.st_mtime, UTC))
+                if not _UNFINISHED.search(entry.name):
+                    yield f"{prefix}/{entry.name}{'/' if entry.is_dir() else ''}".lstrip("/")
 
-    def delete(self, name: str) -> None:
-        self._path(name).unlink()
+    def delete(self, names: Sequence[str]) -> None:
+        for name in names:
+            self._path(name).unlink(missing_ok=True)
 
     def explain(self, error: BaseException, failure: str) -> SequencerError | None:
         if not isinstance(error, OSError):

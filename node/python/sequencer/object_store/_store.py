@@ -6,15 +6,19 @@ may leave invisible parts in a bucket; a lifecycle rule of the provider deletes 
 
 import contextlib
 import os
-from collections.abc import Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Executor, Future
+from functools import cached_property
 from pathlib import Path
+from typing import Final, TypeVar
 
-from sequencer.errors import StorageError, UnavailableError
+from sequencer._store_provider import PAGE_NAMES, PARTS_AT_ONCE, RETRY_AFTER_S, Provider, StoredObject
+from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import SequencerError, StorageError, UnavailableError
 from sequencer.object_store._bucket import Bucket
 from sequencer.object_store._directory import Directory
 from sequencer.object_store._location import Location
-from sequencer.object_store._provider import PARTS_AT_ONCE, RETRY_AFTER_S, Provider, StoredObject
 from sequencer.object_store._sealing import (
     EXTRA_BYTES,
     HEADER_BYTES,
@@ -23,6 +27,13 @@ from sequencer.object_store._sealing import (
     Sealing,
     sealed_bytes,
 )
+
+T = TypeVar("T")
+R = TypeVar("R")
+READS_AT_ONCE: Final = 8
+_AHEAD_BYTES: Final = READS_AT_ONCE * PART_BYTES
+_AHEAD_MAX: Final = 4 * READS_AT_ONCE
+"""Results that may wait behind a slow request."""
 
 
 class ObjectStore:
@@ -34,19 +45,29 @@ class ObjectStore:
         url: URL of the store, such as `s3://bucket/folder`; see `Location`.
         sealing: Keys that encrypt the objects; by default those in SEQUENCER_STORE_KEY.
         must_exist: Whether a missing directory is an error, as it is for commands that read a backup.
+        environment: Its transport may replace the provider.
 
     Attributes:
         location: The parsed URL.
+        environment: Clock and executor for everything that works with this store.
 
     Raises:
         ConfigError: The URL names no store, the provider rejects a setting, a key is invalid, or the directory
             cannot be used.
     """
 
-    def __init__(self, url: str, *, sealing: Sealing | None = None, must_exist: bool = False) -> None:
+    def __init__(
+        self,
+        url: str,
+        *,
+        sealing: Sealing | None = None,
+        must_exist: bool = False,
+        environment: Environment = SYSTEM,
+    ) -> None:
         self.location = Location.parse(url)
+        self.environment = environment
         self._sealing = Sealing.from_environment() if sealing is None else sealing
-        self._provider: Provider = (
+        self._provider: Provider = environment.transport.open_store(url) or (
             Directory(Path(self.location.folder), must_exist=must_exist)
             if self.location.scheme == "file"
             else Bucket(self.location)
@@ -99,7 +120,7 @@ class ObjectStore:
         return found
 
     def read(self, name: str) -> bytes | None:
-        """Return the content of a small object; None if there is none of that name.
+        """Return the content of a small object, with one request; None if there is none of that name.
 
         Raises:
             UnavailableError, NotAuthorizedError: The store does not return it.
@@ -142,14 +163,55 @@ class ObjectStore:
             opened = self._sealing.opened(name, self._range(name, 0, HEADER_BYTES))
         if opened is None and found != size:
             raise StorageError(f"{name} in {self.location} has {found} bytes instead of {size}.")
-        with ThreadPoolExecutor(PARTS_AT_ONCE, thread_name_prefix="download") as pool:
-            waiting: list[Future[bytes]] = []
-            for number in range(-(-size // PART_BYTES)):
-                waiting.append(pool.submit(self._part, name, opened, number, found))
-                if len(waiting) == PARTS_AT_ONCE:
-                    yield waiting.pop(0).result()
-            for part in waiting:
-                yield part.result()
+        yield from self.read_ahead(
+            range(-(-size // PART_BYTES)),
+            lambda number: self._part(name, opened, number, found),
+            lambda _: PART_BYTES,
+            ahead_bytes=PARTS_AT_ONCE * PART_BYTES,
+        )
+
+    def read_ahead(
+        self,
+        items: Iterable[T],
+        read: Callable[[T], R],
+        size: Callable[[T], int] = lambda _: 0,
+        *,
+        ahead_bytes: int = _AHEAD_BYTES,
+    ) -> Iterator[R]:
+        """Yield the result of `read` for each item, in order, while up to eight later calls run.
+
+        An error of `read` or of `items` is raised in its turn, after all earlier results.
+
+        Args:
+            read: Runs on the executor of this store, so it must not call `read_ahead` or `download`.
+            size: Returns the bytes that the result for an item will have.
+            ahead_bytes: No further call begins while results of this size are under way or waiting.
+        """
+        waiting: deque[tuple[Future[R], int]] = deque()
+        rest, failure = iter(items), None
+        try:
+            while True:
+                while len(waiting) < _AHEAD_MAX and sum(one for _, one in waiting) < ahead_bytes:
+                    try:
+                        item = next(rest)
+                    except StopIteration:
+                        break
+                    except SequencerError as error:
+                        rest, failure = iter(()), error
+                        break
+                    waiting.append((self._readers.submit(read, item), size(item)))
+                if not waiting:
+                    break
+                yield waiting.popleft()[0].result()
+        finally:
+            for future, _ in waiting:
+                future.cancel()
+        if failure is not None:
+            raise failure
+
+    @cached_property
+    def _readers(self) -> Executor:
+        return self.environment.executor("reads", READS_AT_ONCE)
 
     def _part(self, name: str, opened: OpenedObject | None, number: int, stored_bytes: int) -> bytes:
         """Return one part of an object, decrypted."""
@@ -169,24 +231,42 @@ class ObjectStore:
                     f"{name} was deleted from {self.location} while it was being read."
                 ) from None
 
-    def list(self, prefix: str) -> list[StoredObject]:
-        """Return all objects below a prefix that ends at a `/` of their names, by name.
+    def scan(self, prefix: str, *, after: str = "") -> Iterator[StoredObject]:
+        """Yield the objects below a prefix that ends at a `/` of their names, by name, a page at a time.
+
+        The pages show different moments. An object that is created or deleted meanwhile may appear or not.
+
+        Args:
+            after: Only greater names are listed. It begins with the prefix, and need not be the name of an object.
 
         Raises:
             UnavailableError, NotAuthorizedError: The store does not list them.
         """
         with self._errors(f"{prefix} cannot be listed in"):
-            return sorted(self._provider.list(prefix))
+            yield from self._provider.list(prefix, after)
 
-    def delete(self, names: Sequence[str]) -> None:
-        """Delete objects; missing ones are no error.
+    def folders(self, prefix: str) -> Sequence[str]:
+        """Return the names of the folders directly below a prefix, in order. A directory may have empty ones.
 
         Raises:
-            UnavailableError, NotAuthorizedError: The store does not delete them.
+            UnavailableError, NotAuthorizedError: The store does not list them.
         """
-        for name in names:
-            with self._errors(f"{name} cannot be deleted from"), contextlib.suppress(FileNotFoundError):
-                self._provider.delete(name)
+        with self._errors(f"{prefix} cannot be listed in"):
+            return sorted(self._provider.folders(prefix))
+
+    def list(self, prefix: str) -> list[StoredObject]:
+        """Return all objects of a small folder; see `scan`."""
+        return sorted(self.scan(prefix))
+
+    def delete(self, names: Sequence[str]) -> None:
+        """Delete objects, in any order, with one request for each thousand; missing ones are no error.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not delete them. Some of them may be gone.
+        """
+        for start in range(0, len(names), PAGE_NAMES):
+            with self._errors(f"{names[start]} cannot be deleted from"):
+                self._provider.delete(names[start : start + PAGE_NAMES])
 
     @contextlib.contextmanager
     def _errors(self, failure: str) -> Iterator[None]:

@@ -283,7 +283,7 @@ def _probe_store(
     is_default = directory is not None and url == (directory / "store").absolute().as_uri()
     found = StoreProbe(location=_location(url), is_default=is_default)
     try:
-        store = ObjectStore(url, must_exist=not is_default)
+        store = ObjectStore(url, must_exist=not is_default, environment=environment)
         archive = LogArchive(store, cluster=connection.cluster)
         runs = unbroken_runs(archive.parts()) if connection.cluster else []
         if not runs:

@@ -1,12 +1,14 @@
-"""Operations that a bucket and a directory both have."""
+"""Operations that a bucket, a directory and a simulated store all have."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple, Protocol
 
 from sequencer.errors import SequencerError
 
 RETRY_AFTER_S: Final = 5.0
+PAGE_NAMES: Final = 1000
+"""Names in one answer to a listing, and in one request to delete."""
 PARTS_AT_ONCE: Final = 2
 """Concurrent transfers of parts; with `PART_BYTES` this bounds the memory of a transfer."""
 
@@ -38,11 +40,17 @@ class Provider(Protocol):
     def get_range(self, name: str, start: int, end: int) -> bytes:
         """Return the bytes from `start` to before `end`."""
 
-    def list(self, prefix: str) -> Iterable[StoredObject]:
-        """Return the objects below a prefix, in any order."""
+    def list(self, prefix: str, after: str) -> Iterator[StoredObject]:
+        """Yield the objects below a prefix whose names are greater than `after`, by name.
 
-    def delete(self, name: str) -> None:
-        """Delete an object."""
+        A page is requested only when the caller reaches it.
+        """
+
+    def folders(self, prefix: str) -> Iterable[str]:
+        """Return the last parts of the names of the folders directly below a prefix, in any order."""
+
+    def delete(self, names: Sequence[str]) -> None:
+        """Delete up to `PAGE_NAMES` objects; missing ones are no error."""
 
     def explain(self, error: BaseException, failure: str) -> SequencerError | None:
         """Return the error for the user, whose message begins with `failure`; None if the store has not caused it."""
