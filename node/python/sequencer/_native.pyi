@@ -520,6 +520,9 @@ class SteppedNode:
     def start(self) -> None:
         """Start the node, after killing a running one."""
 
+    def put_disk(self, config: bytes, files: Sequence[tuple[str, bytes]]) -> None:
+        """Kill the node, and give it another configuration and a disk with these files. Its clients stay."""
+
     def kill(self) -> None:
         """End the node as `kill -9` does."""
 
@@ -549,6 +552,12 @@ class SteppedNode:
     @property
     def traffic(self) -> int:
         """A number that grows whenever a connection begins or ends, and whenever bytes are written or read."""
+    @property
+    def due_ns(self) -> int | None:
+        """Reading of the monotonic clock at which it has to run even if nothing arrives; None while it is down."""
+    @property
+    def first_committed(self) -> tuple[Position, Term]:
+        """Where `committed` begins, and the term before that: 0, or the start of the log that `put_disk` has put."""
     def jump(self, span_ns: int) -> None:
         """Advance the clocks without running the node."""
 

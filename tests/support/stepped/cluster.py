@@ -5,6 +5,7 @@ docs/internals/simulation.md describes what is real and what is not.
 
 import json
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 from uuid import UUID
@@ -16,7 +17,7 @@ from sequencer.node.admin_routes import Surface
 from sequencer.node.config import Founder, Limits, NodeConfig
 from sequencer.node.config_file import config_to_json
 from sequencer.node.status import NodeStatus, decode_status
-from sequencer.types import FrameKind, Position, Term
+from sequencer.types import FrameKind, Position
 from starlette.applications import Starlette
 from support.stepped import admin_endpoint
 from support.stepped.program import Program, Server
@@ -47,17 +48,18 @@ class CommittedLog:
 
     @property
     def data(self) -> bytes:
-        """The frames from position 0 on."""
+        """The frames from position 0 on; after `put_disk`, from the start of that log on."""
         return self._node.committed(0)
 
     @property
     def end(self) -> Position:
         """Position of the next frame."""
-        return Position(len(self.data))
+        return Position(self._node.first_committed[0] + len(self.data))
 
     def frames(self, start: int = 0, kind: FrameKind | None = None) -> list[_native.Frame]:
         """Return the frames from a position on, or only those of one kind."""
-        frames = _native.decode_frames(self.data, at=Position(0), previous_term=Term(0))
+        first, term = self._node.first_committed
+        frames = _native.decode_frames(self.data, at=first, previous_term=term)
         return [it for it in frames if it.at >= start and kind in (None, it.kind)]
 
 
@@ -146,6 +148,22 @@ class SteppedCluster:
         """End the node as `kill -9` does. Its disk stays."""
         self.node.kill()
         self._servers.pop(ADMIN_ADDRESS, None)
+
+    def disk_image(self) -> dict[str, bytes]:
+        """Return the files of the node's log."""
+        return {name: self.node.file(name) or b"" for name in self.node.file_names()}
+
+    def put_disk(self, files: Mapping[str, bytes], config: NodeConfig | None = None) -> None:
+        """Start the node with other files: an earlier `disk_image`, or the log of a restored cluster with its config.
+
+        The address stays, so programs that still run reach the new node.
+        """
+        self.config = config or self.config
+        self.connection = replace(self.connection, cluster=str(self.config.cluster))
+        self.node.put_disk(config_to_json(self.config), list(files.items()))
+        self.node.start()
+        self._servers[ADMIN_ADDRESS] = self._serve_admin
+        self.run_until(lambda: self.status().admits)
 
     def pause_node(self, *, is_paused: bool = True) -> None:
         """Stop or continue the node. While it is paused, requests wait in its connections."""

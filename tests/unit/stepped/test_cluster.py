@@ -185,3 +185,14 @@ def test_the_error_of_a_program_fails_the_test_unless_it_is_expected(cluster):
 def test_a_condition_that_never_holds_fails_the_test(cluster):
     with pytest.raises(AssertionError, match="false after 5 s"):
         cluster.run_until(lambda: False, 5)
+
+
+def test_a_disk_image_brings_back_the_log_of_its_time(cluster):
+    start = cluster.trim()
+    cluster.requester.publish(b"kept")
+    image = cluster.disk_image()
+    cluster.requester.publish(b"lost")
+    cluster.put_disk(image)
+    Requester(cluster.connect(), "other").publish(b"new")
+    assert payloads(cluster)[-2:] == [b"kept", b"new"]
+    assert (cluster.log.frames()[0].at, read(cluster, start)) == (start, cluster.log.data)

@@ -30,6 +30,10 @@ impl SteppedNode {
         Ok(self.node().start()?)
     }
 
+    fn put_disk(&self, config: &[u8], files: Vec<(String, Vec<u8>)>) -> Result<(), Error> {
+        Ok(self.node().put_disk(config, &files)?)
+    }
+
     fn kill(&self) {
         self.node().kill();
     }
@@ -70,6 +74,16 @@ impl SteppedNode {
     #[getter]
     fn traffic(&self) -> u64 {
         self.node().traffic()
+    }
+
+    #[getter]
+    fn due_ns(&self) -> Option<u64> {
+        self.node().due_ns()
+    }
+
+    #[getter]
+    fn first_committed(&self) -> (u64, u64) {
+        self.node().first_committed()
     }
 
     fn jump(&self, span_ns: u64) {

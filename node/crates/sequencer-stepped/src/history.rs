@@ -7,13 +7,28 @@ use sequencer_wire::{Frames, Position, Term};
 /// See the module's description.
 #[derive(Default)]
 pub(crate) struct History {
-    /// Committed frames from position 0 on.
+    /// Committed frames from `first` on.
     pub(crate) bytes: Vec<u8>,
+    /// Position at which the log began when the node got its disk.
+    pub(crate) first: u64,
+    /// Term of the frame before `first`.
+    pub(crate) term_before: u64,
     /// Position at which the node's own log begins.
     pub(crate) start: u64,
 }
 
 impl History {
+    /// Position of the next frame.
+    pub(crate) fn end(&self) -> Position {
+        Position(self.first + self.bytes.len() as u64)
+    }
+
+    /// Frames between two positions, as far as the copy has them.
+    pub(crate) fn between(&self, from: Position, to: Position) -> &[u8] {
+        let offset = |at: Position| at.min(self.end()).0.saturating_sub(self.first) as usize;
+        self.bytes.get(offset(from)..offset(to)).unwrap_or_default()
+    }
+
     /// Reads as `LogReader::read` does. Frames that were committed in the current turn are still missing; the node asks for them again.
     pub(crate) fn read(
         &self,
@@ -27,9 +42,8 @@ impl History {
             let first = Some(Position(self.start));
             return Err(ReadError::BelowStart { directory: "memory".to_owned(), first, from });
         }
-        let end = self.bytes.len().min(to.0 as usize);
         let mut taken = 0;
-        for frame in Frames::new(self.bytes.get(from.0 as usize..end).unwrap_or_default(), from, previous) {
+        for frame in Frames::new(self.between(from, to), from, previous) {
             // Only the first frame can be invalid, if no frame begins at `from`.
             let damaged = |source| ReadError::Damaged { file: "memory".to_owned(), at: from, source };
             let bytes = frame.map_err(damaged)?.bytes;

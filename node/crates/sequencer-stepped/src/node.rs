@@ -52,6 +52,27 @@ impl MemoryNode {
         Ok(Self { config: config.to_vec(), disk, node: None, wires, history, random, clients: NODE })
     }
 
+    /// Kills the process, and gives the node another configuration and a disk with these files, such as a restored log or an image of its own disk. Its
+    /// address and its clients stay.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn put_disk(&mut self, config: &[u8], files: &[(String, Vec<u8>)]) -> Result<(), NodeError> {
+        self.kill();
+        let mut disk = SimDisk::new(self.random.next_u64());
+        disk.set_auto_sync(true);
+        let written = files.iter().try_for_each(|(name, bytes)| {
+            let file = disk.create(name, bytes.len() as u64)?;
+            disk.write_at(&file, 0, bytes)?;
+            disk.sync(&file)
+        });
+        written
+            .and_then(|()| disk.sync_dir())
+            .map_err(|error| ReplicaError::from(StorageError::from(error)))?;
+        (self.config, self.disk, self.history) = (config.to_vec(), disk, Arc::default());
+        Ok(())
+    }
+
     /// Starts the process, after killing a running one.
     ///
     /// # Errors
@@ -110,6 +131,11 @@ impl MemoryNode {
         self.wires.lock().traffic
     }
 
+    /// Reading of the monotonic clock at which the node has to run, even if nothing arrives; `None` while it is not running.
+    pub fn due_ns(&self) -> Option<u64> {
+        self.node.as_ref().map(Node::due_ns)
+    }
+
     /// Advances the clocks without running the node.
     pub fn jump(&mut self, span_ns: u64) {
         self.wires.lock().now_ns += span_ns;
@@ -127,7 +153,7 @@ impl MemoryNode {
             if now_ns == end_ns || self.traffic() != traffic {
                 return Ok(());
             }
-            let due_ns = self.node.as_ref().map_or(end_ns, Node::due_ns);
+            let due_ns = self.due_ns().unwrap_or(end_ns);
             self.jump(due_ns.clamp(now_ns + 1, end_ns) - now_ns);
         }
     }
@@ -152,7 +178,14 @@ impl MemoryNode {
 
     /// Committed frames from a position on, including trimmed ones.
     pub fn committed(&self, from: Position) -> Vec<u8> {
-        lock(&self.history).bytes.get(from.0 as usize..).unwrap_or_default().to_vec()
+        lock(&self.history).between(from, Position(u64::MAX)).to_vec()
+    }
+
+    /// Position of the first frame that [`Self::committed`] has, and the term before it. That is position 0, or the start of the log on a disk from
+    /// [`Self::put_disk`] once the node has run.
+    pub fn first_committed(&self) -> (u64, u64) {
+        let history = lock(&self.history);
+        (history.first, history.term_before)
     }
 
     /// Names of the files on the disk.
@@ -185,9 +218,13 @@ impl MemoryNode {
             };
             let turn = node.turn(ready.into_iter(), now)?;
             let history = &mut *lock(&self.history);
-            let end = Position(history.bytes.len() as u64);
-            let committed = node.replica_mut().read_committed(end, usize::MAX, &mut history.bytes)?;
             history.start = node.replica().core().log_start().0;
+            if history.bytes.is_empty() {
+                history.first = history.start;
+                history.term_before = node.replica().core().terms().term_before(Position(history.first)).0;
+            }
+            let committed =
+                node.replica_mut().read_committed(history.end(), usize::MAX, &mut history.bytes)?;
             let is_busy = turn.wants_more || committed > 0 || self.wires.lock().traffic != traffic;
             idle_turns = if is_busy { 0 } else { idle_turns + 1 };
         }
