@@ -5,6 +5,7 @@ Marks and class attributes are checked when the class is defined. Types that may
 """
 
 from collections.abc import Callable
+from functools import cache
 from types import FunctionType
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
@@ -228,6 +229,7 @@ def _enter(table: dict[Any, str], key: object, attribute: str, what: str, path: 
     table[key] = attribute
 
 
+@cache
 def check_methods(cls: type[StateMachine]) -> dict[str, Any]:
     """Check the signatures of a state machine's methods when it is started.
 

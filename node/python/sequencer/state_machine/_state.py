@@ -14,6 +14,7 @@ declared type; all others are plain values. Three rules keep this correct:
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
+from functools import cache
 from typing import Any, ClassVar, NamedTuple, get_origin
 
 import msgspec
@@ -72,12 +73,15 @@ class StateCodec:
     def __init__(self, cls: type[StateMachine], assumed: Mapping[str, Any] | None = None) -> None:
         self.cls = cls
         self.has_hooks = hasattr(cls, "snapshot")
-        self.types = _hook_type(cls) if self.has_hooks else {**(assumed or {}), **declared_types(cls)}
-        types = {name: _check_type(annotation, self.path(name)) for name, annotation in self.types.items()}
+        inspected = _inspect_declared(cls)
+        if assumed and not self.has_hooks:
+            inspected = {name: _inspect(it, self.path(name)) for name, it in assumed.items()} | inspected
+        self.types = {name: one.annotation for name, one in inspected.items()}
+        types = {name: one.found for name, one in inspected.items()}
         self._with_sets = {name for name, found in types.items() if found.has_sets}
         # Sets in structs have no plain form, because `msgspec` does not sort them.
         self._exact_only = {name for name, found in types.items() if found.has_sets_in_classes}
-        self._shapes = {name: shape_of(annotation) for name, annotation in self.types.items()}
+        self._shapes = {name: one.shape for name, one in inspected.items()}
         self._forms = {
             name: ExactForm(shape, is_typed=name not in self._exact_only)
             for name, shape in self._shapes.items()
@@ -445,7 +449,22 @@ def _a(name: str) -> str:
     return f"an {name}" if name[0].lower() in "aeiou" else f"a {name}"
 
 
-def _check_type(annotation: object, path: str) -> Found:
+class _Inspected(NamedTuple):
+    """The type of an attribute, and what follows from it."""
+
+    annotation: Any
+    found: Found
+    shape: Shape
+
+
+@cache
+def _inspect_declared(cls: Any) -> dict[str, _Inspected]:  # noqa: ANN401  # a type of classes need not be hashable
+    """Inspect the attributes of a class once: each round of a canary, and each switch, starts its machines again."""
+    types = _hook_type(cls) if hasattr(cls, "snapshot") else declared_types(cls)
+    return {name: _inspect(it, f"{cls.__qualname__}.{name}") for name, it in types.items()}
+
+
+def _inspect(annotation: object, path: str) -> _Inspected:
     """Inspect a declared type, and refuse it if its values cannot be restored."""
     found = find_in_type(readable(annotation), path)
     if found.unreadable:
@@ -454,7 +473,7 @@ def _check_type(annotation: object, path: str) -> Found:
             "specific type, or define `snapshot` and `restore`",
             path=path,
         )
-    return found
+    return _Inspected(annotation, found, shape_of(annotation))
 
 
 def _slots_of(cls: type) -> list[str]:

@@ -10,6 +10,7 @@ import inspect
 import sys
 import typing
 from collections.abc import Callable
+from functools import cache
 from types import UnionType
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, Union, get_args, get_origin
 
@@ -158,6 +159,7 @@ def message_classes(answer: "TypeForm[S]") -> dict[int, type[S]]:
     return {schema_of(struct, _name_of(struct)).schema_id: struct for struct in classes}
 
 
+@cache
 def check_fields(struct: type[msgspec.Struct], path: str) -> None:
     """Check that equal messages give equal bytes, since all replicas must send the same bytes.
 
