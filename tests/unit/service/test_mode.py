@@ -130,13 +130,24 @@ def test_changed_code_does_nothing_until_it_has_passed_and_then_reports_the_mark
     assert bank.balances() == [10, 11]
 
 
-def test_changed_code_that_has_stopped_does_nothing(bank):
+def test_changed_code_that_stops_where_others_went_on_does_nothing(bank):
     bank.deposit(1)
     bank.deposit(13)
+    with bank.replica(Till, 2) as other:
+        bank.run(other)
     tempt(bank)
     with watched(bank, FragileTill, 1, check_code=True) as (run, deeds):
         run()
     assert deeds == {Mode.CHECKING: set(), Mode.CHECK_STOPPED: set()}
+
+
+def test_changed_code_that_stops_at_an_unhandled_input_answers_the_inputs_before_it(bank):
+    bank.deposit(1)
+    bank.deposit(13)
+    with watched(bank, FragileTill, 1, check_code=True) as (run, deeds):
+        run()
+    assert (deeds[Mode.CHECKING], deeds.get(Mode.CHECK_STOPPED, set())) == (set(), set())
+    assert bank.balances() == [10, 11]
 
 
 def test_wrong_code_leaves_no_digest_and_no_snapshot_for_the_previous_code(tmp_path):

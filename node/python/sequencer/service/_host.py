@@ -228,7 +228,7 @@ class Host(ReplicaView):
         mode = self.mode
         self._send(mode, now_s)
         if follower.stage.has_state:
-            self._reports.turn(self.kernel, mode, now_s, has_read_all=reader.has_read_all)
+            self._reports.turn(self.kernel, mode, follower.stage, now_s, has_read_all=reader.has_read_all)
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
         self._readiness.turn(self._observe(mode), now_s)
@@ -301,15 +301,18 @@ class Host(ReplicaView):
         )
 
     def _check_code(self, mode: Mode, now_s: float) -> Mode:
-        """Accept changed code if it has passed its check, and return the mode then."""
-        ahead = self._follower.ahead
-        # Invariant: only code that has computed the whole log is accepted.
-        if (
-            mode in _UNCHECKED
-            and self.reader.has_read_all
-            and self._readiness.state(now_s) is ReadyState.READY
-            and (ahead is None or not ahead.differs)
-        ):
+        """Accept changed code if it has passed its check, and return the mode then.
+
+        Invariant: code is accepted only if it has computed all that the log has of its epoch. Code that stops at an
+        input which no replica has handled meets this too, and a switch needs its last outputs and its state.
+        """
+        follower, ahead = self._follower, self._follower.ahead
+        if mode is Mode.CHECK_STOPPED:
+            is_compared = ahead is not None and not self.snapshots.awaits_digest(self.position)
+            has_passed = is_compared and not follower.stops.is_passed
+        else:
+            has_passed = mode in _UNCHECKED and self._readiness.state(now_s) is ReadyState.READY
+        if has_passed and self.reader.has_read_all and (ahead is None or not ahead.differs):
             self.snapshots.code.accept()
         return self.mode
 

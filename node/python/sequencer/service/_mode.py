@@ -3,7 +3,7 @@
 ```text
 CHECKING <--> CHECK_STOPPED      unchecked code stops at an input; the log skips the input
    |   `----> REJECTED           unchecked code differs from the log
-   v                             it has computed the whole log without a difference
+   v                             it has read the whole log, and nothing there contradicts it
 RUNNING  <--> STOPPED            the code stops at an input; the log skips the input, or abandons the epoch
        `----> DIVERGED           the replica differs from the log
 
@@ -75,12 +75,8 @@ class Mode(Enum):
 
     CHECKING = "checks its changed code", "snapshots"
     """The code has changed since the last start, and computes the log again to be compared with it."""
-    CHECK_STOPPED = "has stopped at an input with unchecked code", "exports"
-    """Changed code cannot handle an input, so its check waits until the log skips that input.
-
-    It exports only if it agrees with all that the log has of its epoch. A halted replica that has lost its directory
-    is in this mode, and the rollback of its version depends on it.
-    """
+    CHECK_STOPPED = "has stopped at an input with unchecked code", ""
+    """Changed code cannot handle an input. It passes its check only if no other replica has got past that input."""
     REJECTED = "has changed code that differs from the log", ""
     """Changed code has failed its check; the replica ends, and the others continue."""
     RUNNING = "runs", "outputs queries snapshots progress exports"

@@ -9,7 +9,7 @@ from typing import Final
 from sequencer import _native
 from sequencer.service._divergence import changed_code_error, halt_error, own_error
 from sequencer.service._leader_requests import LeaderRequests
-from sequencer.service._mode import DIFFERING, Mode
+from sequencer.service._mode import DIFFERING, Mode, Stage
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Previous, handled_schemas
@@ -91,7 +91,9 @@ class StatusReports:
             (text, facts), self._unannounced = self._unannounced, None
             _LOG.info(text, extra={"facts": facts})
 
-    def turn(self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float, *, has_read_all: bool) -> None:
+    def turn(
+        self, kernel: Kernel | NativeKernel, mode: Mode, stage: Stage, now_s: float, *, has_read_all: bool
+    ) -> None:
         """Tell the leader of registrations, progress or a divergence, for a replica with a state.
 
         Raises:
@@ -101,7 +103,7 @@ class StatusReports:
             self._on_difference(kernel, mode, now_s, has_read_all=has_read_all)
             return
         if has_read_all and kernel.stopped is None:
-            self._register(kernel, mode, now_s)
+            self._register(kernel, stage, now_s)
         progress = kernel.progress()
         if (
             progress is None
@@ -113,10 +115,10 @@ class StatusReports:
         if progress is not None and mode.reports_progress:
             self._requests.tell_progress(progress)
 
-    def _register(self, kernel: Kernel | NativeKernel, mode: Mode, now_s: float) -> None:
+    def _register(self, kernel: Kernel | NativeKernel, stage: Stage, now_s: float) -> None:
         # Invariant: clients cannot send newer messages than the active version reads, also during a rollback.
         is_observer = isinstance(kernel, Kernel) and kernel.is_observer
-        if is_observer or mode is Mode.HOLDING or (kernel.is_registered and not kernel.is_in_charge):
+        if is_observer or stage is Stage.HOLDING or (kernel.is_registered and not kernel.is_in_charge):
             is_known = kernel.is_registered
         else:
             if isinstance(kernel, Kernel) and len(self._handled) > 1:

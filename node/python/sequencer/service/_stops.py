@@ -39,7 +39,7 @@ class StopResolver:
         """Position and next version of each early change, by abandoned epoch."""
         self._planned: dict[int, int | None] = {}
         """Versions of the epochs after the stop, by epoch; None for a rollback."""
-        self._is_passed = False
+        self.is_passed = False
         """Whether the log shows that other replicas of the epoch got past the input."""
         self._is_abandoned = False
         """Whether the next version has taken over the epoch of this replica, so that no skip concerns it any more."""
@@ -48,7 +48,7 @@ class StopResolver:
     def begin(self, kernel: Kernel | NativeKernel) -> None:
         """Begin to read ahead for a kernel that has just stopped."""
         self._planned = dict(kernel.planned) if isinstance(kernel, Kernel) else {}
-        self._is_passed = self._is_abandoned = self._is_reported = False
+        self.is_passed = self._is_abandoned = self._is_reported = False
         facts = {"position": kernel.position}
         _LOG.info("reading ahead for a frame that resolves a stop", extra={"facts": facts})
 
@@ -68,7 +68,7 @@ class StopResolver:
             elif kind in (FrameKind.OUTPUT, FrameKind.PROGRESS):
                 # The cause of progress is the end of the applied log.
                 last = item[CAUSE] - (kind == FrameKind.PROGRESS)
-                self._is_passed |= epoch == kernel.epoch and last >= position
+                self.is_passed |= epoch == kernel.epoch and last >= position
             elif kind == FrameKind.DIVERGENCE_REPORT and is_take_over(item[PAYLOAD]):
                 end = item[AT] - at
                 if self._is_skipped(kernel, frames[begin:end], at + begin):
@@ -129,7 +129,7 @@ class StopResolver:
         if isinstance(error, HandoverError):
             text = "stopped at a switch of versions"
             why = f"{NO_SKIP}: {why.removesuffix(_SKIP_ADVICE)}"
-        elif self._is_passed and (kernel.is_in_charge or _is_observer(kernel)):
+        elif self.is_passed and (kernel.is_in_charge or _is_observer(kernel)):
             text = "stopped at an input that other replicas have handled: run the same code as they did"
             why = (
                 f"{NO_SKIP}, because other replicas have handled the input: {why.removesuffix(_SKIP_ADVICE)}"
