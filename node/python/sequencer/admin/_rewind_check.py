@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from sequencer._bodies import continues_state, is_take_over, read_promotion
+from sequencer._bodies import NO_SKIP, continues_state, is_take_over, read_promotion
 from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, read_records
 from sequencer.admin._canary_reports import Reports
 from sequencer.errors import SubscriptionEndedError
@@ -159,6 +159,13 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
         )
     if not begun or not _has_converted(last := begun[-1]):
         return None
+    if not discard_state and last.kind is SwitchKind.ROLLBACK:
+        again = command(view, f"force-promote NAME --version {last.continues}")
+        way = f" Bring that version back, and keep the state, with {again}." if last.run_by is None else ""
+        return (
+            f"It was rolled back from version {last.continues}, whose own state lacks the changes since then.{way} "
+            "You can also deploy corrected code as a higher version. --discard-state rewinds regardless."
+        )
     if not discard_state:
         return (
             f"Version {last.version} continues the state of version {last.continues}, whose own state lacks the "
@@ -179,7 +186,9 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
 
 
 def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
-    """Return why no frame may promote the replicas of a version after conversions of the state; None if one may."""
+    """Return why no frame may promote the replicas of a version, given their state; None if one may."""
+    if runner > runner_of(view) and (why := _why_without_state(view, runner)):
+        return f"None of its replicas has a state to answer with: {why}."
     conversions = [one for one in view.history if _has_converted(one)]
     if runner == runner_of(view) or not conversions:
         return None
@@ -193,6 +202,14 @@ def find_promotion_obstacle(view: ServiceView, runner: int) -> str | None:
         start = command(view, start_words(view, runner))
         return f"None of its replicas runs, so nothing would answer. Start one first: {start}."
     return None
+
+
+def _why_without_state(view: ServiceView, runner: int) -> str:
+    """Return what stops the connected replicas of a version, if it stops all of them, and no frame helps."""
+    replicas = [one for one in view.connected or () if LogVersion.read(one.version or 0).runner == runner]
+    if not replicas or not all(one.reason.startswith(NO_SKIP) for one in replicas):
+        return ""
+    return f"replica {replicas[0].replica} reports: {replicas[0].reason.rstrip('.')}"
 
 
 def _has_converted(entry: SwitchEntry) -> bool:

@@ -269,6 +269,12 @@ def _versions_since_base(service: ServiceStatus) -> set[int]:
 
 def _run(service: ServiceStatus, version: int, replica: int) -> str:
     """Return the command that starts a replica."""
-    older = _versions_since_base(service) if version == runner_of(service) else set()
+    history = service.history if isinstance(service, ServiceView) else ()
+    continues = any(
+        (one.outcome, one.method, one.version)
+        == (SwitchOutcome.PENDING, SwitchMethod.FRAME_CONTINUED, version)
+        for one in history
+    )
+    older = _versions_since_base(service) if version == runner_of(service) or continues else set()
     previous = "".join(f" --previous {one}=DIRECTORY" for one in sorted(older) if one < version)
     return f"run MODULE:CLASS --name {shlex.quote(service.name)} --version {version} --replica {replica}{previous}"

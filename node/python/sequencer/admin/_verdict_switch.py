@@ -9,6 +9,7 @@ import contextlib
 import dataclasses
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -29,6 +30,8 @@ from sequencer.types import FrameKind, Position
 from sequencer.verdict import Terms, Verdict
 from sequencer.verdict.service_facts import RECORD_METHODS
 
+_AGAIN_S_MIN: Final = 2.0
+"""Time after which a rehearsal is requested again. A replica that has restarted meanwhile never reads the first one."""
 _DEFAULT_GATES: Final = Gates()
 
 
@@ -141,18 +144,24 @@ class VerdictSwitch:
 
     def _rehearse(self, verdict: Verdict, terms: Terms, request: SwitchRequest) -> tuple[Verdict, Terms]:
         """Have the replicas rehearse the switch now. Return the verdict on that, and the terms that demand it."""
-        _, facts = self._routes.post("rehearse", version=verdict.version, is_planned=terms.is_planned)
-        terms = msgspec.structs.replace(terms, rehearsed_since=facts["position"])
-        epoch, wait_s = verdict.epoch, (request.wait_s or REHEARSAL_S) + 2 * (verdict.pause_s or 0.0)
+        ask = partial(self._routes.post, "rehearse", version=verdict.version, is_planned=terms.is_planned)
+        terms = msgspec.structs.replace(terms, rehearsed_since=ask()[1]["position"])
+        clock, epoch, work_s = self._log.admin.environment.clock, verdict.epoch, 2 * (verdict.pause_s or 0.0)
+        wait_s, again_s = (request.wait_s or REHEARSAL_S) + work_s, _AGAIN_S_MIN + work_s
+        began_s = clock.monotonic()
 
         def is_over() -> bool:
-            nonlocal verdict
+            nonlocal verdict, again_s
+            if clock.monotonic() - began_s >= again_s:
+                again_s *= 3
+                with contextlib.suppress(SequencerError):
+                    ask()
             verdict = self._routes.verdict(terms, request.gates)
             # The reports of a replica are stale while it converts a large state, which is no reason to give up.
             is_futile = not verdict.may_rehearse and (verdict.is_blocked or not verdict.reports)
             return verdict.rehearsed_at is not None or verdict.epoch != epoch or is_futile
 
-        if not wait_for(is_over, clock=self._log.admin.environment.clock, timeout_s=wait_s):
+        if not wait_for(is_over, clock=clock, timeout_s=wait_s):
             advice = f"The rehearsal has not ended in {wait_s:.0f} s. See the logs of the replicas, or raise --wait."
             verdict = msgspec.structs.replace(verdict, advice=(*verdict.advice, advice))
         return verdict, terms

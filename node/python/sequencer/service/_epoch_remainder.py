@@ -42,6 +42,7 @@ class EpochRemainder:
     Args:
         epoch: Number of the epoch.
         since: Position of the first input for which outputs are computed.
+        k: Output sequence of the last output that the log has in front of the first part that `read` gets.
 
     Attributes:
         differences: First differences, at most `DIFFERENCES_MAX`.
@@ -53,7 +54,7 @@ class EpochRemainder:
         answered: Number of outputs in the log when the epoch was abandoned.
     """
 
-    def __init__(self, epoch: int, *, since: Position) -> None:
+    def __init__(self, epoch: int, *, since: Position, k: int = 0) -> None:
         self.epoch = epoch
         self.since = since
         self.differences: list[Difference] = []
@@ -64,7 +65,7 @@ class EpochRemainder:
         self.answered = 0
         self._left: list[Record] = []
         self._sent = 0
-        self._k = 0
+        self._k = k
         self._last_cause = -1
         self._end: Position | None = None
         self._is_end_sent = False

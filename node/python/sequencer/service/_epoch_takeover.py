@@ -175,9 +175,15 @@ class EpochTakeover:
     def restarted(self, kernel: Kernel | NativeKernel) -> None:
         """Adapt to a kernel that has restarted, from a snapshot or from the start of the log."""
         self._epoch = kernel.epoch
-        if self.remainder is not None:
-            self.remainder = EpochRemainder(self.remainder.epoch, since=kernel.position)
-            kernel.keep_outputs_of(self.remainder.epoch)
+        if self.remainder is None:
+            return
+        epoch, (admitted_epoch, k) = self.remainder.epoch, kernel.admitted
+        if isinstance(kernel, Kernel) and kernel.is_observer and kernel.epoch == epoch:
+            # Its snapshot has the outputs that the log lacked there, so it needs no log from before the base.
+            self.remainder = EpochRemainder(epoch, since=Position(0), k=k if admitted_epoch == epoch else 0)
+        else:
+            self.remainder = EpochRemainder(epoch, since=kernel.position)
+        kernel.keep_outputs_of(epoch)
 
     def give_up(self) -> bool:
         """Give up the takeover, because the log no longer reaches back to the kernel's start.
