@@ -51,12 +51,13 @@ class ByHand:
 
     # Replicas.
 
-    def deploy(self, release, previous=None, *, keeps_disks=False):
+    def deploy(self, release, previous=None, *, keeps_disks=False, is_standby=False):
         """Start the replicas of a release, in place of those with the same version."""
         self.remove(release.version, keeps_disks=keeps_disks)
-        words = ["run"] if release.base is None else ["canary", "start"]
+        words = ["run"] if release.base is None and not is_standby else ["canary", "start"]
         words += ["bank:Bank", "--name", NAME, "--version", str(release.version)]
         words += [] if previous is None else ["--previous", f"{previous.version}=DIRECTORY"]
+        words += ["--recompute"] * (release.recomputes and not is_standby)
         # With both options, a replica falls back to a transfer by itself.
         words += ["--standby"] * (previous is not None and self._setting.seed % 7 == 6)
         for number in range(10 * release.version, 10 * release.version + self._setting.replicas):
@@ -128,6 +129,9 @@ class ByHand:
             self.deploy(release)
         for unit in () if is_cut else kept:
             self.install(unit)
+
+    def restart_operator(self):
+        """Nothing: there is none."""
 
     def _state(self, unit):
         return self._ground.directory / f"replica-{unit.number}"

@@ -71,12 +71,14 @@ class History(Player):
             version = old.version
         elif old is not None:
             self.site.remove(old.version)
+        what, _, how = what.partition("+")
         change = what if what in CHANGES else "equal"
         if change == "random migration" and self.ground.setting.replicas == 1:
             # Only a second replica can reveal it.
             change = "failing migration"
         release = next_release(base, change, version, self.releases)
-        previous = base if has_previous else None
+        release = replace(release, recomputes=how == "recompute")
+        previous = base if has_previous and not release.recomputes else None
         if what == "wrong previous":
             previous = replace(base, rules=replace(base.rules, drift=base.rules.drift + 1))
         self._is_plain = previous in (None, base)
@@ -107,6 +109,7 @@ class History(Player):
                 release.change in GOOD
                 and (release.base, self._is_plain) == (books.release, True)
                 and self._is_sound(release)
+                and (not release.recomputes or self._can_recompute(release))
                 and not (release.change == "picky migration" and STRANGER in books.balances)
                 and not (has_poison and rules.halts != books.release.rules.halts and books.halted_at is None)
                 and not (has_poison and rules.halts)
@@ -162,6 +165,7 @@ class History(Player):
             release is None
             or release.base != self.active
             or release.change not in _SAFE
+            or release.recomputes
             or not self._is_plain
         ):
             return
@@ -183,8 +187,8 @@ class History(Player):
         self._order(lambda: self.site.run("take-over", NAME, "--wait", 0 if what else 3))
 
     def rewind(self, *_):
-        """Return to the replicas of the version before, and to their state; only a lossless rewind may pass."""
-        self.properties.wishes.update(one.version for one in self.properties.line[-2:])
+        """Return to the replicas of the version before, and to their state; it may not drop a continued one."""
+        self.properties.wishes.update(one.version for one in self.log.read().releases()[-2:])
         self._order(lambda: self.site.run("rewind", NAME, "--wait", 0))
 
     def snapshot(self, *_):
@@ -286,16 +290,20 @@ class History(Player):
     def status(self, *_):
         """If the status says that the service is up, it must answer, with that version."""
         self._thaw()
+        self.ground.run(0.005)
+        known = self.log.read().end
         self.ground.run(self.site.status_lag_s)
-        is_halted, surprises = self.log.books().halted_at is not None, self._surprises
+        surprises = self._surprises
         version, active = self.site.answering_version(), self.active
-        if version is not None and surprises == self._surprises:
-            require(not is_halted, "up is true", f"the service has halted at {self.log.books().halted_at}")
-            is_right = version == active.version or self.log.awaits_end or self.log.pending is not None
-            require(is_right, "up is true", f"the status names version {version}, but {active} answers")
-            require(
-                self._answers() or surprises != self._surprises, "up is true", "the service does not answer"
-            )
+        if version is None or surprises != self._surprises:
+            return
+        is_right = version == active.version or self.log.awaits_end or self.log.pending is not None
+        require(is_right, "up is true", f"the status names version {version}, but {active} answers")
+        if not self._answers() and surprises == self._surprises:
+            halted_at = self.log.books().halted_at
+            require(halted_at is not None, "up is true", "the service does not answer")
+            # No status can foresee a message that its client has not delivered yet.
+            require(halted_at >= known, "up is true", f"the service has halted at {halted_at}")
 
     def advice(self, _, dice):
         """Follow the advice of the status, and nothing else, until the service answers."""
@@ -377,3 +385,7 @@ class History(Player):
     def restart_node(self, *_):
         """Kill the node, and start it again."""
         self.ground.restart_node()
+
+    def restart_operator(self, *_):
+        """Kill the operator, and start it again."""
+        self.site.restart_operator()

@@ -40,7 +40,7 @@ class LogFacts:
         self._frames, self._skips, self._epochs, self._take_overs = [], {}, {}, {}
         self._books = None
         self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
-        self.starts, self.returns = {}, set()
+        self.starts, self.returns, self._states = {}, set(), {}
         self.end, self.records, self.requested, self.pending = 0, 0, -1, None
         self.poisoned_at, self.newer_at, self.held_at, self.counts = -1, -1, -1, Counter()
         self._open, self._runners, self.switched_ns = 1, {}, 0
@@ -60,6 +60,10 @@ class LogFacts:
             if version == active.version
             else next(one for one in releases[::-1] if one.version == version)
         )
+
+    def releases(self):
+        """Return the release of each epoch."""
+        return [self._first, *(release for _, (_, _, release) in sorted(self._epochs.items()))]
 
     def read(self):
         """Read the frames that are new."""
@@ -85,7 +89,7 @@ class LogFacts:
             switches, before = [], 1
             for epoch, (start, is_rescue, release) in sorted(self._epochs.items()):
                 rescue = start if is_rescue else self._take_overs.get(before, inf)
-                switches.append(oracle.Switch(start, rescue, release))
+                switches.append(oracle.Switch(start, rescue, release, self._states.get(epoch, "continued")))
                 before = epoch
             self._books = oracle.fold(self._first, self._frames, switches, self._skips)
         return self._books
@@ -110,18 +114,27 @@ class LogFacts:
             self.pending = None
         elif name == "converted":
             self.pending, self.starts[fields["request"]] = None, fields["start"]
-            self._add(fields["epoch"], fields["request"], fields["version"], is_rescue=True)
+            version = fields["version"]
+            self._add(fields["epoch"], fields["request"], version, fields.get("runner") or version, True)
             self._open, self.switched_ns = fields["epoch"], frame.timestamp_ns
         elif kind == FrameKind.OUTPUT_END:
             self._open = min((epoch for epoch in self._epochs if epoch > frame.epoch), default=self._open)
         elif kind == FrameKind.PROMOTE:
             body = _native.decode_body(kind, frame.payload)
-            self._add(frame.epoch, max(frame.at, body["at"]), body["version"], is_rescue=False)
+            start = max(frame.at, body["at"])
+            self._add(frame.epoch, start, *_native.decode_version(body["version"]), False)
+            if name != "continuation":
+                self._states[frame.epoch] = "recomputed"
         elif kind == FrameKind.ROLLBACK:
             start = max(frame.at, _native.decode_body(kind, frame.payload)["at"])
-            self._epochs[frame.epoch] = (start, False, self._releases()[-2])
-            self._runners[frame.epoch] = self._epochs[frame.epoch][2].version
-            self.returns.add(start)
+            *_, release, left = self.releases()
+            has_own_state = max(self._epochs) in self._states
+            self._epochs[frame.epoch], self._runners[frame.epoch] = (start, False, release), release.version
+            if has_own_state:
+                self._states[frame.epoch] = "rewound"
+            # Between versions with a state of their own, a second rewind undoes the first.
+            if release.version < left.version or not has_own_state:
+                self.returns.add(start)
         elif kind == FrameKind.CANCEL:
             del self._epochs[frame.epoch]
         elif kind == FrameKind.SKIP:
@@ -131,15 +144,11 @@ class LogFacts:
         elif kind == FrameKind.DIVERGENCE_REPORT:
             self.divergences.append(frame.at)
 
-    def _releases(self):
-        return [self._first, *(release for _, (_, _, release) in sorted(self._epochs.items()))]
-
-    def _add(self, epoch, start, number, *, is_rescue):
+    def _add(self, epoch, start, version, runner, is_rescue):
         """Add an epoch. Its code is that of the replicas of its version, or else the one that has answered before."""
-        version, runner = _native.decode_version(number)
         running = [release for at, release in self.started if at <= self.end] if version == runner else []
-        release = next(one for one in reversed(self._releases() + running) if one.version == version)
-        if version < self._releases()[-1].version:
+        release = next(one for one in reversed(self.releases() + running) if one.version == version)
+        if version < self.releases()[-1].version:
             self.returns.add(start)
         self._epochs[epoch], self._runners[epoch] = (start, is_rescue, release), runner
 

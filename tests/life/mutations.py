@@ -49,7 +49,7 @@ _CANARY, _PLAN = "sequencer.canary", "sequencer_operator.plan"
 MUTATIONS = {
     # Wrong books.
     "undecodable-attribute-is-reset": _mutation(
-        108,
+        15,
         "enum.*large",
         (
             f"{_MACHINE}._conversion:convert",
@@ -58,12 +58,12 @@ MUTATIONS = {
         ),
     ),
     "rollback-to-the-first-version": _mutation(
-        13,
+        14,
         "promote.*promote.*rollback",
         (f"{_VERDICT}.service_facts:continued_version", "return entry.continues", "return 1"),
     ),
     "operator-returns-to-the-first-version": _mutation(
-        19,
+        56,
         "promote.*promote.*rollback",
         (
             f"{_PLAN}.log_facts:LoggedService.last_switch",
@@ -72,34 +72,34 @@ MUTATIONS = {
         ),
     ),
     "new-attribute-is-dropped-silently": _mutation(
-        3,
+        2,
         "points",
         (f"{_MACHINE}._conversion:convert", "in dropped - used if", "in () if"),
     ),
     "wrong-copy-of-the-state-is-trusted": _mutation(
-        74,
+        141,
         "wrong previous",
         (f"{_SERVICE}._digest_check:DigestCheck.turn", "", "self.epoch = epoch; return"),
     ),
     "rollback-admits-newer-messages": _mutation(
-        44,
+        31,
         "schema.*newest",
         (f"{_VERDICT}.switch_record:plan_switch", "if lowers_schemas else", "if False else"),
     ),
     "rewind-is-not-checked": _mutation(
-        9,
+        27,
         "promote.*rewind",
         ("sequencer.admin._rewind_check:find_rewind_harm", "", "return None"),
         ("sequencer.admin._rewind_check:find_rewind_obstacle", "", "return None"),
     ),
     "old-code-needs-the-new-packages": _mutation(
-        57,
+        48,
         "dependency",
         (f"{_SERVICE}._starting_point:StartingPoint.may_fall_back", "", "return False"),
         (f"{_VERDICT}._case:Case.restart_advice", "", "return ''"),
     ),
     "old-version-answers-queries": _mutation(
-        16,
+        29,
         "query",
         (
             f"{_SERVICE}._queries:QueryQueue.turn",
@@ -115,27 +115,27 @@ MUTATIONS = {
     ),
     # The service stops, and stays down.
     "pending-timer-is-dropped-silently": _mutation(
-        9,
+        5,
         "(renamed|new) timer",
         (f"{_MACHINE}._transfer:_continue_timers", "timer.name != START", "False"),
     ),
     "second-halt-exports-the-first": _mutation(
-        19,
+        6,
         "poison.*skip.*poison",
         (f"{_SERVICE}._follower:Follower.source", " or front[:2] != (kernel.epoch, kernel.position)", ""),
     ),
     "no-take-over-behind-a-cancel": _mutation(
-        105,
+        38,
         "poison.*cancel.*take over",
         (f"{_SERVICE}._stops:StopResolver._changes_early", ".get(following)", ".get(kernel.epoch + 1)"),
     ),
     "halted-version-cannot-be-left": _mutation(
-        10,
+        6,
         "poison",
         (f"{_SERVICE}._follower:Follower.source", "", "if self.kernel.stopped: return None"),
     ),
     "later-skip-beats-a-take-over": _mutation(
-        94,
+        24,
         "skip again",
         (
             f"{_SERVICE}._stops:StopResolver.read_ahead",
@@ -144,7 +144,7 @@ MUTATIONS = {
         ),
     ),
     "operator-deletes-the-active-version": _mutation(
-        2,
+        15,
         "deploy",
         (
             f"{_PLAN}.service.switches:_unused_versions",
@@ -154,48 +154,48 @@ MUTATIONS = {
     ),
     # A bad version passes.
     "state-is-not-compared": _mutation(
-        23,
+        161,
         "wrong state",
         (f"{_CANARY}._state_check:find_mismatches", "active.hash != facts.hash", "False"),
     ),
     "queries-are-not-compared": _mutation(
-        7,
+        19,
         "wrong query",
         (f"{_CANARY}._state_check:find_mismatches", "own.answer == sample.answer", "True"),
     ),
     "invariants-do-not-run": _mutation(
-        1,
+        88,
         "broken invariant",
         (f"{_MACHINE}._invariants:find_violations", "", "return []"),
     ),
     "restart-erases-differences": _mutation(
-        7,
+        4,
         "examine.*lose disk",
         (f"{_SERVICE}._canary_objections:objection_of", "", "return None"),
     ),
     "expectation-hides-long-text": _mutation(
-        128,
+        14,
         "wrong long text",
         (f"{_CANARY}._expectations:_reduced", "[leaf for leaf", "[str(leaf)[:200] for leaf"),
     ),
     "converted-state-has-no-digest": _mutation(
-        116,
+        151,
         "random migration",
         (f"{_MACHINE}._transfer:converted_digest", "", "return 1"),
     ),
     "timer-payloads-are-not-decoded": _mutation(
-        14,
+        13,
         "timer payload",
         (f"{_MACHINE}._running_machines:RunningMachines.check_timers", "", "return"),
     ),
     "failing-code-passes-its-check": _mutation(
-        3,
+        43,
         "patch",
         (f"{_SERVICE}._host:Host._check_code", "", "if self.halt: self.snapshots.code.accept()"),
     ),
     # A good version fails, or a status is not true.
     "timer-can-never-be-removed": _mutation(
-        4,
+        7,
         "renamed timer",
         (
             f"{_CANARY}._state_check:find_mismatches",
@@ -205,7 +205,7 @@ MUTATIONS = {
         ),
     ),
     "failure-burns-the-version-number": _mutation(
-        37,
+        14,
         "fixed",
         (f"{_VERDICT}._findings:judge_comparison", "found.code in codes", "True"),
     ),
@@ -215,7 +215,7 @@ MUTATIONS = {
         ("sequencer.admin._service_health:judge_service", "one.halted_at is None and ", ""),
     ),
     "any-old-manifest-rolls-back": _mutation(
-        29,
+        59,
         "promote.*jump days",
         (f"{_PLAN}.service.approvals:_why_no_revert", "", "return ''"),
     ),

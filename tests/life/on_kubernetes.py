@@ -70,12 +70,20 @@ class OnKubernetes:
         self._kubelet = Kubelet(self._ground, self._objects, self._find_image, history.starting)
         self.start, self.wipe = self._kubelet.start, self._kubelet.wipe
         self._add_cluster()
-        lease = types.SimpleNamespace(is_held=True, identity="operator", epoch=1, namespace=NAMESPACE)
-        admin = NodeAdmin(_Session(program.environment.transport))
-        self._operator = Reconciler(self._objects, admin, lease, _Unwatched(), now=self._objects.now)
+        self._transport, self._starts = program.environment.transport, 0
+        self.restart_operator()
         self._loop = asyncio.new_event_loop()
         self._ground.at_exit(self._loop.close)
         self._ground.listen_to(logging.getLogger("sequencer_operator"), logging.INFO)
+
+    def restart_operator(self):
+        """Replace the operator by one that remembers nothing."""
+        self._starts += 1
+        lease = types.SimpleNamespace(
+            is_held=True, identity="operator", epoch=self._starts, namespace=NAMESPACE
+        )
+        admin = NodeAdmin(_Session(self._transport))
+        self._operator = Reconciler(self._objects, admin, lease, _Unwatched(), now=self._objects.now)
 
     def _add_cluster(self):
         member = {"id": 1, "data": "data", "kubeNode": "kube", "host": HOST, "isInitialised": True}
@@ -166,6 +174,7 @@ class OnKubernetes:
             "minSeconds": 0,
             "expected": expected,
             "inProcess": previous is not None,
+            "recompute": release.recomputes,
         }
         old = self._objects.stored.get((KIND, NAME), {"kind": KIND, "metadata": {"name": NAME}})
         self._objects.put({**old, "spec": spec})

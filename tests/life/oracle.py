@@ -4,11 +4,13 @@
 2. If the active rules halt at an input, the earlier of two frames decides: a skip leaves the input out, and the rescue
    of the next switch makes that switch take effect in front of the input. Without either, nothing more is answered.
 3. At each frame, the due timers run, and then the input.
+4. A version that recomputes begins with the state that its own rules give for all earlier frames. A rewind past it
+   returns to the state that the version before would have without it.
 """
 
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from life.releases import AUDIT, DEPOSIT, HOLD, LARGE, LUCKY, POISON, Release
 
@@ -29,6 +31,7 @@ class Switch(NamedTuple):
     start: int
     rescue: float
     release: Release
+    state: Literal["continued", "recomputed", "rewound"] = "continued"
 
 
 class Change(NamedTuple):
@@ -80,6 +83,12 @@ class Books:
         self.sums["points"] *= rules.has_points
         self.release, self.timers = switch.release, kept
 
+    def replace(self, switch, at, own):
+        """Continue with other rules, and with the state that they have computed."""
+        self.changes.append(Change(switch, at, self.release, [], []))
+        self.release, self.timers = switch.release, own.timers
+        self.balances, self.is_gold, self.sums = own.balances, own.is_gold, own.sums
+
     def book(self, at, name, cents):
         """Change a balance, and answer with a receipt."""
         rules = self.release.rules
@@ -117,14 +126,22 @@ class Books:
 
 def fold(first, frames, switches, skips):
     """Return the books behind all frames. `skips` has the position of the first skip of each input."""
-    books, switches = Books(first), list(switches)
+    # For each epoch, the release and the switches from which its state descends.
+    books, switches, origins = Books(first), list(switches), [(first, [])]
     books.statements.append((0, books.statement()))
     for frame in frames:
         skip, before = skips.get(frame.at, inf), (len(books.outputs), len(books.changes))
         while switches and (
             switches[0].start <= frame.at or (books.halts_at(frame) and switches[0].rescue < skip)
         ):
-            books.switch(switches.pop(0), frame.at)
+            switch = switches.pop(0)
+            if switch.state == "continued":
+                origins.append((origins[-1][0], [*origins[-1][1], switch]))
+                books.switch(switch, frame.at)
+                continue
+            origins.append(origins[-2] if switch.state == "rewound" else (switch.release, []))
+            past = [one for one in frames if one.at < frame.at]
+            books.replace(switch, frame.at, fold(origins[-1][0], past, origins[-1][1], skips))
         if books.halts_at(frame) and skip == inf:
             books.halted_at = frame.at
             break

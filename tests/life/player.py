@@ -10,6 +10,7 @@ from life.customer import Customer
 from life.log_facts import LogFacts
 from life.properties import Properties
 from life.releases import Release, Rules, next_release
+from life.replay_check import check_replay
 from life.steps import BEFORE
 from life.story import Violation, require
 
@@ -61,6 +62,9 @@ class Player:
         self.story.tell("the end: advice", depth=0)
         self.advice("", random.Random(self.ground.setting.seed))  # noqa: S311  # a test must be repeatable
         self.properties.check_queries(self.customer.answers)
+        if self.ground.setting.is_replayed:
+            self.story.tell("the end: replay", depth=0)
+            self.counts["replayed epochs"] += check_replay(self.ground, self.log)
         self.counts.update(outputs=len(self.log.outputs), queries=len(self.customer.answers))
         self.counts.update(self.log.counts)
 
@@ -74,7 +78,8 @@ class Player:
 
         def is_due():
             nonlocal rounds
-            first = log.read().requested if waits_for_request else began
+            log.read()
+            first = log.requested if waits_for_request else began
             if step.after == BEFORE:
                 return self.ground.is_switch_arriving
             rounds -= first >= began and log.records >= first + step.after
@@ -204,8 +209,8 @@ class Player:
                 self.properties.consents.add(release.version)
             result = self._order(partial(give, flags), release.version)
             advised = [one for one in CONSENTS if one in result.text and one not in flags]
-            if "use neither --previous" in result.text and release == self.canary:
-                self.site.deploy(release)
+            if "use neither --previous" in result.text and self.site.is_synchronous:
+                self.site.deploy(release, is_standby=True)
             if "--to-version" in result.text and "--to-version" not in flags:
                 advised += ["--to-version", str(release.version)]
             flags, pause_s = flags + advised, 0.0 if advised else min(0.05 * 2**attempt, 3.0)
@@ -217,6 +222,13 @@ class Player:
 
     def _is_target(self, release):
         return release == self.canary or [release] == self.properties.line[-2:-1]
+
+    def _can_recompute(self, release):
+        """Return whether the whole log exists, and a release differs from all that has answered only as it declares."""
+        books, ground = self.log.books(), self.ground
+        past = {books.release.rules, *(one.before.rules for one in books.changes)}
+        is_whole = ground.store or not ground.is_trimmed
+        return is_whole and past == {release.base.rules} and self.log.poisoned_at < 0
 
     def _is_sound(self, release):
         """Return whether nothing in the state speaks against a switch to a release."""

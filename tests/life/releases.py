@@ -61,6 +61,7 @@ class Release:
         change: Key of `CHANGES`.
         base: The release that was active when this one was written.
         shapes: `has_accounts` of each lower version that this one has migrations for.
+        recomputes: Whether it is started with `--recompute`.
     """
 
     version: int
@@ -68,9 +69,10 @@ class Release:
     change: str = "equal"
     base: "Release | None" = None
     shapes: tuple[tuple[int, bool], ...] = ()
+    recomputes: bool = False
 
     def __str__(self):
-        return f"version {self.version} ({self.change})"
+        return f"version {self.version} ({self.change}{', recomputed' * self.recomputes})"
 
     @property
     def expected(self):
@@ -81,7 +83,8 @@ class Release:
         charges = ("Receipt.fee", "Receipt.balance", "Statement.fees", "Statement.balances")
         is_dearer = old.fee + old.surcharge != new.fee + new.surcharge
         timers = (f"Bank.timers({old.timers[0][0]})",) * (old.timers[0] != new.timers[0])
-        return charges * is_dearer + ("Statement.points",) * (old.has_points != new.has_points) + timers
+        points = ("Statement.points",) * (old.has_points != new.has_points)
+        return charges * is_dearer + points + ("Bank.levels",) * (old.has_gold != new.has_gold) + timers
 
     @cached_property
     def source(self):

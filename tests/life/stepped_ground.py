@@ -19,8 +19,8 @@ from sequencer import _native
 from sequencer.admin import Admin
 from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
 from sequencer.errors import SequencerError
-from sequencer.hosting import saved_state
-from sequencer.service import _identity, open_replica
+from sequencer.hosting import exports, saved_state
+from sequencer.service import _export_delivery, _identity, open_replica
 from sequencer.types import FrameKind
 from support.stepped.cluster import ADMIN_ADDRESS, SteppedCluster
 
@@ -38,6 +38,11 @@ def _load(source, surcharge):
     exec(compile(source, "bank.py", "exec", dont_inherit=True), vars(module))  # noqa: S102  # our own source
     del sys.modules["tariff"]
     return module
+
+
+def machines_of(release):
+    """Return the state machines of a release, with the packages of its own image."""
+    return [_load(release.source, release.rules.surcharge).Bank]
 
 
 class Replica:
@@ -142,6 +147,9 @@ class SteppedGround:
     def __enter__(self):
         self.listen_to(logging.getLogger("sequencer"), logging.WARNING)
         self._stack.enter_context(mock.patch("sequencer.cli.service.run.start_logging"))
+        if self.setting.has_small_limits:
+            self._stack.enter_context(mock.patch.object(exports, "SMALL_BYTES_MAX", 1000))
+            self._stack.enter_context(mock.patch.object(_export_delivery, "PART_BYTES_MAX", 512))
         return self
 
     def __exit__(self, *_):
@@ -271,7 +279,7 @@ class SteppedGround:
     def start(self, name, words, release, previous=()):
         """Run the command line of a replica in the image of a release; `previous` has the releases in `--previous`."""
         started, surcharge = [], release.rules.surcharge
-        machines = [_load(release.source, surcharge).Bank]
+        machines = machines_of(release)
         # The old code runs with the packages of the new image.
         older = {one.version: [_load(one.source, surcharge).Bank] for one in previous}
 

@@ -20,6 +20,8 @@ class Setting(NamedTuple):
     Attributes:
         previous: Share of the canaries that get `--previous`.
         frames_per_event: Sizes of the parts in which replicas get the log; each start picks one.
+        has_small_limits: Whether the bank's small state counts as large: it crosses in the store, or in several parts.
+        is_replayed: Whether the history ends with a replay of all epochs.
     """
 
     seed: int
@@ -29,6 +31,8 @@ class Setting(NamedTuple):
     has_store: bool = False
     previous: float = 0.0
     frames_per_event: tuple = (None,)
+    has_small_limits: bool = False
+    is_replayed: bool = False
 
 
 class Step(NamedTuple):
@@ -55,7 +59,7 @@ FAULTS = (
         for kind in ("kill", "lose_disk", "crash")
         for whom in ("one", "active", "others", "all")
     ),
-    *("cut", "restart_node", "freeze:active", "freeze:others"),
+    *("cut", "restart_node", "restart_operator", "freeze:active", "freeze:others"),
 )
 SURPRISES = (
     *(f"traffic:{what}" for what in ("", "poison", "stranger", "large", "timer", "newest")),
@@ -153,6 +157,12 @@ def _planned(dice):
     return [f"deploy:{dice.choice(('equal', 'fee', 'shape'))}", "traffic", "force_promote:later", *ending]
 
 
+def _recompute(dice):
+    change = dice.choice(("equal", "fee", "shape", "points"))
+    ending = dice.choice(([], ["rewind"], ["!rollback:insist"], ["recreate"]))
+    return [f"deploy:{change}+recompute", "traffic", "!promote:insist", "traffic", *ending]
+
+
 def _wrong_code(dice):
     return dice.choice(
         (["patch"], ["deploy:wrong previous", "wait", "deploy:right previous", "promote:insist"])
@@ -172,7 +182,7 @@ EPISODES = (
         _bad_release,
         _subtle_release,
     ),
-    *(_hasty_release, _old_timer, _late_failure, _planned, _wrong_code),
+    *(_hasty_release, _old_timer, _late_failure, _planned, _recompute, _wrong_code),
 )
 
 
@@ -188,6 +198,8 @@ def plan(seed):
         has_store=dice.random() < 0.3,
         previous=dice.choice((0.0, 0.0, 0.5, 1.0)),
         frames_per_event=dice.choice(((None,), (1,), (None, 1, 2, 5))),
+        has_small_limits=dice.random() < 0.3,
+        is_replayed=dice.random() < 0.25,
     )
     episodes = dice.sample(EPISODES, 3)
     ambushes = dice.sample(FAULTS, 3) + dice.sample(SURPRISES, 3)

@@ -7,35 +7,66 @@ import pytest
 from life import mutations, oracle, search
 from life.steps import Setting, parse, plan
 
+
+def history(words, **setting):
+    """Return a setting, by default with one replica and no `--previous`, and steps; `#` precedes a step's dice."""
+    parts = [word.partition("#") for word in words.split(", ")]
+    steps = [parse(word, int(dice or index)) for index, (word, _, dice) in enumerate(parts)]
+    return Setting(**{"seed": 1, "replicas": 1, **setting}), steps
+
+
+HALTING = "deploy:halting, promote:insist"
+HALTED = f"{HALTING}, traffic:poison"
 ONCE_FAILED = {
-    "a canary with --previous directly behind a switch in process": (
-        "deploy:fee, promote:insist, deploy:equal, promote:insist"
+    "a canary with --previous directly behind a switch in process": history(
+        "deploy:fee, promote:insist, deploy:equal, promote:insist", previous=1
     ),
-    "all replicas are lost before they have exported a base": "traffic, deploy:fee, promote:insist, crash:all",
-    "the same behind a forced promotion": "traffic, deploy:fee, force_promote, traffic, crash:all",
-    "a changed dependency with --previous": "traffic, deploy:dependency, promote:insist",
-    "a rollback to a version that was taken over": (
-        "deploy:halting, promote:insist, traffic:poison, deploy:corrected, force_promote, take_over, rollback:insist"
+    "all replicas are lost before they have exported a base": history(
+        "traffic, deploy:fee, promote:insist, crash:all", previous=1
     ),
-    "a skip behind a take-over": (
-        "deploy:halting, promote:insist, traffic:poison, deploy:corrected, force_promote, take_over:now, skip:again"
+    "the same behind a forced promotion": history(
+        "traffic, deploy:fee, force_promote, traffic, crash:all", previous=1
     ),
-    "the log is trimmed beyond a halt": (
-        "traffic, deploy:halting, promote:insist, traffic:poison, trim, deploy:corrected, promote:insist"
+    "a changed dependency with --previous": history("traffic, deploy:dependency, promote:insist", previous=1),
+    "a rollback to a version that was taken over": history(
+        f"{HALTED}, deploy:corrected, force_promote, take_over, rollback:insist"
     ),
-    "an attribute is dropped": "deploy:points, promote:insist, traffic, deploy:points, promote:insist",
+    "a skip behind a take-over": history(
+        f"{HALTED}, deploy:corrected, force_promote, take_over:now, skip:again"
+    ),
+    "the log is trimmed beyond a halt": history(
+        f"traffic, {HALTED}, trim, deploy:corrected, promote:insist", has_store=True
+    ),
+    "an attribute is dropped": history(
+        "deploy:points, promote:insist, traffic, deploy:points, promote:insist", previous=1
+    ),
+    "new replicas halt before they have sent their outputs": history(
+        f"{HALTING}, crash:all, traffic:large, traffic:poison, lose_disk:all, rollback:insist"
+    ),
+    "a take-over of an epoch without outputs behind its base": history(
+        f"{HALTING}, wait, wait, jump, traffic:poison, deploy:corrected, force_promote, take_over", previous=1
+    ),
+    "a forced promotion of replicas that cannot compute the state": history(
+        "traffic, deploy:equal, force_promote, deploy:shape, force_promote, traffic, rollback:insist",
+        previous=1,
+    ),
 }
 """Histories that have found faults. They are kept as steps, because a seed changes with `steps.py`."""
 
 
-@pytest.mark.parametrize("words", ONCE_FAILED.values(), ids=ONCE_FAILED)
-def test_a_history_that_once_failed(words):
-    steps = [parse(word, dice) for dice, word in enumerate(words.split(", "))]
-    previous = 0.0 if "halting" in words else 1.0
-    outcome = search.play_steps(
-        Setting(seed=1, replicas=1, has_store="trim" in words, previous=previous), steps
-    )
+@pytest.mark.parametrize("name", ONCE_FAILED)
+def test_a_history_that_once_failed(name):
+    outcome = search.play_steps(*ONCE_FAILED[name])
     assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+
+
+@pytest.mark.parametrize("ambush", ["lose_disk:all@-1", "lose_disk:others@1#0"])
+def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
+    # New replicas of version 2 must not register the schema that the switch has lowered. Those of version 1 have
+    # missed the request for the rehearsal.
+    outcome = search.play_steps(*history(f"deploy:schema, promote:insist, {ambush}, rollback"), tells=True)
+    assert not outcome.broken and "now: lose disk" in outcome.story
+    assert "version 1 answers all messages" in outcome.story, outcome.story
 
 
 @pytest.mark.parametrize("is_kubernetes", [False, True])

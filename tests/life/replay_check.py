@@ -1,0 +1,35 @@
+"""Audits the log of a finished history with the code of all releases that have answered."""
+
+from dataclasses import replace
+
+from life.log_facts import NAME, SERVICE
+from life.stepped_ground import machines_of
+from life.story import Violation, require
+from sequencer.errors import SequencerError
+from sequencer.replay import ClusterLog, Replayer
+
+_NAME = "a replay agrees"
+
+
+def check_replay(ground, log):
+    """Replay all epochs, and return how many were compared. If the log is whole, none may be left out."""
+    books, cluster, logged = log.books(), ground.cluster, len(log.outputs)
+    code = {one.version: machines_of(one) for one in log.releases()}
+    version, is_whole = books.release.version, ground.store or not ground.is_trimmed
+    replayer = Replayer(code.pop(version), service=SERVICE, version=version, previous=code, name=NAME)
+    program = cluster.program("replay")
+    connection = replace(cluster.connection, stores=[ground.store] if ground.store else [])
+    try:
+        report = replayer.run(ClusterLog(connection, program.environment))
+    except SequencerError as error:
+        if is_whole:
+            raise Violation(_NAME, str(error)) from error
+        return 0
+    finally:
+        program.kill()
+    require(report.is_equal, _NAME, f"it finds {report.difference or report.violation}")
+    if is_whole:
+        omitted = [one for one in report.epochs if one.omission is not None]
+        require(not omitted, _NAME, f"it leaves out {omitted}")
+        require(report.outputs >= logged, _NAME, f"it compares {report.outputs} of {logged} outputs")
+    return sum(one.is_own for one in report.epochs)
