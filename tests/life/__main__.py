@@ -11,15 +11,17 @@ import os
 import sys
 import time
 from collections import Counter
+from importlib import import_module
 
-from life import search
+from life.search import workers
 
 _SHOWN_MAX = 3
 
 
-def main():
-    """Run the suite, and return the exit status."""
-    parser = argparse.ArgumentParser(prog="life")
+def main(suite="life"):
+    """Run the histories of a package with the modules `search` and `mutations`, and return the exit status."""
+    search, target = import_module(f"{suite}.search"), suite.replace(".", "-")
+    parser = argparse.ArgumentParser(prog=suite)
     parser.add_argument("--seeds", type=int, default=1, help="number of histories")
     parser.add_argument("--first", type=int, default=1, help="seed of the first one")
     parser.add_argument("--steps", help="play only these steps of the first history, and print its story")
@@ -36,16 +38,16 @@ def main():
         print(outcome.story, outcome.text or "No property is broken.", sep="\n")
         return int(bool(outcome.broken))
     began_s, seeds = time.monotonic(), range(wishes.first, wishes.first + wishes.seeds)
-    print(f"life: {len(seeds)} histories from seed {wishes.first} on", flush=True)
-    with search.workers(wishes.jobs if len(seeds) > 3 or wishes.mutations is not None else 1) as each:
+    print(f"{target}: {len(seeds)} histories from seed {wishes.first} on", flush=True)
+    with workers(wishes.jobs if len(seeds) > 3 or wishes.mutations is not None else 1) as each:
         outcomes = list(each(search.play, seeds))
         failed = [one for one in outcomes if one.broken]
         kinds = list({one.broken: one for one in reversed(failed)}.values())
         for one in each(search.shrink, [] if wishes.no_shrink else kinds[:_SHOWN_MAX]):
             print(f"\nSeed {one.seed}, shrunk to {len(one.kept)} steps:", one.story, one.text, sep="\n")
             steps = ",".join(map(str, one.kept))
-            print(f"Repeat it with: make life FIRST={one.seed} LIFE='--steps={steps}'\n", flush=True)
-        planted, missed = _plant(wishes.mutations, each)
+            print(f"Repeat it with: make {target} FIRST={one.seed} LIFE='--steps={steps}'\n", flush=True)
+        planted, missed = _plant(suite, wishes.mutations, each)
     counts = sum((one.counts for one in outcomes), Counter())
     for name, count in sorted(counts.items()):
         print(f"{count:9}  {name}")
@@ -56,18 +58,17 @@ def main():
     cpu_s = sum(one.cpu_s for one in outcomes) / max(1, len(outcomes))
     found = f", {planted - missed} of {planted} mutations found" if planted else ""
     print(
-        f"life: {len(outcomes)} histories, {len(failed)} with a violation{found}; {cpu_s:.2f} s of CPU for each, "
+        f"{target}: {len(outcomes)} histories, {len(failed)} with a violation{found}; {cpu_s:.2f} s of CPU for each, "
         f"{time.monotonic() - began_s:.0f} s in all"
     )
     return int(bool(failed or missed))
 
 
-def _plant(names, each):
+def _plant(suite, names, each):
     """Return how many mutations were planted, and how many of them were missed."""
     if names is None:
         return 0, 0
-    from life import mutations
-
+    mutations = import_module(f"{suite}.mutations")
     names, missed = names or list(mutations.MUTATIONS), 0
     for name, (outcome, is_hint) in zip(names, each(mutations.hunt, names), strict=True):
         missed += outcome is None

@@ -223,10 +223,10 @@ MUTATIONS = {
 
 
 @contextlib.contextmanager
-def planted(name):
+def planted(name, mutations=MUTATIONS):
     """Plant a fault during the block."""
     edits = {}
-    for edit in MUTATIONS[name].edits:
+    for edit in mutations[name].edits:
         found = pkgutil.resolve_name(edit.target)
         edits.setdefault(getattr(found, "fget", found), []).append(edit)
     codes = {function: function.__code__ for function in edits}
@@ -251,17 +251,17 @@ def _compile(function, edits):
     return next(one for one in module.co_consts if getattr(one, "co_name", "") == function.__name__)
 
 
-def hunt(name):
+def hunt(name, mutations=MUTATIONS, plan=plan, play=search.play):
     """Return the first history that breaks a property only with the fault, and whether its seed is the hint."""
-    hint, needs, edits = MUTATIONS[name]
+    hint, needs, edits = mutations[name]
     is_of_operator = edits[0].target.startswith(_PLAN)
     for seed in (hint, *range(1, SEEDS + 1)):
         setting, steps = plan(seed)
         if (is_of_operator and not setting.is_kubernetes) or not re.search(needs, ", ".join(map(str, steps))):
             continue
-        with planted(name):
-            outcome = search.play(seed)
+        with planted(name, mutations):
+            outcome = play(seed)
         # An error in the planted code itself proves nothing.
-        if outcome.broken and 'File "mutated' not in outcome.text and not search.play(seed).broken:
+        if outcome.broken and 'File "mutated' not in outcome.text and not play(seed).broken:
             return outcome, seed == hint
     return None, False

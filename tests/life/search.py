@@ -81,7 +81,7 @@ def _site(setting):
     return OnKubernetes
 
 
-def shrink(outcome, tries=150):
+def shrink(outcome, tries=150, play=play):
     """Leave out steps for as long as the same property breaks (delta debugging: Zeller and Hildebrandt, 2002)."""
     size = len(outcome.kept) // 2
     while size and tries:
