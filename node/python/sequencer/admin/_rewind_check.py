@@ -139,6 +139,13 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
     Args:
         kept_from: First position of the log that still exists.
     """
+    if view.until is not None and not discard_state:
+        # A take-over would give this epoch to replicas that stop at the rewind, so that nobody could end it.
+        return (
+            f"Version {view.version} has not ended its epoch for the switch at position {view.until} yet. Wait for "
+            f"that, or cancel a switch that is still ahead with {command(view, 'cancel NAME')}. If that version does "
+            f"not run, {command(view, 'status NAME')} names the next step."
+        )
     begun = [one for one in view.history if one.outcome is not SwitchOutcome.VOID]
     if begun and begun[-1].version == begun[-1].continues and begun[-1].outcome is SwitchOutcome.CONVERTED:
         text = f"The previous epoch belongs to version {view.version} too."
@@ -218,7 +225,8 @@ def _has_converted(entry: SwitchEntry) -> bool:
 
 def _find_loss(history: History, before: _Epoch, newest: _Epoch) -> str | None:
     """Return why a return to the previous epoch would lose state; None if its replicas still have the right state."""
-    if not newest.has_run:
+    # A take-over puts outputs of the newest version into the epoch before.
+    if not (newest.has_run or before.is_taken_over):
         return None
     runner = newest.version.runner
     who = f"Version {runner}" if runner else "The active version"
