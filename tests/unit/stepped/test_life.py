@@ -49,7 +49,9 @@ ONCE_FAILED = {
     "a rewind between a forced promotion and its take-over": history(
         f"{HALTED}, deploy:corrected, force_promote, rewind, take_over"
     ),
-    "a rewind directly behind a take-over": history(f"{HALTED}, deploy:corrected, force_promote, take_over, rewind"),
+    "a rewind directly behind a take-over": history(
+        f"{HALTED}, deploy:corrected, force_promote, take_over, rewind"
+    ),
     "a forced promotion of replicas that cannot compute the state": history(
         "traffic, deploy:equal, force_promote, deploy:shape, force_promote, traffic, rollback:insist",
         previous=1,
