@@ -1,0 +1,145 @@
+"""The seed decides the setting of a history of backups and its steps, in the way of `life.steps`."""
+
+import random
+from typing import NamedTuple
+
+from life.steps import parse
+
+
+class Setting(NamedTuple):
+    """What stays the same during a history.
+
+    Attributes:
+        stores: Number of stores with which the backup begins.
+        page_names: Names in one page of a listing.
+        is_locked: Whether the stores refuse each deletion.
+        delay_s: The archiver's `--delay`.
+        window_days: The archiver's `--recovery-window`; 0 for none.
+    """
+
+    seed: int
+    stores: int = 1
+    latency_s: float = 0.0
+    page_names: int = 1000
+    is_locked: bool = False
+    is_encrypted: bool = False
+    delay_s: float = 0.1
+    window_days: int = 0
+
+
+PROBES = ("probe:status", "probe:verify", "probe:archiver")
+FAULTS = ("restart_node", "cut", "restart_archiver", "restart_archiver:twice", "outage:flaky", "lose_disk")
+CHORES = ("traffic", "wait", "snapshot", "promote", "new_service", "trim", "quiet:hours", "heal", *PROBES)
+
+
+def _point(dice):
+    return dice.choice(("latest", "latest", "earlier", "wrong"))
+
+
+def _harm(dice):
+    kinds = ("part", "part", "state", "snapshot", "manifest")
+    harm = dice.choice(
+        ("expire:oldest", "expire:oldest", *(f"{how}:{one}" for how in ("damage", "expire") for one in kinds))
+    )
+    before = dice.choice((["wait"], ["snapshot:all", "traffic", "wait"]))
+    after = dice.choice(([], ["restart_archiver", "traffic", "wait"]))
+    return [*before, harm, *after, dice.choice((*PROBES, "probe:verify", "copy:latest", "replace:latest"))]
+
+
+def _outage(dice):
+    during = dice.choice((["trim"], ["wait"], ["snapshot"], ["replace:latest"], ["copy:latest"]))
+    return [
+        f"outage:{dice.choice(('down', 'down', 'flaky'))}",
+        "traffic",
+        *during,
+        "heal",
+        dice.choice(PROBES),
+    ]
+
+
+def _other_stores(dice):
+    change = dice.choice(
+        ("second_copy", "second_copy:same", *(f"change_stores:{one}" for one in ("add", "move", "remove")))
+    )
+    return [change, "traffic", dice.choice(("trim", "trim:now", "wait")), dice.choice(PROBES)]
+
+
+def _keys(dice):
+    return dice.choice(
+        (
+            ["wait", "new_key", "traffic", "snapshot:all", "wait", dice.choice(PROBES[:2])],
+            ["wait", "plain_replica"],
+        )
+    )
+
+
+def _replacement(dice):
+    before = dice.choice(([], ["wait"], ["wait"], ["wait", "stop_archiver"]))
+    return [*before, f"replace:{_point(dice)}", "traffic", *dice.choice(([], [], ["regret", "traffic"]))]
+
+
+def _disaster(dice):
+    return ["traffic", "wait", f"disaster:{_point(dice)}", "traffic"]
+
+
+def _generations(dice):
+    first = dice.choice(("disaster:latest", "replace:latest"))
+    again = dice.choice(("copy:inherited", "disaster:inherited", "replace:inherited"))
+    return ["traffic", "snapshot:all", "traffic", "wait", first, "traffic", "wait", again]
+
+
+def _twice(dice):
+    return ["wait", *dice.choice((["copy:latest", f"copy:{_point(dice)}"], ["race"]))]
+
+
+def _lost_tail(dice):
+    return ["wait", "lose_tail", "traffic", "wait", dice.choice((*PROBES, "copy:latest"))]
+
+
+def _age(dice):
+    quiet = [f"quiet:{dice.choice(('hours', 'days', 'years'))}" for _ in range(2)]
+    return [
+        dice.choice(("traffic:busy", "traffic")),
+        quiet[0],
+        "traffic",
+        quiet[1],
+        dice.choice((*PROBES, "copy:earlier")),
+    ]
+
+
+def _lost_replica(dice):
+    return [
+        dice.choice(("traffic:busy", "promote", "snapshot")),
+        "trim",
+        dice.choice(("lose_disk", "new_service")),
+    ]
+
+
+EPISODES = (
+    *(_harm, _harm, _outage, _other_stores, _keys, _replacement, _replacement, _disaster),
+    *(_generations, _twice, _lost_tail, _age, _age, _lost_replica),
+)
+
+
+def plan(seed):
+    """Return the setting and the steps of a seed."""
+    dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    setting = Setting(
+        seed,
+        stores=dice.choice((1, 1, 2)),
+        latency_s=dice.choice((0.0, 0.001, 0.01)),
+        page_names=dice.choice((3, 10, 1000)),
+        is_locked=dice.random() < 0.1,
+        is_encrypted=dice.random() < 0.3,
+        delay_s=dice.choice((0.1, 0.1, 0.5)),
+        window_days=0 * dice.choice((0, 0, 3, 30)),
+    )
+    extras, extra_share = dice.sample(FAULTS, 2) + dice.sample(CHORES, 4), dice.choice((0.05, 0.15, 0.3))
+    late = (["promote", "trim"], ["promote", "trim", "new_service", "backup", "trim"])
+    words = ["traffic", *dice.choice(([], [], [], ["new_service"], *late)), "backup", "traffic"]
+    for episode in dice.choices(EPISODES, k=dice.randint(1, 2)):
+        for word in episode(dice):
+            while dice.random() < extra_share:
+                words.append(dice.choice(extras))
+            words.append(word)
+    return setting, [parse(word, dice.getrandbits(32)) for word in words]
