@@ -155,7 +155,12 @@ async def fail(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
                 await asyncio.to_thread(wait_for, pair.cluster.is_caught_up, "all nodes to catch up")
         stopping.set()
         await asyncio.gather(*sending)
-    return {"gaps_ms": gaps_ms, "median_ms": statistics.median(gaps_ms), "max_ms": max(gaps_ms)}
+    return {
+        "gaps_ms": gaps_ms,
+        "min_ms": min(gaps_ms),
+        "median_ms": statistics.median(gaps_ms),
+        "max_ms": max(gaps_ms),
+    }
 
 
 async def _settle(clients: list[WsClient], loads: list[WsLoad]) -> None:
