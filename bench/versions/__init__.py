@@ -1,0 +1,1 @@
+"""The service, the client and the measurements of `bench.switches`."""

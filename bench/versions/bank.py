@@ -1,0 +1,82 @@
+"""The service whose versions the benchmark deploys. Each version is a copy of this file in a directory of its own."""
+
+import enum
+
+import msgspec
+from sequencer.state_machine import Context, StateMachine, handles, message
+
+OPEN, DEPOSIT = 3001, 3002
+
+
+@message(schema=OPEN)
+class Open(msgspec.Struct, frozen=True):
+    """Request to open accounts."""
+
+    first: int
+    count: int
+
+
+@message(schema=DEPOSIT)
+class Deposit(msgspec.Struct, frozen=True):
+    """Request to book an amount."""
+
+    account: int
+    cents: int
+
+
+@message(schema=3003)
+class Balance(msgspec.Struct, frozen=True):
+    """Answer to either request."""
+
+    cents: int
+
+
+class Status(enum.Enum):
+    """Whether an account may be used."""
+
+    OPEN = "open"
+    FROZEN = "frozen"
+
+
+class Account(msgspec.Struct):
+    """Takes 210 bytes in an export."""
+
+    owner: str
+    iban: str
+    address: str
+    status: Status = Status.OPEN
+    cents: int = 0
+    held_cents: int = 0
+    bookings: int = 0
+
+    def book(self, cents: int) -> int:
+        """Book an amount unless the account is frozen, and return the available balance."""
+        if self.status is Status.OPEN:
+            self.cents += cents
+            self.bookings += 1
+        return self.cents - self.held_cents
+
+
+class Bank(StateMachine):
+    """Books deposits."""
+
+    accounts: dict[int, Account]
+
+    def __init__(self) -> None:
+        self.accounts = {}
+
+    def add(self, first: int, count: int) -> None:
+        """Add accounts."""
+        for number in range(first, first + count):
+            self.accounts[number] = Account(f"owner {number:024}", f"XX{number:020}", f"street {number:083}")
+
+    @handles(Open)
+    def open(self, request: Open, ctx: Context) -> None:
+        """Open accounts."""
+        self.add(request.first, request.count)
+        ctx.emit(Balance(0))
+
+    @handles(Deposit)
+    def deposit(self, deposit: Deposit, ctx: Context) -> None:
+        """Book a deposit."""
+        ctx.emit(Balance(self.accounts[deposit.account].book(deposit.cents)))

@@ -1,0 +1,167 @@
+"""The bank on a local cluster with a directory as its object store, and the deployment of its versions."""
+
+import contextlib
+import enum
+import os
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from sequencer.admin import UnmetConditionsError
+from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
+from sequencer.local.processes import stop_all
+from sequencer.node.config import Durability
+
+from bench.versions import bank
+from bench.versions.client import NAME
+
+_LIMIT_S: Final = 900.0
+
+
+class Way(enum.StrEnum):
+    """How a version differs from the one before, and how it gets the state."""
+
+    IN_PROCESS = "in_process"
+    """Equal types, with `--previous`."""
+    NEW_FIELD = "new_field"
+    """Each account gets another field, with `--previous`."""
+    TRANSFER = "transfer"
+    """Equal types, without `--previous`."""
+    DEPENDENCY = "dependency"
+    """Equal types, and another release of an installed package. That rules out `--previous`."""
+
+    @property
+    def method(self) -> str:
+        """Method of the switch."""
+        return "in_process" if self in (Way.IN_PROCESS, Way.NEW_FIELD) else "transfer"
+
+
+class Promotion(NamedTuple):
+    """A promotion. Times are those of `time.monotonic`."""
+
+    began_s: float
+    """Time at which the leader had appended the switch."""
+    answered_s: float
+    announced_s: float
+    """Pause that the verdict has announced before the approval."""
+
+
+def until(what: str, is_done: Callable[[], object], every_s: float = 0.1) -> None:
+    """Wait for a condition."""
+    deadline_s = time.monotonic() + _LIMIT_S
+    while not is_done():
+        if time.monotonic() > deadline_s:
+            raise SystemExit(f"waited {_LIMIT_S:.0f} s in vain until {what}")
+        time.sleep(every_s)
+
+
+def exact_cpu_s(process: Process) -> float:
+    """Return the CPU time of the running threads of a process, which `cpu_s` has only in steps of 10 ms."""
+    tasks = Path(f"/proc/{process.pid}/task").glob("*/schedstat")
+    return sum(int(path.read_text(encoding="utf-8").split()[0]) for path in tasks) / 1e9
+
+
+class Deployment:
+    """Versions of the bank.
+
+    Attributes:
+        store: URL of the object store.
+        running: Replicas, by version.
+    """
+
+    def __init__(self, cluster: RunningCluster, replicas: int, way: Way) -> None:
+        self.cluster = cluster
+        self.service = cluster.admin.service(NAME)
+        self.store = (cluster.directory / "store").absolute().as_uri()
+        self.running: dict[int, list[Process]] = {}
+        self._replicas = replicas
+        self._way = way
+
+    def start(self, version: int) -> None:
+        """Start the replicas of a version, and wait until they are ready."""
+        folder = self._write(version)
+        options = [f"--version={version}", f"--replicas={self._replicas}", "--from-clients"]
+        options.append(f"--store={self.store}")
+        if version > 1:
+            options.append("--standby")
+        if version > 1 and self._way.method == "in_process":
+            options.append(f"--previous={version - 1}={self._write(version - 1)}")
+        paths = os.pathsep.join(map(str, (folder, folder / "site-packages")))
+        numbers = range(version * self._replicas, (version + 1) * self._replicas)
+        for number in numbers:
+            (self.cluster.directory / f"{NAME}-{number}.log").unlink(missing_ok=True)
+        started = self.running[version] = [
+            self.cluster.start_replica(
+                ["bank:Bank"], service=NAME, replica=number, options=options, variables={"PYTHONPATH": paths}
+            )
+            for number in numbers
+        ]
+        until(f"version {version} is ready", lambda: all(map(_is_ready, started)), every_s=0.005)
+
+    def stop(self, version: int) -> None:
+        """Stop the replicas of a version."""
+        stop_all(self.running.pop(version))
+
+    def kill(self, version: int) -> None:
+        """Kill the replicas of a version, which spares them their last snapshot."""
+        for one in self.running.pop(version):
+            one.kill()
+
+    def promote(self, version: int) -> Promotion:
+        """Promote a version as soon as its canaries allow it. A client must be sending."""
+        canary, times_s = self.service.canary(version), list[float]()
+        announced_s = 0.0
+
+        def is_promoted() -> bool:
+            nonlocal announced_s
+            verdict = canary.status().verdict
+            if verdict is not None and verdict.is_blocked:
+                raise SystemExit(f"version {version} cannot be promoted: {verdict.unmet}")
+            if verdict is None or verdict.pause_s is None or verdict.method != self._way.method:
+                return False
+            announced_s = verdict.pause_s
+            with contextlib.suppress(UnmetConditionsError):
+                canary.promote(wait_s=_LIMIT_S, on_progress=lambda _: times_s.append(time.monotonic()))
+            return bool(times_s)
+
+        until(f"version {version} is promoted", is_promoted, every_s=0.25)
+        if (method := self.service.history()[-1].method) != self._way.method:
+            raise SystemExit(f"version {version} was promoted by the method {method}")
+        return Promotion(times_s[0], times_s[-1], announced_s)
+
+    def wait_for_snapshots(self, version: int) -> None:
+        """Wait until the replicas have done the work behind their switch: a snapshot, and a base if they need one."""
+
+        def is_done() -> bool:
+            logs = [one.log.read_text(encoding="utf-8") for one in self.running[version]]
+            logs = [log.rpartition("answers from now on")[2] for log in logs]
+            has_base = self._way.method == "transfer" or any("state exported" in log for log in logs)
+            return has_base and all("snapshot saved" in log for log in logs)
+
+        until(f"version {version} has saved its state", is_done)
+
+    def _write(self, version: int) -> Path:
+        folder = self.cluster.directory / f"version-{version}"
+        if not folder.exists():
+            release = version if self._way is Way.DEPENDENCY else 1
+            (folder / f"site-packages/rates-{release}.0.dist-info").mkdir(parents=True)
+            (folder / "site-packages/rates.py").write_text(f"RELEASE = {release}\n", encoding="utf-8")
+            source, last = Path(bank.__file__).read_text(encoding="utf-8"), "    bookings: int = 0\n"
+            added = range(1, version) if self._way is Way.NEW_FIELD else ()
+            source = source.replace(last, last + "".join(f"    limit_{one}: int = 0\n" for one in added))
+            (folder / "bank.py").write_text(f"{source}\n\nimport rates\n\nVERSION = {version}\n", "utf-8")
+        return folder
+
+
+def _is_ready(replica: Process) -> bool:
+    replica.check()
+    return "ready:" in replica.log.read_text(encoding="utf-8")
+
+
+@contextlib.contextmanager
+def deployment(directory: Path | None = None, *, replicas: int, way: Way) -> Iterator[Deployment]:
+    """Run a cluster during the block; see `run_cluster`."""
+    with run_cluster(directory, ClusterSettings(durability=Durability.MEMORY)) as cluster:
+        cluster.wait_for_leader()
+        yield Deployment(cluster, replicas, way)
