@@ -2,23 +2,30 @@
 
 Old and new code usually have the same module names. So the modules below such a directory get names of their own, and
 import each other from there; everything else, such as installed packages, is imported as usual.
+
+If the own version has not changed classes of the state, the old code is imported a second time, with these classes in
+place of its own; see `_unchanged_classes`.
 """
 
+import ast
 import builtins
 import importlib
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 
 from sequencer.errors import ConfigError
+from sequencer.service._unchanged_classes import unchanged_classes
 from sequencer.service.machine_loader import Previous, load_python_machines
 from sequencer.state_machine import StateMachine
+from sequencer.state_machine.versions import SEPARATE
 
 PACKAGE_PREFIX = "previous_version_"
 """Start of the names under which the modules of previous versions are imported."""
+_UNCHANGED = "__unchanged_classes__"
 
 
 def load_previous(options: Sequence[str], names: Sequence[str]) -> Previous:
@@ -61,22 +68,40 @@ def load_from(directory: Path, names: Sequence[str], version: int) -> list[type[
             f"There is no directory {str(directory)!r} with version {version}.", path="previous"
         )
     scope = _Scope(directory.resolve(), f"{PACKAGE_PREFIX}{version}")
-    return load_python_machines([f"{scope.package}.{scope.module_name(name)}" for name in names])
+    separate = scope.load(names)
+    if not (unchanged := unchanged_classes(scope.package, separate)):
+        return separate
+    try:
+        sharing = _Scope(scope.directory, f"{scope.package}_sharing", unchanged).load(names)
+    except ConfigError:
+        # A module may refuse a second import.
+        return separate
+    SEPARATE.update(zip(sharing, separate, strict=True))
+    return sharing
 
 
 class _Scope(MetaPathFinder):
-    """Modules below one directory, as submodules of a package with a name of its own."""
+    """Modules below one directory, as submodules of a package with a name of its own.
 
-    def __init__(self, directory: Path, package: str) -> None:
+    Args:
+        unchanged: Classes that replace the definitions of equal names.
+    """
+
+    def __init__(self, directory: Path, package: str, unchanged: Collection[type] = ()) -> None:
         self.directory = directory
         self.package = package
+        self._unchanged = unchanged
         module = ModuleType(package)
         module.__path__ = [str(directory)]
         sys.modules[package] = module
         self._builtins = {**vars(builtins), "__import__": self._import}
         sys.meta_path.insert(0, self)
 
-    def module_name(self, name: str) -> str:
+    def load(self, names: Sequence[str]) -> list[type[StateMachine]]:
+        """Import state machines."""
+        return load_python_machines([f"{self.package}.{self._module_name(name)}" for name in names])
+
+    def _module_name(self, name: str) -> str:
         """Return the name of a module or class below the directory; it may be given as a file."""
         module, colon, cls = name.partition(":")
         if module.endswith(".py") or "/" in module:
@@ -91,7 +116,9 @@ class _Scope(MetaPathFinder):
             return None
         spec = PathFinder.find_spec(fullname, path, target)
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
-            spec.loader = _Loader(spec.loader.name, spec.loader.path, self._builtins)
+            own = fullname.removeprefix(f"{self.package}.")
+            unchanged = {cls.__name__: cls for cls in self._unchanged if cls.__module__ == own}
+            spec.loader = _Loader(spec.loader.name, spec.loader.path, self._builtins, unchanged)
         return spec
 
     def _owns(self, name: str) -> bool:
@@ -119,11 +146,25 @@ class _Scope(MetaPathFinder):
 class _Loader(SourceFileLoader):
     """Loader of a module that imports others through its scope."""
 
-    def __init__(self, fullname: str, path: str, names: Mapping[str, object]) -> None:
+    def __init__(
+        self, fullname: str, path: str, names: Mapping[str, object], unchanged: Mapping[str, type]
+    ) -> None:
         super().__init__(fullname, path)
         self._names = names
+        self._unchanged = unchanged
+
+    def get_code(self, fullname: str) -> CodeType | None:
+        """Compile the module, with an assignment in place of each definition of an unchanged class."""
+        if not self._unchanged:
+            return super().get_code(fullname)
+        tree = ast.parse(self.get_data(self.path), self.path)
+        for index, one in enumerate(tree.body):
+            if isinstance(one, ast.ClassDef) and one.name in self._unchanged:
+                (tree.body[index],) = ast.parse(f"{one.name} = {_UNCHANGED}[{one.name!r}]").body
+        return compile(tree, self.path, "exec", dont_inherit=True)
 
     def exec_module(self, module: ModuleType) -> None:
         """Run the module with its own `__import__`."""
         vars(module)["__builtins__"] = self._names
+        vars(module)[_UNCHANGED] = self._unchanged
         super().exec_module(module)

@@ -17,6 +17,8 @@ from functools import partial
 
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._running_machines import RunningMachines
+from sequencer.state_machine._state import StateCodec
+from sequencer.state_machine.versions import SEPARATE
 
 
 def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new: int) -> None:
@@ -36,12 +38,7 @@ def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new:
             machines.append(cls())
             continue
         source, source_codec, _ = sources[cls._spec.name]
-        migrate = None
-        if (method := cls._spec.migrations.get(("from_version", old))) is not None:
-            migrate = partial(getattr(cls, method), before=source)
-        elif (method := type(source)._spec.migrations.get(("to_version", new))) is not None:
-            migrate = getattr(source, method)
-        machines.append(codec.convert(source, source_codec, migrate))
+        machines.append(_convert(source, source_codec, codec, old=old, new=new))
     after.install(machines, {name: random for name, (_, _, random) in sources.items()})
     timers, next_timer = before.save_timers()
     names = [cls._spec.name for cls in before.classes]
@@ -49,3 +46,28 @@ def hand_over(before: RunningMachines, after: RunningMachines, *, old: int, new:
     timers = [timer for timer in timers if timer.name != START or names[timer.machine] in starting]
     after.load_timers(names, timers, next_timer)
     after.schedule_starts(names if new < old else before.started)
+
+
+def _convert(
+    source: StateMachine, source_codec: StateCodec, codec: StateCodec, *, old: int, new: int
+) -> StateMachine:
+    """Create the state machine of version `new` that continues one of version `old`."""
+    up = codec.cls._spec.migrations.get(("from_version", old))
+    down = source._spec.migrations.get(("to_version", new))
+    if up is None and down is None:
+        return codec.convert(source, source_codec, None)
+    origin, target = _separate(source_codec), _separate(codec)
+    if origin is not source_codec:
+        source = origin.convert(source, source_codec, None)
+    migrate = getattr(source, str(down)) if up is None else partial(getattr(target.cls, up), before=source)
+    made = target.convert(source, origin, migrate)
+    return made if target is codec else codec.convert(made, target, None)
+
+
+def _separate(codec: StateCodec) -> StateCodec:
+    """Return the codec of the same state machine without classes of another version."""
+    if codec.cls not in SEPARATE:
+        return codec
+    found = StateCodec(SEPARATE[codec.cls])
+    found.learn(found.cls())
+    return found

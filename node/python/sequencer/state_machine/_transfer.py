@@ -38,6 +38,7 @@ from sequencer.state_machine.exports import (
     short_hash,
     state_digest,
 )
+from sequencer.state_machine.versions import SEPARATE
 from sequencer.types import Position
 
 T = TypeVar("T")
@@ -282,7 +283,7 @@ def _with_former(step: Callable[[type | None], T], former: Sequence[type[StateMa
     Methods written for earlier releases need the real one. Trying the declared one first gives the same result as an
     export would, whenever that succeeds. A step only reads the state, so it can be repeated.
     """
-    real = next((cls for cls in former if cls._spec.name == name), None)
+    real = next((SEPARATE.get(cls, cls) for cls in former if cls._spec.name == name), None)
     if real is not None:
         with suppress(Exception):
             return step(None)

@@ -10,7 +10,9 @@ from typing import Final, NamedTuple
 from sequencer._native import decode_version, encode_version
 from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._round_trip import shapes_in
 from sequencer.state_machine._running_machines import RunningMachines
+from sequencer.state_machine._state import StateCodec
 
 VERSION_MAX: Final = 2**31 - 1
 """Largest version that can continue the state of another one."""
@@ -103,3 +105,20 @@ class Versions:
         """Schemas that any of the versions handles or answers."""
         routes = [machines.routes for machines in self._machines.values()]
         return frozenset(schema for one in routes for schema in (*one.messages, *one.queries))
+
+
+SEPARATE: Final[dict[type[StateMachine], type[StateMachine]]] = {}
+"""For old state machines that use classes of the replica's own version: the same code with classes of its own.
+
+Invariant: a method marked with `@migrates` gets that one as `before`. So its result does not depend on which classes
+the versions share, in a replica, in a replay, or in an earlier release.
+"""
+
+
+def classes_in_state(machine: type[StateMachine]) -> list[type]:
+    """Return the classes in the declared types of a state machine, without built-in ones; none if it cannot run."""
+    try:
+        codec = StateCodec(machine)
+    except MisuseError:
+        return []
+    return [cls for name in codec.types for shape in shapes_in(codec.shape(name)) for cls in shape.classes]
