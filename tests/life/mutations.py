@@ -214,6 +214,11 @@ MUTATIONS = {
         "poison",
         ("sequencer.admin._service_health:judge_service", "one.halted_at is None and ", ""),
     ),
+    "replay-cannot-pass-a-take-over": _mutation(
+        38,
+        "poison.*force promote.*take over",
+        ("sequencer.replay._stops:find_continuation", "", "before = None"),
+    ),
     "any-old-manifest-rolls-back": _mutation(
         59,
         "promote.*jump days",

@@ -300,7 +300,10 @@ class SteppedGround:
         code = " ".join(one.digest for one in (release, *previous))
         with (
             mock.patch.multiple(
-                _identity, environment_digest=lambda _: str(surcharge), code_digest=lambda _: release.digest
+                _identity,
+                environment_digest=lambda _: str(surcharge),
+                code_digest=lambda _: release.digest,
+                _previous_digest=lambda: code,
             ),
             mock.patch.multiple(saved_state, code_identity=lambda _: code),
         ):
