@@ -12,13 +12,16 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
 from types import FrameType, TracebackType
-from typing import Final, NoReturn, Self
+from typing import ClassVar, Final, NoReturn, Self, TypeVar
 
+T = TypeVar("T")
 EXECUTOR_THREAD: Final = "executor of "
 """Start of the names of the threads that run background tasks, such as uploads, mostly in native code."""
 _STDIN_EVERY_S: Final = 0.01
 """A replica asks after each turn, and a system call each time would add to its latency."""
+_LOOK_EVERY_S: Final = 0.1
 
 
 def hangup_signals() -> tuple[signal.Signals, ...]:
@@ -33,14 +36,22 @@ def hangup_signals() -> tuple[signal.Signals, ...]:
     return ()
 
 
+class _Interrupted(BaseException):
+    """A request to stop has ended a wait in `interruptibly`."""
+
+
 class Stopping:
     """Treats signals as requests to stop, while entered; for processes without an event loop.
+
+    The body looks at `is_set`. If it waits in `interruptibly`, a request ends it there, without an error.
 
     Args:
         signals: Signals to handle, besides `hangup_signals`. The first one is recorded; a second one has its previous
             effect.
         with_stdin: Whether the end of standard input is a request, too.
     """
+
+    entered: ClassVar["Stopping | None"] = None
 
     def __init__(self, signals: Sequence[signal.Signals], *, with_stdin: bool) -> None:
         self._signals = tuple(signals)
@@ -52,12 +63,15 @@ class Stopping:
     def __enter__(self) -> Self:
         for number in (*self._signals, *hangup_signals()):
             self._before.append((number, signal.signal(number, self._on_signal)))
+        Stopping.entered = self
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    ) -> bool:
+        Stopping.entered = None
         self._restore()
+        return kind is _Interrupted
 
     def is_set(self) -> bool:
         """Return whether the process was asked to stop."""
@@ -77,6 +91,31 @@ class Stopping:
         for number, before in self._before:
             signal.signal(number, before)  # type: ignore[arg-type]  # as `signal.signal` returned it
         self._before = []
+
+
+def interruptibly(work: Callable[[], T]) -> T:
+    """Return the result of work that may block for long, such as a download, unless the process is asked to stop.
+
+    Native code that waits for a store lets no signal handler run. So inside `Stopping`, another thread does the work.
+    """
+    stopping = Stopping.entered
+    if stopping is None or threading.current_thread() is not threading.main_thread():
+        return work()
+    result: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except BaseException as error:  # noqa: BLE001  # the caller gets it
+            result.set_exception(error)
+
+    thread = threading.Thread(target=run, name=f"{EXECUTOR_THREAD}a download", daemon=True)
+    thread.start()
+    while not result.done():
+        if stopping.is_set():
+            raise _Interrupted
+        thread.join(_LOOK_EVERY_S)
+    return result.result()
 
 
 @contextlib.contextmanager

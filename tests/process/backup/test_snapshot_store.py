@@ -112,6 +112,12 @@ def test_a_replica_ends_at_once_while_a_store_hangs(cluster: Cluster, s3: S3Serv
         asker.ask(100)
         asker.until_answered()
         assert replica.stop() == ExitCode.OK
+    # Without a snapshot of its own, a replica asks the store before it reads the log.
+    with ReplicaProcess(cluster, "kept", 2, "--store", s3.url) as replica:
+        wait_for(lambda: replica.state.exists() or None, "the state directory")
+        replica.process.send_signal(signal.SIGTERM)
+        assert replica.wait() == ExitCode.OK
+        assert "a stored snapshot is skipped" not in replica.text()
 
 
 def test_log_that_grows_is_reason_enough_for_a_snapshot(cluster: Cluster, s3: S3Server) -> None:

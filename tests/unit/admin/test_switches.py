@@ -15,6 +15,7 @@ import pytest
 import typer
 from sequencer._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
+from sequencer.canary._workers import LocalWorker
 from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, FailedError, RefusedError, RejectedError
@@ -340,6 +341,18 @@ def test_no_frame_discards_the_state_unless_its_sender_has_looked_for_standbys(d
             desk.admin.log.send(*command, source_id=SERVICE)
     assert desk.switches() == [(1, 2, "converted")]
     assert desk.deposit(1) == 3
+
+
+def test_a_canary_whose_code_may_hang_is_not_ready(desk, monkeypatch):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2)
+    desk.deposit(1)
+    assert desk.service.canary().status().unmet == ()
+    # The worker gets the next input, and never returns from it.
+    monkeypatch.setattr(LocalWorker, "send", lambda *_: None)
+    desk.bank.deposit(1)
+    desk.cluster.run(0.6)
+    assert "is still working on the inputs" in " ".join(desk.service.canary().status().unmet)
 
 
 def test_the_wait_for_a_rehearsal_is_the_one_that_the_user_has_named(desk):

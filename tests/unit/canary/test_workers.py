@@ -103,7 +103,9 @@ def test_the_caller_does_not_wait_for_a_conversion(start):
 def test_code_that_hangs_is_a_problem(start):
     run = start(Spinning)
     run.deposit()
-    run.now_s += 11
+    run.now_s += 1
+    assert run.trial.overdue_at is not None and not run.trial.problem
+    run.now_s += 10
     assert "has not returned" in run.trial.problem
 
 

@@ -253,11 +253,11 @@ def test_a_transfer_waits_for_the_new_leader(
     assert capsys.readouterr().out == "Node 2 is the leader in term 4. The previous leader was node 1.\n"
 
 
-def test_a_transfer_to_the_leader_is_a_failure(
+def test_a_transfer_to_the_leader_changes_nothing(
     admin: str, node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(["leader", "transfer", "--to", "1", "--node", admin]) == ExitCode.FAILED
-    assert capsys.readouterr().err == "Node 1 is already the leader.\n"
+    assert run(["leader", "transfer", "--to", "1", "--node", admin]) == ExitCode.OK
+    assert capsys.readouterr().out == "Node 1 is already the leader.\n"
     assert node.commands == []
 
 

@@ -385,6 +385,18 @@ def test_a_large_state_crosses_in_a_store_if_one_works(bank, store):
     bank.check_books()
 
 
+def test_a_store_keeps_the_export_of_a_switch_only_if_that_has_happened(bank):
+    url = bank.directory / "store"
+    url.mkdir()
+    prepare(bank, stores=(str(url),))
+    bank.deposit(2 * 10**6)
+    assert isinstance(bank.switch(2, code="other code"), Void)
+    converted = bank.switch(2)
+    bank.cluster.run(1)
+    assert [one.place for _, one in bank.records(Exported)][-2:] == [ExportPlace.STORE] * 2
+    assert [int(one.name[:20]) for one in url.rglob("exports/*.data")] == [converted.request]
+
+
 @pytest.mark.parametrize("fault", ["sender", "election"])
 def test_the_parts_of_a_large_state_begin_again_after_a_fault(bank, fault):
     prepare(bank)

@@ -10,7 +10,7 @@ from sequencer import _native
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
-from sequencer.admin._service_health import ServiceHealth, is_in_use
+from sequencer.admin._service_health import ServiceHealth
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
@@ -71,7 +71,7 @@ class LeadershipTransfer:
     Attributes:
         leader: Id of the new leader.
         term: Its term.
-        previous: Id of the previous leader.
+        previous: Id of the previous leader; equal to `leader` if that node has led already.
     """
 
     leader: int
@@ -154,8 +154,11 @@ class Admin:
 
     def services(self) -> list[ServiceHealth]:
         """Return whether each service answers. For one that does not, the result says why, and how to repair it."""
-        known = [one for one in self.leader().services if is_in_use(one)]
-        return [self.service(one.name, service_id=one.id).health() for one in known]
+        # That module imports this one.
+        from sequencer.admin._service_views import read_health_at
+
+        leader, endpoint = self._nodes.leader(LEADER_WAIT_S)
+        return read_health_at(self, leader, endpoint.url)
 
     def service(self, service: str | int, *, service_id: int | None = None) -> "Service":
         """Return an object that administers one service.
@@ -231,19 +234,19 @@ class Admin:
     def transfer_leadership(
         self, to: int | None = None, *, wait_s: float = TRANSFER_WAIT_S, take_lease: bool = False
     ) -> LeadershipTransfer:
-        """Transfer the leadership, and wait until the new leader accepts messages.
+        """Transfer the leadership, and wait until the new leader accepts messages. If `to` leads, do nothing.
 
         Args:
             to: Id of the new leader; None for the voter with the longest log among those with disk space.
             wait_s: Longest wait for the new leader.
 
         Raises:
-            FailedError: `to` leads already or lacks disk space, there is no other voter, the old leader continues,
+            FailedError: `to` lacks disk space, there is no other voter, the old leader continues,
                 or another node than `to` was elected.
         """
         before, endpoint = self._nodes.leader(LEADER_WAIT_S)
         if to == before.node:
-            raise FailedError(f"Node {to} is already the leader.")
+            return LeadershipTransfer(leader=before.node, term=before.term, previous=before.node)
         if [one.id for one in before.members if one.role is MemberRole.VOTER] == [before.node] and to is None:
             raise FailedError(f"Node {before.node} is the only voter, so no other node can lead.")
         found = ClusterStatus(()) if before.disk.is_low else self.status()

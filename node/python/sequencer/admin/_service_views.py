@@ -44,5 +44,10 @@ def read_health(admin: Admin, cluster: ClusterStatus, options: str = "") -> list
     if (leader := cluster.leader) is None:
         return []
     url = next(one.endpoint for one in cluster.nodes if one.status is leader)
+    return read_health_at(admin, leader, url, options)
+
+
+def read_health_at(admin: Admin, leader: NodeStatus, url: str, options: str = "") -> list[ServiceHealth]:
+    """Return the health of all services in use, from the leader's status and its admin endpoint."""
     views = {one.id: read_view(admin, url, one.id) for one in services_with_views(leader)}
     return [judge_with_view(one, views.get(one.id), options) for one in leader.services if is_in_use(one)]

@@ -173,6 +173,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         own_p99_us: The new version's part of `p99_us`, which a standby has too; None without samples.
         mismatches: Attributes and queries with unexpected values: the first mismatch of each.
         violations: Invariants that the state of this version has violated, as sentences without a full stop.
+        overdue_at: Position behind which its code takes unusually long, so that it may hang; None if it does not.
     """
 
     service: str
@@ -205,6 +206,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     own_p99_us: float | None = None
     mismatches: list[Mismatch] = []
     violations: list[str] = []
+    overdue_at: int | None = None
 
     @property
     def compared(self) -> int:
@@ -299,6 +301,8 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
         )
     if report.lag_bytes > gates.max_lag_bytes:
         yield f"it lags {report.lag_bytes} bytes behind the log, more than {gates.max_lag_bytes}"
+    if report.overdue_at is not None:
+        yield f"{STATE_NOT_COMPARED}: its code is still working on the inputs behind position {report.overdue_at}"
     yield from _too_few(report, gates)
     if report.seconds < gates.min_seconds:
         yield f"it has compared for {report.seconds:.0f} of {gates.min_seconds:.0f} s"

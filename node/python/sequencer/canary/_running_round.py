@@ -13,6 +13,9 @@ from sequencer.canary._workers import Worker
 
 _SENT_BYTES_MAX: Final = 1 << 20
 """Log that a worker gets before it has applied the rest."""
+_PROMPT_S: Final = 0.25
+_PROMPT_BYTES_PER_S: Final = 64 << 10
+"""A worker that needs longer for a part of the log, by a fixed time and by its size, may hang."""
 
 
 class RunningRound:
@@ -44,6 +47,12 @@ class RunningRound:
     def applying_s(self) -> float:
         """Time for which the worker has been applying one part of the log."""
         return self._clock() - self._owed_s if self.owed and isinstance(self.owed[0], Frames) else 0.0
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the worker should have applied its part of the log by now."""
+        size = len(self.owed[0].data) if self.owed and isinstance(self.owed[0], Frames) else 0
+        return self.applying_s > _PROMPT_S + size / _PROMPT_BYTES_PER_S
 
     def send(self, command: Command) -> None:
         """Pass a command to the worker."""

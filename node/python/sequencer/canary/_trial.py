@@ -136,6 +136,11 @@ class Trial(Findings):
                 return f"its code has not returned from the inputs behind position {one.applied} for {_STUCK_S:.0f} s"
         return "" if self.rehearsal is None else self.rehearsal.problem
 
+    @property
+    def overdue_at(self) -> int | None:
+        """Position behind which the new code takes unusually long; None if it does not. This may become a `problem`."""
+        return next((one.applied for one in self._running if one.is_overdue), None)
+
     # What the trial needs from its caller.
 
     @property

@@ -36,6 +36,8 @@ def transfer(
         done = options.admin(changes=True).transfer_leadership(member, take_lease=take_lease)
     if output is Output.JSON:
         print_json({"ok": True, **asdict(done)})
+    elif done.leader == done.previous:
+        print_text(f"Node {done.leader} is already the leader.")
     else:
         print_text(
             f"Node {done.leader} is the leader in term {done.term}. The previous leader was node {done.previous}."

@@ -47,11 +47,12 @@ def subscribe(
     wanted = filters.filter(known)
     end_with_reader()
     # Ctrl-C is the normal end of this command.
-    with contextlib.suppress(KeyboardInterrupt), options.client() as client:
+    with contextlib.suppress(KeyboardInterrupt):
         if filters.services:
             _check_services(wanted, options.connection(), follow=follow)
         if follow:
-            with client.subscribe_batches(None if from_end else from_position or 0) as batches:
+            start = None if from_end else from_position or 0
+            with options.client() as client, client.subscribe_batches(start) as batches:
                 print_selected((batch.frames() for batch in batches), wanted, count, output, known)
             return
         # This loads the SDK, which is slow. Unlike a subscription, it does not wait for a leader without a limit.

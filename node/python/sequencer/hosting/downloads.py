@@ -5,6 +5,7 @@ import logging
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from sequencer._stop_requests import interruptibly
 from sequencer.backup import SnapshotStore, StoredSnapshot
 from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
 from sequencer.hosting.snapshots import SnapshotDirectory, change_cluster
@@ -59,6 +60,10 @@ class Downloads:
         Raises:
             StorageError: The directory cannot be written.
         """
+        positions = self._fetch(at_least, at_most)
+        return iter(lambda: interruptibly(lambda: next(positions, None)), None) if self._stores else positions
+
+    def _fetch(self, at_least: Position | None, at_most: Position | None) -> Iterator[Position]:
         self.trouble = None
         candidates = heapq.merge(
             *(self._list(store, at_most) for store in self._stores), key=lambda one: -one.snapshot.position

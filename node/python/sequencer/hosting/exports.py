@@ -4,7 +4,7 @@ An export of up to 1 MiB crosses in the log, as `export_part` records. A larger 
 are any, and otherwise into the log, up to 64 MiB. In both cases, an `exported` record follows with its size and hash.
 
 ```text
-clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch or a base; never deleted
+clusters/CLUSTER/services/ID/exports/REQUEST-HASH.data       for a switch or a base; stays unless the switch is void
 clusters/CLUSTER/services/ID/rehearsals/REQUEST-HASH.data    for a rehearsal; the newest few stay
 ```
 REQUEST is the position of the record that asked for the export, with 20 digits. HASH has 16 hexadecimal digits.
@@ -105,6 +105,16 @@ class ExportStores:
                     _thin(store, name.rpartition("/")[0])
         if len(errors) == len(self._stores):
             raise errors[-1]
+
+    def discard(self, exported: Exported) -> None:
+        """Delete the export of a void switch. A store that forbids deletion, or is down, keeps it."""
+        for store in self._stores:
+            try:
+                store.delete([export_name(self._cluster, self._service, exported, _LASTING)])
+            except SequencerError as error:
+                _LOG.info(
+                    "the export of a void switch stays in a store", extra={"facts": {"why": str(error)}}
+                )
 
     def load(self, exported: Exported) -> bytes:
         """Fetch an export from the first store that has it intact.

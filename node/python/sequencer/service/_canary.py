@@ -236,6 +236,7 @@ class Canary:
             host.epoch,
             self._logged,
             self.trial.revision,
+            self.trial.overdue_at,
             self._digests.epoch,
             self.way_back.newest,
         )
@@ -361,6 +362,7 @@ class Canary:
             newer=list(found.newer.values()),
             mismatches=list(trial.mismatches.values()),
             violations=trial.violations if recount is None else self._invariants.violations or [],
+            overdue_at=trial.overdue_at,
             rehearsal=found.rehearsal,
             rounds=trial.rounds,
             round_every_s=trial.pace.every_s if recount is None else 0.0,

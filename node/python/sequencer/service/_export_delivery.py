@@ -9,7 +9,9 @@
 import contextlib
 import logging
 import math
+from collections.abc import Callable
 from concurrent.futures import Future
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -65,6 +67,7 @@ class ExportDelivery:
         self._clock = environment.clock
         self._began_s = self._clock.monotonic()
         self._upload: Future[None] | None = None
+        self._discard: Callable[[], object] = lambda: None
         self._asked: dict[int, int | None] = {}
         """End of the part that each tag belongs to; None for the `exported` record."""
         self._sent = self._admitted = 0
@@ -79,6 +82,7 @@ class ExportDelivery:
             # An executor of its own: an earlier upload that hangs must not delay this one.
             executor = environment.executor("exports", 1)
             self._upload = executor.submit(stores.save, path, exported, is_lasting=is_lasting)
+            self._discard = partial(executor.submit, stores.discard, exported)
             self.due_s = math.inf
 
     @property
@@ -178,6 +182,10 @@ class ExportDelivery:
         self._asked.clear()
         self._sent = self._admitted = offset
         self._is_second, self.due_s = False, due_s
+
+    def discard(self) -> None:
+        """Delete the export from the stores, in the background, once its upload has ended."""
+        self._discard()
 
     def close(self) -> None:
         """Delete the file. A running upload is not awaited."""

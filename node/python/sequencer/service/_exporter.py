@@ -79,6 +79,7 @@ class Exporter:
         self._cancelled: set[int] = set()
         self._deliveries: dict[int, ExportDelivery] = {}
         self._switch: Position | None = None
+        self._of_switch: ExportDelivery | None = None
         self.stores = ExportStores(snapshots.stores, cluster=settings.cluster, service=settings.service)
 
     @property
@@ -151,6 +152,12 @@ class Exporter:
             exported = self._write(exported, lambda: source().export(version))
         self._switch = at
         self._deliver(exported, is_lasting=True)
+        self._of_switch = self._deliveries[at]
+
+    def on_void(self, at: Position) -> None:
+        """Delete what this replica has stored for a switch that is void: nobody ever reads it."""
+        if self._of_switch is not None and self._switch == at:
+            self._of_switch.discard()
 
     def finish(self, logged: Exported) -> bool:
         """End the work for a request that the log has answered; return whether this replica has another state there."""

@@ -22,6 +22,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Final
 
+from sequencer._stop_requests import interruptibly
 from sequencer._switch_records import (
     Base,
     Converted,
@@ -244,7 +245,7 @@ class Switches:
     def _restore(self, export: LoggedExport, *, is_usable: bool) -> None:
         """Go on with the unconverted state in the export at the base; otherwise do without the base."""
         follower = self._follower
-        snapshot = read_export(export.load()).snapshot if is_usable else None
+        snapshot = read_export(interruptibly(export.load)).snapshot if is_usable else None
         if snapshot is None:
             self._start.origin = None
             follower.restart()
@@ -263,6 +264,7 @@ class Switches:
     def _on_void(self, pending: _Pending, void: Void) -> None:
         follower = self._follower
         self._end()
+        self._exporter.on_void(pending.at)
         facts = {"position": pending.at, "reason": void.reason.value, "why": void.text}
         _LOG.warning(
             "the switch to %s is void", LogVersion.read(pending.record.version), extra={"facts": facts}
@@ -434,7 +436,7 @@ class Switches:
         record, follower = pending.record, self._follower
         assert pending.export is not None  # noqa: S101  # the callers have looked
         if pending.is_transfer:
-            data = pending.export.load() if pending.fetch is None else pending.fetch.result()
+            data = interruptibly(pending.export.load) if pending.fetch is None else pending.fetch.result()
             return self._snapshots.continue_from(
                 data, epoch=record.epoch, number=record.version, skips=follower.skips
             )

@@ -68,7 +68,7 @@ def judge_losses(case: Case, lost: Sequence[str], terms: Terms) -> Iterator[Obst
         yield Obstacle(f"version {case.version} would lose {names}", advice, is_lasting=True)
 
 
-def judge_comparison(case: Case, gates: Gates, *, known: set[str]) -> Iterator[Obstacle]:
+def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str]) -> Iterator[Obstacle]:
     """Yield the gates that a replica does not pass, and findings that only the log remembers.
 
     Args:
@@ -76,6 +76,9 @@ def judge_comparison(case: Case, gates: Gates, *, known: set[str]) -> Iterator[O
     """
     for report in case.reports:
         canary = report.canary
+        if canary is not None and terms.rehearsed_since:
+            # That rehearsal ends only after the code has returned from all inputs before it.
+            canary = msgspec.structs.replace(canary, overdue_at=None)
         reasons = ["it has compared nothing yet"] if canary is None else _unmet(case, canary, gates)
         is_failed = canary is not None and _has_failed(canary)
         is_failed |= canary is not None and canary.differing > gates.max_differences

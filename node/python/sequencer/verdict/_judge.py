@@ -53,7 +53,7 @@ def judge(view: ServiceView, terms: Terms, gates: Gates) -> Verdict:
         rehearsed = rehearsed._replace(lost=[*rehearsed.lost, *lost_messages])
         obstacles += [*rehearsed.obstacles, *schema_obstacles, *judge_losses(case, rehearsed.lost, terms)]
         if is_compared or not has_rounds:
-            obstacles += judge_comparison(case, gates, known={one.text for one in obstacles})
+            obstacles += judge_comparison(case, terms, gates, known={one.text for one in obstacles})
         elif not (case.is_rollback or is_forced):
             obstacles += judge_successor(case, gates)
     codes = {one.code for one in case.reports}
