@@ -127,14 +127,12 @@ class LogFacts:
                 self._states[frame.epoch] = "recomputed"
         elif kind == FrameKind.ROLLBACK:
             start = max(frame.at, _native.decode_body(kind, frame.payload)["at"])
-            *_, release, left = self.releases()
+            release = self.releases()[-2]
             has_own_state = max(self._epochs) in self._states
             self._epochs[frame.epoch], self._runners[frame.epoch] = (start, False, release), release.version
             if has_own_state:
                 self._states[frame.epoch] = "rewound"
-            # Between versions with a state of their own, a second rewind undoes the first.
-            if release.version < left.version or not has_own_state:
-                self.returns.add(start)
+            self.returns.add(start)
         elif kind == FrameKind.CANCEL:
             del self._epochs[frame.epoch]
         elif kind == FrameKind.SKIP:

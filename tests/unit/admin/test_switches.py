@@ -24,6 +24,7 @@ from sequencer.state_machine import Context, StateMachine, handles, migrates
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Balance, Bank, Deposit, FragileTill, Till, WrongTill
 from support.stepped.cluster import ADMIN_ADDRESS
+from support.stepped.scheduler import ProgramFailedError
 
 
 class LocalTill(Till, name="Till"):
@@ -307,8 +308,13 @@ def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
     assert "version 2 answers" in desk.run("canary promote till --max-differences 1")
     assert desk.deposit(1) == 2
     assert "canary start MODULE:CLASS --name till --version 1" in desk.refused("canary rollback till")
-    desk.run("rewind till")
+    assert "switches to version 1" in desk.run("rewind till")
     assert desk.deposit(1) == 6
+    blind = Admin(replace(desk.cluster.connection, admin_endpoints=()), desk.cluster.environment)
+    with pytest.raises(FailedError, match="rewound already"):
+        blind.service("till", service_id=SERVICE).rewind()
+    desk.run(advised(desk.refused("rewind till"))[0])
+    assert desk.deposit(1) == 4
 
 
 def test_a_standby_is_not_promoted_without_the_leaders_verdict(desk):
@@ -343,6 +349,15 @@ def test_no_frame_discards_the_state_unless_its_sender_has_looked_for_standbys(d
     assert desk.deposit(1) == 3
 
 
+def test_a_refused_rewind_after_a_rollback_advises_a_command_that_works(desk):
+    promoted(desk)
+    desk.run("canary rollback till")
+    (advice,) = advised(desk.refused("rewind till"))
+    desk.run(advice)
+    assert desk.switches()[-1] == (1, 2, "converted")
+    assert desk.deposit(1) == 4
+
+
 def test_a_canary_whose_code_may_hang_is_not_ready(desk, monkeypatch):
     desk.start(Till, 1, 1)
     desk.start(Till, 2, 2)
@@ -374,6 +389,8 @@ def test_standbys_are_not_left_to_compute_a_state_from_a_log_that_is_trimmed(des
     assert "trimmed and not archived" in desk.refused("force-promote till --version 3 --discard-state")
     desk.run("force-promote till --version 3")
     assert desk.deposit(1) == 2
+    with pytest.raises(ProgramFailedError, match="without --recompute"):
+        desk.start(Till, 4, 4, recomputes=True)
 
 
 def test_an_abort_without_a_version_does_not_withdraw_the_target_of_a_rollback(desk):

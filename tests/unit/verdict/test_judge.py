@@ -230,6 +230,14 @@ def test_a_canary_whose_copy_of_the_old_code_differs_is_advised_to_do_without_it
     assert "canary start MODULE:CLASS --name till --version 3" in advice
 
 
+@pytest.mark.parametrize(("method", "run_by"), [("in_process", 2), ("transfer", None)])
+def test_old_code_returns_in_the_active_replicas_only_if_it_has_had_their_packages(method, run_by):
+    history = [switch(2, 1) | {"method": method}]
+    found = verdict(view(active(previous=(1,)), history=history), rollback=True)
+    assert found.run_by == run_by
+    assert ("Start a replica with the code of version 1" in " ".join(found.advice)) == (run_by is None)
+
+
 def test_a_canary_without_a_round_may_rehearse_whatever_it_has_compared():
     assert verdict(view(active(), standby(2, rounds=[], found={"messages": {}}))).may_rehearse
     assert not verdict(view(active(), standby(2, found={"messages": {}}))).may_rehearse

@@ -44,6 +44,7 @@ class _Epoch:
     has_run: bool = False
     """Whether the log contains an output or progress of the epoch."""
     is_taken_over: bool = False
+    is_rewind: bool = False
 
 
 @dataclass(frozen=True)
@@ -108,6 +109,11 @@ def find_rewind_harm(history: History) -> str | None:
             f"The service was already rewound from {before.version}, whose replicas have no state behind that. "
             "Promote a new version instead."
         )
+    if newest.is_rewind:
+        return (
+            "The service was rewound already, and another rewind would undo that. If you want the other version back, "
+            "name it with `sequencer service force-promote`."
+        )
     return _find_loss(history, before, newest)
 
 
@@ -153,17 +159,13 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
             return f"{text} Name another version with `sequencer service force-promote`."
         words = f"force-promote NAME --version {before}{' --discard-state' if discard_state else ''}"
         return f"{text} Return to version {before}, and to its own state, with {command(view, words)}."
-    is_rewound = bool(begun) and (begun[-1].kind, begun[-1].outcome) == (
-        SwitchKind.REWIND,
-        SwitchOutcome.CONVERTED,
-    )
-    if is_rewound and discard_state:
+    if begun and begun[-1].kind is SwitchKind.REWIND:
         # Without this, a repeated command would bring back the version that the first one has left.
         left = begun[-1].continues
-        again = command(view, f"force-promote NAME --version {left} --discard-state")
-        return (
-            f"It was rewound to version {view.version} already. If you want version {left} back, run {again}."
+        again = command(
+            view, f"force-promote NAME --version {left}{' --discard-state' if discard_state else ''}"
         )
+        return f"It was rewound to version {begun[-1].version} already. If you want version {left} back, run {again}."
     if not begun or not _has_converted(last := begun[-1]):
         return None
     if not discard_state and last.kind is SwitchKind.ROLLBACK:
@@ -285,7 +287,8 @@ def _note(epochs: list[_Epoch], item: Input) -> None:
             _Epoch(number, version, is_continued=continues_state(item[PAYLOAD], sequence=item[SEQUENCE]))
         )
     elif kind == FrameKind.ROLLBACK:
-        epochs.append(_Epoch(number, epochs[-2].version) if len(epochs) > 1 else _Epoch(number))
+        version = epochs[-2].version if len(epochs) > 1 else LogVersion.of(0)
+        epochs.append(_Epoch(number, version, is_rewind=True))
     elif kind == FrameKind.CANCEL:
         epochs[1:] = [one for one in epochs[1:] if one.number != number]
     elif kind in (FrameKind.OUTPUT, FrameKind.PROGRESS, FrameKind.DIVERGENCE_REPORT):

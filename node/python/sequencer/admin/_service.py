@@ -1,6 +1,7 @@
 """Administers one service: its status, snapshots and versions."""
 
 import contextlib
+import dataclasses
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -277,7 +278,10 @@ class Service:
         if not discard_state and (harm := find_rewind_harm(self._read_history())) is not None:
             raise FailedError(f"{self.name} is not rewound. {harm} --discard-state rewinds regardless.")
         request = self._log.send(FrameKind.ROLLBACK, rollback_body(at=at), epoch=STANDBYS_CHECKED)
-        return self._follow(read_switch(self._log, request, version=None, at=at), wait_s, on_progress)
+        switch = read_switch(self._log, request, version=None, at=at)
+        entries = () if view is None or (view := self._view(is_needed=False)) is None else view.history
+        version = next((one.version for one in entries if one.epoch == switch.epoch), None)
+        return self._follow(dataclasses.replace(switch, version=version), wait_s, on_progress)
 
     def cancel(self, epoch: int | None = None) -> Appended:
         """Cancel a switch of versions that has not taken effect yet. The active version then goes on.

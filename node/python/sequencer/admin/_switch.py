@@ -53,7 +53,7 @@ class Switch:
 
     Attributes:
         request: The leader's reply.
-        version: Version whose code answers from `start` on; None after a rewind, whose frame does not name it.
+        version: Version whose code answers from `start` on; None after a rewind without the leader's history.
         run_by: Version whose replicas run that code after a rollback inside their process; otherwise None.
         epoch: Epoch that the switch begins. `Service.cancel` takes this number.
         start: First position that the next version answers. After a halt, it moves back to the halting message once

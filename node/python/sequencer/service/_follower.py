@@ -155,7 +155,7 @@ class Follower:
         Raises:
             SubscriptionEndedError: The log no longer contains frames that this replica needs.
         """
-        if (missing := self._reader.find_beginning(now_s)) is not None:
+        if (missing := self._reader.find_beginning(now_s, recomputes=self.start.recomputes)) is not None:
             self._on_missing_log(missing)
         if (restart := self.takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self.restart(restart)

@@ -105,7 +105,7 @@ class LogReader:
         self._trimmed_to = start
         return True
 
-    def find_beginning(self, now_s: float) -> SubscriptionEndedError | None:
+    def find_beginning(self, now_s: float, *, recomputes: bool) -> SubscriptionEndedError | None:
         """Start a replica without state in a trimmed log; return an error if it needs log that is gone."""
         start = self._trimmed_to
         if start is None or (registered_at := self._requests.find_registration(now_s)) is None:
@@ -116,7 +116,7 @@ class LogReader:
         elif self._archived.open(Position(registered_at), start):
             self.position = Position(registered_at)
         else:
-            return lost_beginning_error(self._settings, start, registered_at)
+            return lost_beginning_error(self._settings, start, registered_at, recomputes=recomputes)
         return None
 
     def read_stored(self) -> LogPiece | None:

@@ -6,13 +6,19 @@ from sequencer.types import Position
 
 
 def lost_beginning_error(
-    settings: ServiceSettings, start: Position, registered_at: int
+    settings: ServiceSettings, start: Position, registered_at: int, *, recomputes: bool
 ) -> SubscriptionEndedError:
     """Return the error for a new replica whose service was registered before the start of the log."""
+    advice = (
+        "Name an object store with that log (--store), or start this version without --recompute, so that it "
+        "continues the present state."
+        if recomputes
+        else "Name an object store with that log or with a snapshot (--store), copy a snapshot of another replica "
+        f"into {settings.state}, or give the service a new name."
+    )
     return SubscriptionEndedError(
         f"The log begins at {start}, after the registration of {settings.name!r} at {registered_at}, so "
-        "the state can no longer be computed from it. Name an object store with that log or with a snapshot "
-        f"(--store), copy a snapshot of another replica into {settings.state}, or give the service a new name.",
+        f"the state can no longer be computed from it. {advice}",
         reason="trimmed",
         position=start,
     )

@@ -41,7 +41,7 @@ class StartingPoint:
     def __init__(self, version: int, previous: Collection[int], *, is_canary: bool, recomputes: bool) -> None:
         self._version = version
         self._previous = set(previous)
-        self._recomputes = recomputes
+        self.recomputes = recomputes
         self.is_canary = is_canary and not previous and not recomputes
         self._has_fallback = is_canary
         self.found: Whereabouts | None = None
@@ -89,7 +89,7 @@ class StartingPoint:
     @property
     def may_stand_by(self) -> bool:
         """Whether the replica does without a state while it needs none."""
-        return self._avoids_history and not self._recomputes
+        return self._avoids_history and not self.recomputes
 
     @property
     def _avoids_history(self) -> bool:
@@ -114,11 +114,11 @@ class StartingPoint:
         self.needed_until = found.end if found is not None and self.needs_state else 0
         if base is not None:
             self.note_base(base.epoch)
-        self.origin = None if base is None or (self._recomputes and not self.has_code(base.version)) else base
+        self.origin = None if base is None or (self.recomputes and not self.has_code(base.version)) else base
 
     def keeps_state(self, at: Position, *, is_active: bool) -> bool:
         """Return whether the replica keeps computing its state although another version's epoch begins at a record."""
-        return at < self.needed_until or (self._recomputes and not is_active)
+        return at < self.needed_until or (self.recomputes and not is_active)
 
     def note(self, converted: Converted, *, is_transfer: bool) -> None:
         """Note that the log begins an epoch."""

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod
-from sequencer.node.service_view import ServiceView
+from sequencer.node.service_view import ServiceView, SwitchOutcome
 from sequencer.verdict._values import Obstacle, ReplicaReport, Terms
 from sequencer.verdict.service_facts import (
     Replica,
@@ -66,13 +66,27 @@ def read_case(view: ServiceView, terms: Terms) -> Case:
     # Replicas of the older version bring back its dependencies too, so they are preferred to a copy of its code.
     has_standby = any(one.report is not None and SwitchMethod.TRANSFER in one.report.methods for one in new)
     has_copy = any(one.report is not None and version in one.report.previous for one in old)
-    if version < view.version and has_copy and not is_halted and (terms.is_planned or not has_standby):
+    may_return = has_copy and not is_halted and not _has_crossed_as_data(view, version)
+    if version < view.version and may_return and (terms.is_planned or not has_standby):
         new, run_by = old, runner_of(view)
     elif version < view.version and has_standby:
         # A replica that computes its own state since a frame switch takes no part, and does not need to.
         new = [one for one in new if one.report is None or one.report.methods or one.report.problem]
     reports = [one.report for one in new if one.report is not None]
     return Case(view, version, run_by, replicas, old, new, reports, is_halted)
+
+
+def _has_crossed_as_data(view: ServiceView, version: int) -> bool:
+    """Return whether the state was transferred since a version has last answered.
+
+    That version may then have had other packages, so a copy of its code in the active replicas need not behave like it.
+    """
+    for entry in reversed(view.history):
+        if entry.outcome is SwitchOutcome.CONVERTED and entry.method is SwitchMethod.TRANSFER:
+            return True
+        if entry.outcome is SwitchOutcome.CONVERTED and entry.continues == version:
+            break
+    return False
 
 
 def _newest_version(view: ServiceView, replicas: Sequence[Replica]) -> int:
