@@ -3,8 +3,8 @@
 Each turn has three steps:
 1. The native client sends queued data, waits for an event, and receives data.
 2. One native call decodes the frames, and the kernel applies them.
-3. New outputs go to the client. Progress, reports, registrations, answers to queries and snapshots follow when they are
-   due.
+3. New outputs go to the client, and queries are answered. Progress, reports, registrations and snapshots follow when
+   they are due. While an active replica gets nothing but ordinary frames, it looks at these duties in few of its turns.
 
 All of this runs in one thread. What the replica may send follows from its mode: see `_mode`. `_follower` takes the
 frames to the kernel, and `_switches` acts on the typed records between them.
@@ -57,6 +57,8 @@ WAIT_S_MAX = 0.1
 """Maximum wait in one turn; a signal may be noticed this late."""
 _CANARY_WAIT_S = 0.01
 """Maximum wait while a worker of the canary is about to answer."""
+_DUTIES_EVERY_S = 0.01
+"""Time after a look at the duties in which turns with ordinary frames omit it. It costs more than such a turn."""
 _UNCHECKED = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
 """Modes in which changed code is accepted at the end of the log. Without a state, there is nothing to compare."""
 
@@ -160,7 +162,7 @@ class Host(ReplicaView):
         self.outputs = 0
         self.term = Term(0)
         self.metrics_port = 0
-        self._canary_due_s = -math.inf
+        self._canary_due_s = self._duties_due_s = -math.inf
         self._canary_reads_always = recomputes or bool(keeper.previous)
         self._new_canary = partial(
             Canary,
@@ -217,13 +219,32 @@ class Host(ReplicaView):
 
     def turn(self) -> None:
         """Run one turn; it waits for an event, but at most `WAIT_S_MAX`."""
-        follower, reader = self._follower, self.reader
+        reader = self.reader
         reader.is_replaced = False
-        for event in self._native.poll(self._wait_s(), idle=self.settings.idle):
+        events = self._native.poll(self._wait_s(), idle=self.settings.idle)
+        for event in events:
+            if event[0] != "frames":
+                self._duties_due_s = -math.inf
             self._on_event(event)
         if reader.reads_store:
             self._read_stored()
         now_s = self._clock()
+        if events and now_s < self._duties_due_s and self._is_steady:
+            self.queries.turn(now_s, Mode.RUNNING)
+        else:
+            self._duties_due_s = now_s + _DUTIES_EVERY_S
+            self._do_duties(now_s)
+
+    @property
+    def _is_steady(self) -> bool:
+        """Whether the replica answers at the end of the log, as before, so that no client waits for its duties."""
+        follower = self._follower
+        kernel = follower.kernel
+        is_as_before = kernel.is_in_charge and kernel.epoch == self._reports.ready_epoch
+        return is_as_before and self.reader.has_read_all and follower.mode is Mode.RUNNING
+
+    def _do_duties(self, now_s: float) -> None:
+        follower, reader = self._follower, self.reader
         follower.turn(now_s, is_current=reader.has_read_all and self.term > 0)
         mode = self.mode
         self._send(mode, now_s)
@@ -379,6 +400,7 @@ class Host(ReplicaView):
         if not frames:
             return
         if records := read_records(frames, at, service=self.settings.service):
+            self._duties_due_s = -math.inf
             self.switches.read(frames, at, records)
         else:
             self._follower.read(frames, at)
@@ -412,7 +434,7 @@ class Host(ReplicaView):
     # News from the follower and from switches.
 
     def _on_kernel(self) -> None:
-        self._canary_due_s = -math.inf
+        self._canary_due_s = self._duties_due_s = -math.inf
         self.switches.on_kernel()
         self._choose_outputs()
         self.queries.replace(self.kernel)
