@@ -100,4 +100,4 @@ def test_the_status_follows_the_store(tmp_path):
     assert "gap" in obstacle()
     (stored.directory / "clusters").rename(tmp_path / "away")
     (stored.directory / "clusters").touch()
-    assert "cannot be listed" in obstacle()
+    assert "Not a directory" in obstacle()

@@ -15,14 +15,8 @@ from sequencer.backup._fetching import (
     fetch_snapshots,
     snapshot_folder,
 )
-from sequencer.backup._log_archive import (
-    LogArchive,
-    LogPart,
-    LogPiece,
-    chain_from,
-    log_archives,
-    unbroken_runs,
-)
+from sequencer.backup._log_archive import LogArchive, log_archives
+from sequencer.backup._log_parts import LogPart, LogPiece, chain_from, unbroken_runs
 from sequencer.backup._origin import Origin, line_of, read_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._replacement import forget_replacement, replacement_of

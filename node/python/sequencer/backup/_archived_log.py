@@ -2,9 +2,9 @@
 
 import logging
 from collections.abc import Iterator, Sequence
-from itertools import takewhile
 
-from sequencer.backup._log_archive import LogArchive, LogPiece, chain_from
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._log_parts import LogPiece
 from sequencer.errors import (
     CorruptionError,
     RetryableError,
@@ -45,21 +45,22 @@ class ArchivedLog:
                 continue
             facts = {"store": str(archive.store.location), "start": position, "end": upto}
             try:
-                chain = chain_from(position, archive.parts())
+                chain = archive.chain(position, Position(max(upto, position + 1)))
+                first = next(chain, None)
+                end = max((part.end for part in chain), default=0 if first is None else first.end)
             except SequencerError as error:
                 _LOG.error("a store cannot be read", extra={"facts": {**facts, "why": str(error)}})
                 continue
-            if chain and not chain[0].hash and chain[0].first < position:
+            if first is not None and not first.hash and first.first < position:
                 raise SubscriptionEndedError(
-                    f"The cluster was restored from a backup whose log ends at {chain[0].first}. So what was read from "
-                    f"there to {position} does not count. Continue at {chain[0].end}.",
+                    f"The cluster was restored from a backup whose log ends at {first.first}. So what was read from "
+                    f"there to {position} does not count. Continue at {first.end}.",
                     reason="restored",
-                    position=chain[0].first,
+                    position=first.first,
                 )
-            if chain and chain[-1].end >= upto:
+            if first is not None and end >= upto:
                 _LOG.info("reading the log from a store", extra={"facts": facts})
-                needed = list(takewhile(lambda part: part.first < upto, chain))
-                self._archive, self._pieces = archive, archive.read(position, needed)
+                self._archive, self._pieces = archive, archive.pieces(position, upto)
                 self.is_open = True
                 return True
         return False

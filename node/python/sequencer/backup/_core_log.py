@@ -1,13 +1,15 @@
 """Computes the state of the core of a cluster from its stored log. `_restorable` judges whether that is enough."""
 
-from collections.abc import Callable, Sequence
+import heapq
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
 from sequencer._native import CoreState
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_states import CoreStates, StoredState
-from sequencer.backup._log_archive import LogArchive, chain_from
-from sequencer.backup._origin import line_of, read_origin
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._origin import read_origin
 from sequencer.backup._points import LogPoint
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
@@ -16,6 +18,7 @@ from sequencer.types import Position
 OnProgress: TypeAlias = Callable[[int, int], None]
 """Called with the bytes of log that were read, and with all bytes."""
 _TIME_NS_MAX: Final = 2**64 - 1
+_BATCH_MAX: Final = 1000
 
 
 def no_progress(_done: int, _all: int) -> None:
@@ -45,10 +48,8 @@ def core_state_at(
     """
     state = newest_state(stores, cluster, point)
     archives = [LogArchive(store, cluster=cluster) for store in stores]
-    chains = [chain_from(state.position, archive.parts()) for archive in archives]
-    end = max((chain[-1].end for chain in chains if chain), default=state.position)
-    if point.position is not None:
-        end = min(end, point.position)
+    limit = max(archive.end() for archive in archives) if point.position is None else point.position
+    end = max(archive.reach(state.position, limit) for archive in archives)
     state, _, damage = follow_log(state, archives, end, point.time_ns, on_progress)
     if damage is not None:
         raise damage
@@ -98,36 +99,50 @@ def follow_log(
             )
 
 
-def stored_states(stores: Sequence[ObjectStore], cluster: str) -> list[tuple[StoredState, CoreStates]]:
-    """Return the snapshots of the core that belong to the log of a cluster, newest first, with those of its ancestors.
+def stored_states(
+    stores: Sequence[ObjectStore], cluster: str, at_most: Position | None = None
+) -> Iterator[tuple[StoredState, CoreStates]]:
+    """Yield the snapshots of the core that belong to the log of a cluster, newest first, with those of its ancestors.
 
     Raises:
         CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    found = []
-    for store in stores:
-        for owner, end in line_of(store, cluster):
-            states, origin = CoreStates(store, cluster=owner), read_origin(store, owner)
-            for stored in states.all():
-                # A founder that came second has stored a state, too, with which the cluster did not begin.
-                is_unused = (
-                    origin is not None and stored.position == origin.start and stored.name != origin.state
-                )
-                if not is_unused and (end is None or stored.position <= end):
-                    found.append((stored, states))
-    return sorted(found, key=lambda one: one[0], reverse=True)
+    each = (_states_in(store, cluster, at_most) for store in stores)
+    return heapq.merge(*each, key=lambda one: one[0], reverse=True)
+
+
+def _states_in(
+    store: ObjectStore, cluster: str, at_most: Position | None
+) -> Iterator[tuple[StoredState, CoreStates]]:
+    states, origin = CoreStates(store, cluster=cluster), read_origin(store, cluster)
+    for stored in states.newest(at_most):
+        # A founder that came second has stored a state, too, with which the cluster did not begin.
+        if origin is None or stored.position > origin.start or stored.name == origin.state:
+            yield stored, states
+    if origin is not None:
+        end = origin.position if at_most is None else min(at_most, origin.position)
+        yield from _states_in(store, origin.cluster, Position(end))
 
 
 def newest_state(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -> CoreState:
     """Return the newest intact snapshot up to a point; the state of an empty log if there is none.
 
+    A time is found by a binary search in ever larger batches, because the names show only positions.
+
     Raises:
         CorruptionError, UnsupportedError, UnavailableError, NotAuthorizedError: As for `stored_states`.
     """
-    for stored, states in stored_states(stores, cluster):
-        if point.position is None or stored.position <= point.position:
-            state = states.load_intact(stored)
-            if state is not None and (point.time_ns is None or state.time_ns <= point.time_ns):
-                return state
-    return CoreState()
+    listed, count, best = stored_states(stores, cluster, point.position), 1, None
+    while best is None and (batch := list(islice(listed, count))):
+        count = min(2 * count, _BATCH_MAX)
+        while batch:
+            index = len(batch) - 1 if best is None else len(batch) // 2
+            stored, states = batch[index]
+            if (state := states.load_intact(stored)) is None:
+                del batch[index]
+            elif point.time_ns is None or state.time_ns <= point.time_ns:
+                best, batch = state, batch[:index]
+            else:
+                batch = batch[index + 1 :]
+    return best or CoreState()

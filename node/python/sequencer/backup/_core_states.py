@@ -9,9 +9,11 @@ behind it always fit together, and the nodes have no part in it. Objects are cre
 
 import logging
 import re
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Self
 
 from sequencer._native import CoreState
+from sequencer.backup._listing import newest_first, oldest_first
 from sequencer.backup._manifests import create_hashed, short_hash
 from sequencer.errors import CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
@@ -46,14 +48,35 @@ class CoreStates:
         self.store = store
         self._folder = f"clusters/{cluster}/core"
 
-    def all(self) -> list[StoredState]:
-        """Return all snapshots, newest first.
+    def newest(self, at_most: Position | None = None) -> Iterator[StoredState]:
+        """Yield the snapshots up to a position, newest first.
 
         Raises:
             UnavailableError, NotAuthorizedError: The store does not list them.
         """
-        names = (one.name.rpartition("/")[2] for one in self.store.list(self._folder))
-        return sorted((state for state in map(StoredState.parse, names) if state is not None), reverse=True)
+        listed = newest_first(self.store, self._folder, at_most)
+        return filter(None, (StoredState.parse(one.name) for one in listed))
+
+    def oldest(self, at_least: int = 0) -> Iterator[StoredState]:
+        """Yield the snapshots from a position on, oldest first. Raises as `newest`."""
+        listed = oldest_first(self.store, self._folder, at_least)
+        return filter(None, (StoredState.parse(one.name) for one in listed))
+
+    def all(self) -> list[StoredState]:
+        """Return all snapshots, newest first. Raises as `newest`."""
+        return sorted(self.oldest(), reverse=True)
+
+    def delete(self, states: Sequence[StoredState]) -> None:
+        """Delete snapshots.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not delete them.
+        """
+        self.store.delete([f"{self._folder}/{state.name}" for state in states])
+
+    def delete_behind(self, position: Position) -> None:
+        """Delete the snapshots behind a position. Raises as `delete`."""
+        self.delete(list(self.oldest(position + 1)))
 
     def save(self, snapshot: bytes, position: Position) -> StoredState:
         """Store a snapshot.

@@ -11,7 +11,8 @@ from urllib.parse import quote
 from sequencer._native import LogWriter
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, no_progress
-from sequencer.backup._log_archive import LogArchive, LogPart, unbroken_runs
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._origin import read_origin
 from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
@@ -48,12 +49,13 @@ def fetch_log(
         CorruptionError, UnavailableError, NotAuthorizedError: No store has an intact copy.
     """
     newest = _newest_run(stores, cluster)
-    if not newest:
+    if newest is None:
         raise ConfigError(f"The stores have no log of cluster {cluster}.", path="source")
-    first = next((part for part in newest if since is not None and since < part.end), newest[0])
-    start, end = first.first, newest[-1].end
+    archive, (start, end) = newest
+    first = next(archive.chain(since if since is not None and start < since < end else start, end), None)
+    start = start if first is None else first.first
     log = ArchivedLog([LogArchive(store, cluster=cluster) for store in stores])
-    if not log.open(start, end):
+    if first is None or not log.open(start, end):
         raise StorageError(f"The stores no longer list the log from {start} to {end}.")
     _make_empty(into / "log")
     try:
@@ -128,22 +130,24 @@ def fetch_older_snapshot(
         StorageError: The directory cannot be written.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    run = _newest_run(stores, cluster)
+    if (stored := _newest_run(stores, cluster)) is None:
+        return None
+    run = stored[1]
     places = [SnapshotStore(store, cluster=cluster, service=service) for store in stores]
     found = [
         (snapshot, place)
-        for place in (places if run else ())
-        for snapshot in place.newest(at_most=run[-1].end)
+        for place in places
+        for snapshot in place.newest(at_most=run.end)
         if isinstance(snapshot, StoredSnapshot)
         and snapshot.version == version
-        and snapshot.position >= run[0].first
+        and snapshot.position >= run.start
         and (base is None or snapshot.position > base)
     ]
     found.sort(key=lambda one: one[0].position, reverse=True)
     newest = [one for one in found if one[0].position == found[0][0].position]
     older = found[len(newest) :]
     into.mkdir(parents=True, exist_ok=True)
-    is_complete = bool(run) and run[0].first <= (base or 0)
+    is_complete = run.start <= (base or 0)
     for snapshot, place in older if is_complete else [*older, *newest]:
         with suppress(CorruptionError):
             place.fetch(snapshot, into / f"snapshot-{snapshot.position:020d}")
@@ -151,10 +155,14 @@ def fetch_older_snapshot(
     return None
 
 
-def _newest_run(stores: Sequence[ObjectStore], cluster: str) -> list[LogPart]:
-    """Return the last parts that follow each other without a gap, from the store that has the most."""
-    runs = [run for store in stores for run in unbroken_runs(LogArchive(store, cluster=cluster).own_parts())]
-    return max(runs, key=lambda run: (run[-1].end, -run[0].first), default=[])
+def _newest_run(stores: Sequence[ObjectStore], cluster: str) -> tuple[LogArchive, FetchedLog] | None:
+    """Return the last stretch of a cluster's own log that has no gap, from the store that has the most."""
+    runs = []
+    for archive in (LogArchive(store, cluster=cluster) for store in stores):
+        origin = read_origin(archive.store, cluster)
+        own = Position(0 if origin is None else origin.start)
+        runs += [(archive, FetchedLog(max(first, own), end)) for first, end in archive.runs() if end > own]
+    return max(runs, key=lambda run: (run[1].end, -run[1].start), default=None)
 
 
 def _make_empty(directory: Path) -> None:

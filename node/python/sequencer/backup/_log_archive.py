@@ -12,73 +12,44 @@ before the first frame, and HASH the start of the data's BLAKE2b hash. Positions
 3. Readers verify size and hash, because stores do not detect every damage.
 4. An empty object is no part. Earlier releases named a file before they synced it, so a power loss could leave one. Its
    log was not reported as stored, and the nodes still have it.
+5. A part is deleted only if a larger one contains it (`_merging`), or if retention has cut it off (`_retention`). So a
+   reader that misses a part lists again, and a gap counts only after a second listing.
 
 The log of a restored cluster begins with the log of its ancestor, which stays in the folder of the ancestor.
 """
 
-import re
-from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple, Self
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
+from itertools import islice
+from typing import Final
 
 from sequencer._native import decode_frames
+from sequencer._store_provider import PAGE_NAMES
+from sequencer.backup._core_states import CoreStates
+from sequencer.backup._listing import Listed, newest_first, oldest_first
+from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart, LogPiece, chain_from
 from sequencer.backup._manifests import create_hashed, short_hash
-from sequencer.backup._origin import read_origin
-from sequencer.errors import CorruptionError
+from sequencer.backup._origin import Origin, read_origin
+from sequencer.errors import CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position, Term
 
-_FOLDER: Final = re.compile(r"clusters/([^/]+)/log/")
-_NAME: Final = re.compile(r"(\d{20})-(\d{20})-t(\d+)-([0-9a-f]{32})\.frames")
-
-
-class LogPart(NamedTuple):
-    """Part of the log in a store."""
-
-    first: Position
-    end: Position
-    term_before: Term
-    hash: str
-    """Empty for the positions between a restored log and its ancestor, where there are no frames."""
-    cluster: str = ""
-    """Cluster whose folder contains the object."""
-    unused_bytes: int = 0
-    """Rest of the object, which belongs only to the log of the ancestor."""
-
-    @classmethod
-    def parse(cls, name: str, cluster: str = "") -> Self | None:
-        """Return the part with this object name; None for other objects."""
-        found = _NAME.fullmatch(name)
-        if found is None:
-            return None
-        return cls(Position(int(found[1])), Position(int(found[2])), Term(int(found[3])), found[4], cluster)
-
-    @property
-    def name(self) -> str:
-        """Name of the object, without its folder."""
-        return f"{self.first:020d}-{self.end + self.unused_bytes:020d}-t{self.term_before}-{self.hash}.frames"
-
-    def upto(self, end: Position) -> Self:
-        """Return the part without the frames from a position on."""
-        unused = max(0, self.end - end)
-        return self._replace(end=Position(self.end - unused), unused_bytes=self.unused_bytes + unused)
-
-
-class LogPiece(NamedTuple):
-    """Whole frames that begin at a position."""
-
-    at: Position
-    term_before: Term
-    """Term of the frame before the first one."""
-    frames: bytes
-    end: Position
-    """Position of the next frame. Behind the log of an ancestor, there are no frames before it."""
+_OVERSIZED_MAX: Final = 8
+"""Parts that are examined before the usual start of a listing, in case one is larger than `PART_BYTES_MAX`."""
 
 
 class LogArchive:
     """Log of one cluster in one store. All methods block.
 
+    Methods that return a list of parts need memory for all of them. The others keep a page of the listing at most.
+
     Args:
         cluster: UUID of the cluster.
+
+    Raises:
+        UnavailableError, NotAuthorizedError: The store does not answer. All methods may raise these.
+        CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read. Methods that include the
+            log of ancestors may raise these.
     """
 
     def __init__(self, store: ObjectStore, *, cluster: str) -> None:
@@ -86,62 +57,163 @@ class LogArchive:
         self.cluster = cluster
         self._folder = f"clusters/{cluster}/log"
 
-    def parts(self) -> list[LogPart]:
-        """Return all parts, by position.
+    # The parts in the folder of this cluster.
 
-        Raises:
-            CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
-            UnavailableError, NotAuthorizedError: The store does not list them.
-        """
-        parts = self.own_parts()
-        if (origin := read_origin(self.store, self.cluster)) is not None:
-            end, start = Position(origin.position), Position(origin.start)
-            before = LogArchive(self.store, cluster=origin.cluster).parts()
-            parts += [part.upto(end) for part in before if part.first < end]
-            parts.append(LogPart(end, start, Term(origin.term), ""))
-        return sorted(parts)
+    def parts_from(self, position: int = 0) -> Iterator[LogPart]:
+        """Yield the cluster's own parts that end behind a position, by position, also those that others contain."""
+        return (part for part, _ in self.dated_parts(position - PART_BYTES_MAX) if part.end > position)
+
+    def dated_parts(self, at_least: int) -> Iterator[tuple[LogPart, datetime]]:
+        """Yield the cluster's own parts that begin at or behind a position, each with the time it was written."""
+        for one in oldest_first(self.store, self._folder, at_least):
+            if (part := self._part(one)) is not None:
+                yield part, one.modified
 
     def own_parts(self) -> list[LogPart]:
-        """Return the parts without those of an ancestor, by position.
+        """Return all parts without those of an ancestor, by position."""
+        return list(self.parts_from())
 
-        Raises:
-            UnavailableError, NotAuthorizedError: The store does not list them.
-        """
-        names = (one.name.rpartition("/")[2] for one in self.store.list(self._folder) if one.bytes > 0)
-        return sorted(part for name in names if (part := LogPart.parse(name, self.cluster)) is not None)
+    def has_log(self) -> bool:
+        """Return whether the cluster has a part of its own."""
+        return next(self.parts_from(), None) is not None
 
     def empty_objects(self) -> list[str]:
-        """Return the names of the parts whose data was never written.
+        """Return the names of the parts near the end of the log whose data was never written."""
+        last = self.last_part()
+        listed = oldest_first(self.store, self._folder, 0 if last is None else last.first - PART_BYTES_MAX)
+        return [f"{self._folder}/{one.name}" for one in listed if not one.bytes and LogPart.parse(one.name)]
 
-        Raises:
-            UnavailableError, NotAuthorizedError: The store does not list them.
+    def last_part(self) -> LogPart | None:
+        """Return the part of this cluster that reaches furthest; None if it has none."""
+        state = next(CoreStates(self.store, cluster=self.cluster).newest(), None)
+        near = 0 if state is None else state.position - PART_BYTES_MAX
+        last = next(filter(None, map(self._part, newest_first(self.store, self._folder, near=near))), None)
+        if last is None:
+            return None
+        return max(self.parts_from(last.end - 1), key=lambda part: part.end, default=last)
+
+    def _part(self, one: Listed) -> LogPart | None:
+        return LogPart.parse(one.name, self.cluster) if one.bytes > 0 else None
+
+    # The whole log, with that of the ancestors.
+
+    def end(self) -> Position:
+        """Return the end of the stored log; 0 if there is none."""
+        origin, last = read_origin(self.store, self.cluster), self.last_part()
+        return Position(max(0 if origin is None else origin.start, 0 if last is None else last.end))
+
+    def chain(
+        self, position: Position, upto: Position | None = None, *, without: Collection[str] = ()
+    ) -> Iterator[LogPart]:
+        """Yield few parts that cover the log from a position on, up to the first gap.
+
+        Args:
+            upto: No part behind this position is needed.
+            without: Names of parts that must not be used.
         """
-        names = (one.name for one in self.store.list(self._folder) if one.bytes == 0)
-        return [name for name in names if LogPart.parse(name.rpartition("/")[2]) is not None]
+        origin = read_origin(self.store, self.cluster)
+        if origin is not None and position < origin.position:
+            end = Position(origin.position)
+            for part in self._ancestor(origin).chain(position, min(end, upto or end), without=without):
+                yield part.upto(end)
+                position = min(part.end, end)
+            if position < end:
+                return
+        if origin is not None and position < origin.start and (upto is None or position < upto):
+            yield _bridge(origin)
+            position = Position(origin.start)
+        while (upto is None or position < upto) and (parts := self._next_parts(position, without)):
+            yield from (part for part in parts if upto is None or max(part.first, position) < upto)
+            position = parts[-1].end
+
+    def _next_parts(self, position: Position, without: Collection[str]) -> list[LogPart]:
+        """List the log at a position, and return the chain that one page shows; it is empty at a gap.
+
+        Most positions are the end of a part. Listing from there skips all that this part contains.
+        """
+        for listed in (
+            oldest_first(self.store, self._folder, position),
+            oldest_first(self.store, self._folder, position - PART_BYTES_MAX),
+            islice(newest_first(self.store, self._folder, position - PART_BYTES_MAX), _OVERSIZED_MAX),
+        ):
+            page: list[LogPart] = []
+            for count, part in enumerate(map(self._part, listed), 1):
+                if part is not None and part.end > position and not (without and part.name in without):
+                    page.append(part)
+                if page and count % PAGE_NAMES == 0:
+                    break
+            if parts := chain_from(position, page):
+                return parts
+        return []
+
+    def reach(self, position: Position, upto: Position) -> Position:
+        """Return how far the store lists the log from a position on without a gap, but at most `upto`."""
+        return min(upto, max((part.end for part in self.chain(position, upto)), default=position))
+
+    def runs(self) -> Iterator[tuple[Position, Position]]:
+        """Yield start and end of each stretch of the log without a gap, oldest first. This lists the whole log."""
+        position, end = Position(0), self.end()
+        while position < end and (first := self._first_from(position)) is not None:
+            reach = self.reach(first, end)
+            if reach > first:
+                yield first, reach
+            position = Position(max(reach, first + 1))
+
+    def _first_from(self, position: Position) -> Position | None:
+        """Return the start of the first part that begins at or behind a position."""
+        origin = read_origin(self.store, self.cluster)
+        if origin is not None and position <= origin.position:
+            first = self._ancestor(origin)._first_from(position)
+            return Position(origin.position if first is None else min(first, origin.position))
+        return next((part.first for part, _ in self.dated_parts(position)), None)
+
+    def parts(self) -> list[LogPart]:
+        """Return all parts, by position."""
+        parts = self.own_parts()
+        if (origin := read_origin(self.store, self.cluster)) is not None:
+            end = Position(origin.position)
+            parts += [part.upto(end) for part in self._ancestor(origin).parts() if part.first < end]
+            parts.append(_bridge(origin))
+        return sorted(parts)
+
+    def _ancestor(self, origin: Origin) -> "LogArchive":
+        return LogArchive(self.store, cluster=origin.cluster)
+
+    # Writing and reading.
 
     def save(self, frames: bytes, at: Position, term_before: Term) -> LogPart:
-        """Store committed frames that begin at a position.
+        """Store committed frames that begin at a position, and read them back. A damaged copy is replaced.
 
         Raises:
-            UnavailableError, NotAuthorizedError, ConfigError: The store does not take them.
+            StorageError: The store returns other data.
+            ConfigError: The store does not take them.
         """
         part = LogPart(at, Position(at + len(frames)), term_before, short_hash(frames), self.cluster)
         create_hashed(self.store, f"{self._folder}/{part.name}", frames)
         return part
 
+    def delete(self, parts: Sequence[LogPart]) -> None:
+        """Delete parts of this cluster."""
+        self.store.delete([f"{self._folder}/{part.name}" for part in parts])
+
     def fetch(self, part: LogPart) -> bytes:
-        """Return the frames of a part, after verifying them.
+        """Return the frames of a part, with one request, after verifying them.
 
         Raises:
             CorruptionError: They are damaged.
-            StorageError: The object is missing or has another size.
-            UnavailableError, NotAuthorizedError: The store does not return it.
+            StorageError: The object has another size, or is missing; it may have been merged.
         """
         if not part.hash:
             return b""
         size = part.end - part.first
         name = f"clusters/{part.cluster}/log/{part.name}"
-        frames = b"".join(self.store.download(name, size + part.unused_bytes))
+        frames = self.store.read(name)
+        if frames is None:
+            raise StorageError(f"{self.store.location} has no object {name}.")
+        if len(frames) != size + part.unused_bytes:
+            raise StorageError(
+                f"{name} in {self.store.location} has {len(frames)} bytes instead of {size + part.unused_bytes}."
+            )
         if short_hash(frames) != part.hash:
             raise CorruptionError(
                 f"The log from {part.first} to {part.end} in {self.store.location} is damaged: its hash does not "
@@ -150,21 +222,58 @@ class LogArchive:
             )
         return frames[:size] if part.unused_bytes else frames
 
-    def read(self, position: Position, parts: Sequence[LogPart]) -> Iterator[LogPiece]:
-        """Yield the log from a position on, as far as the parts follow each other.
+    def try_fetch(self, part: LogPart) -> tuple[LogPart, bytes | CorruptionError | StorageError]:
+        """Return a part with its frames, or with the reason why they cannot be used."""
+        try:
+            return part, self.fetch(part)
+        except (CorruptionError, StorageError) as error:
+            return part, error
 
-        Args:
-            position: Start of a frame.
+    def pieces(self, position: Position, upto: Position) -> Iterator[LogPiece]:
+        """Yield the log from the start of a frame up to a position, or a little further, and read ahead.
+
+        If a part is missing or damaged, other parts with the same log take its place.
 
         Raises:
-            CorruptionError, StorageError, UnavailableError, NotAuthorizedError: As for `fetch`.
+            CorruptionError, StorageError: There are none, or the log has a gap.
         """
-        for part in chain_from(position, parts):
-            frames, term, skipped = self.fetch(part), part.term_before, position - part.first
-            if skipped and frames:
-                term = decode_frames(frames[:skipped], at=part.first, previous_term=term)[-1].term
-            yield LogPiece(position, term, frames[skipped:], part.end)
+        unusable: set[str] = set()
+        failure: CorruptionError | StorageError | None = None
+        while position < upto:
+            parts = self.chain(position, upto, without=unusable)
+            for part, frames in self.store.read_ahead(parts, self.try_fetch, LogPart.size):
+                if not isinstance(frames, bytes):
+                    unusable.add(part.name)
+                    failure = frames
+                    break
+                yield _piece(part, frames, position)
+                position = part.end
+            else:
+                if position < upto:
+                    gap = f"{self.store.location} no longer lists the log from {position} to {upto}."
+                    raise failure or StorageError(gap)
+
+    def read(self, position: Position, parts: Sequence[LogPart]) -> Iterator[LogPiece]:
+        """Yield the log from the start of a frame on, as far as these parts follow each other.
+
+        Raises:
+            CorruptionError, StorageError: As for `fetch`.
+        """
+        chain = chain_from(position, parts)
+        for part, frames in zip(chain, self.store.read_ahead(chain, self.fetch, LogPart.size), strict=True):
+            yield _piece(part, frames, position)
             position = part.end
+
+
+def _bridge(origin: Origin) -> LogPart:
+    return LogPart(Position(origin.position), Position(origin.start), Term(origin.term), "")
+
+
+def _piece(part: LogPart, frames: bytes, position: Position) -> LogPiece:
+    term, skipped = part.term_before, position - part.first
+    if skipped and frames:
+        term = decode_frames(frames[:skipped], at=part.first, previous_term=term)[-1].term
+    return LogPiece(position, term, frames[skipped:], part.end)
 
 
 def log_archives(store: ObjectStore) -> list[LogArchive]:
@@ -173,34 +282,5 @@ def log_archives(store: ObjectStore) -> list[LogArchive]:
     Raises:
         UnavailableError, NotAuthorizedError: The store does not list them.
     """
-    names = (_FOLDER.match(one.name) for one in store.list("clusters") if one.bytes > 0)
-    return [LogArchive(store, cluster=cluster) for cluster in sorted({name[1] for name in names if name})]
-
-
-def chain_from(position: Position, parts: Sequence[LogPart]) -> list[LogPart]:
-    """Return parts that cover the log from a position on without a gap, as far as possible."""
-    chain: list[LogPart] = []
-    best: LogPart | None = None
-    for part in sorted(parts):
-        if part.first > position:
-            if best is None or best.end < part.first:
-                break
-            chain.append(best)
-            position = best.end
-        if best is None or part.end > best.end:
-            best = part
-    if best is not None and position < best.end:
-        chain.append(best)
-    return chain
-
-
-def unbroken_runs(parts: Sequence[LogPart]) -> list[list[LogPart]]:
-    """Return the ranges of the log that have no gap, oldest first, each as parts that cover it."""
-    runs: list[list[LogPart]] = []
-    end = -1
-    for part in sorted(parts):
-        if part.first > end:
-            runs.append([])
-        runs[-1].append(part)
-        end = max(end, part.end)
-    return [chain for run in runs if (chain := chain_from(run[0].first, run))]
+    archives = (LogArchive(store, cluster=cluster) for cluster in store.folders("clusters"))
+    return [archive for archive in archives if archive.has_log()]

@@ -46,15 +46,17 @@ def short_hash(data: bytes) -> str:
 
 
 def create_hashed(store: ObjectStore, name: str, data: bytes) -> None:
-    """Store an object whose name contains the hash of `data`. Other content under that name is damage, and is replaced.
+    """Store an object whose name contains the hash of `data`, and read it back. Replace a damaged one.
 
     Raises:
-        StorageError: The damaged object stays.
+        StorageError: The store still returns other content.
         UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
     """
     with suppress(CorruptionError):
-        if store.create(name, data) == data:
+        if store.create(name, data) == data == store.read(name):
             return
-    store.delete([name])
-    if store.create(name, data) != data:
-        raise StorageError(f"{name} in {store.location} is damaged, and could not be replaced.")
+    store.replace(name, data)
+    with suppress(CorruptionError):
+        if store.read(name) == data:
+            return
+    raise StorageError(f"{name} in {store.location} is damaged, and could not be replaced.")

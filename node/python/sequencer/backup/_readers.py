@@ -4,11 +4,13 @@ Invariant: a service with a base starts from a snapshot behind that base, or fro
 registration, would need code that the service no longer has.
 """
 
+import heapq
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import NamedTuple
+from itertools import islice
+from typing import NamedTuple, TypeAlias
 
 from sequencer._native import CoreState, decode_version
 from sequencer._switch_records import Base
@@ -18,9 +20,11 @@ from sequencer.backup._origin import line_of
 from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.errors import ConfigError, CorruptionError, StorageError
 from sequencer.object_store import ObjectStore
-from sequencer.types import Position
+from sequencer.types import Position, service_id
 
 _LOG = logging.getLogger(__name__)
+HasLog: TypeAlias = Callable[[Position], bool]
+"""Returns whether one store has the log from a position up to the point in question."""
 
 
 class Reader(NamedTuple):
@@ -65,17 +69,52 @@ class Readers:
         self.lost: dict[tuple[int, Base], LostBase] = {}
 
     @cached_property
-    def snapshots(self) -> list[tuple[StoredSnapshot, SnapshotStore]]:
-        """Snapshots of the cluster and its ancestors whose manifests can be read, newest first."""
-        found: list[tuple[StoredSnapshot, SnapshotStore]] = []
-        for store in self._stores:
-            for cluster, end in line_of(store, self._cluster):
-                for place in snapshot_stores(store, cluster=cluster):
-                    # Replicas, too, look no further than the first manifest whose key is missing.
-                    with suppress(ConfigError):
-                        for one in place.newest(at_most=end):
-                            found += [(one, place)] if isinstance(one, StoredSnapshot) else []
-        return sorted(found, key=lambda one: one[0].position, reverse=True)
+    def _folders(self) -> list[tuple[SnapshotStore, Position | None]]:
+        """Folders with snapshots of the cluster and its ancestors, each with the position up to which they count."""
+        return [
+            (place, end)
+            for store in self._stores
+            for cluster, end in line_of(store, self._cluster)
+            for place in snapshot_stores(store, cluster=cluster)
+        ]
+
+    def _snapshots(
+        self, service: int, at_most: Position | None
+    ) -> Iterator[tuple[StoredSnapshot, SnapshotStore]]:
+        """Yield the snapshots in the folders of one name whose manifests can be read, newest first."""
+        each = [
+            _readable(place, min((one for one in (at_most, end) if one is not None), default=None))
+            for place, end in self._folders
+            if place.service == service
+        ]
+        return heapq.merge(*each, key=lambda one: one[0].position, reverse=True)
+
+    def newest_behind(self, position: Position) -> StoredSnapshot | None:
+        """Return the newest snapshot of all, if it lies behind a position."""
+        services = {
+            place.service for place, end in self._folders if end is None and any(place.places(position + 1))
+        }
+        newest = (next(self._snapshots(service, None), None) for service in services)
+        found = (one for one, _ in filter(None, newest) if one.position > position)
+        return max(found, key=lambda one: one.position, default=None)
+
+    def next_snapshot(self, reader: Reader, position: Position) -> Position | None:
+        """Return the first position behind one at which the folder of a reader has a snapshot."""
+        found = (
+            at
+            for place, end in self._folders
+            if place.service == service_id(reader.name)
+            for at, _ in islice(place.places(position + 1), 1)
+            if end is None or at <= end
+        )
+        return min(found, default=None)
+
+    def _gateways(self, state: CoreState, position: Position) -> Iterator[Reader]:
+        """Yield the gateway groups that have stored a snapshot up to a position."""
+        for service in sorted({place.service for place, _ in self._folders}):
+            found = (one.name for one, _ in self._snapshots(service, position) if one.is_gateway)
+            if (name := next(found, None)) is not None:
+                yield Reader(name, is_gateway=True)
 
     def check_keys(self, state: CoreState) -> None:
         """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one."""
@@ -92,42 +131,40 @@ class Readers:
                     ) from error
 
     def starts(
-        self, state: CoreState, begin: Position, position: Position, *, reads_all: bool = False
+        self, state: CoreState, has_log: HasLog, position: Position, *, reads_all: bool = False
     ) -> dict[Reader, Position | None]:
         """Return where each one would begin to read, to get to a position; None if it cannot.
 
         Args:
-            begin: Position from which one store has the log up to there.
-            reads_all: Also read the snapshots and exports. Otherwise one that can start at 0 may be left out.
+            reads_all: Also read the snapshots and exports.
         """
         bases = bases_of(state)
         starts: dict[Reader, Position | None] = {}
-        if begin == 0 and not reads_all and not bases:
-            return starts
         for service, name, registered_at in state.services():
             reader, base = Reader(name, is_gateway=False), bases.get(service)
             if self._is_ignored(name):
                 continue
-            start = next(self.usable(reader, base, begin, position, reads_all=reads_all), None)
+            start = next(self.usable(reader, base, has_log, position, reads_all=reads_all), None)
             if start is None and base is None:
-                start = registered_at if registered_at >= begin else None
-            elif start is None and base is not None and base.position >= begin:
+                start = registered_at if has_log(registered_at) else None
+            elif start is None and base is not None and has_log(base.position):
                 has_export = self._has_export(service, name, base, state.position, reads=reads_all)
                 start = base.position if has_export else None
             starts[reader] = start
-        for name in {one.name for one, _ in self.snapshots if one.is_gateway and one.position <= position}:
-            if not self._is_ignored(name):
-                reader = Reader(name, is_gateway=True)
-                usable = self.usable(reader, None, begin, position, reads_all=reads_all)
-                starts[reader] = next(usable, Position(0) if begin == 0 else None)
+        for reader in self._gateways(state, position):
+            if not self._is_ignored(reader.name):
+                start = next(self.usable(reader, None, has_log, position, reads_all=reads_all), None)
+                starts[reader] = Position(0) if start is None and has_log(Position(0)) else start
         return starts
 
     def usable(
-        self, reader: Reader, base: Base | None, begin: Position, end: Position, *, reads_all: bool = False
+        self, reader: Reader, base: Base | None, has_log: HasLog, end: Position, *, reads_all: bool = False
     ) -> Iterator[Position]:
-        """Yield the positions of the snapshots from which one can start, from `end` down to `begin`."""
-        for one, place in self.snapshots:
-            if (one.name, one.is_gateway) != reader or not begin <= one.position <= end:
+        """Yield the positions of the snapshots from which one can start, from `end` backwards."""
+        for one, place in self._snapshots(service_id(reader.name), end):
+            if (base is not None and one.position < base.position) or not has_log(Position(one.position)):
+                return
+            if (one.name, one.is_gateway) != reader:
                 continue
             # At the position of a transfer, both versions may have a snapshot.
             is_current = (
@@ -160,6 +197,14 @@ class Readers:
         if problem:
             self.lost[key] = LostBase(name, base, since, problem)
         return not problem
+
+
+def _readable(
+    place: SnapshotStore, at_most: Position | None
+) -> Iterator[tuple[StoredSnapshot, SnapshotStore]]:
+    # Replicas, too, look no further than the first manifest whose key is missing.
+    with suppress(ConfigError):
+        yield from ((one, place) for one in place.newest(at_most=at_most) if isinstance(one, StoredSnapshot))
 
 
 def _is_intact(snapshot: StoredSnapshot, place: SnapshotStore) -> bool:

@@ -15,6 +15,8 @@ snapshot is not known here: a drill tests that.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
+from functools import cached_property, partial
+from itertools import takewhile
 from typing import NamedTuple
 
 import msgspec
@@ -22,7 +24,7 @@ import msgspec
 from sequencer._native import CoreState, decode_frames
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress, stored_states
-from sequencer.backup._log_archive import LogArchive, LogPart, unbroken_runs
+from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._readers import Reader, Readers, bases_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
@@ -49,13 +51,14 @@ class _Run(NamedTuple):
     """Parts in one store that follow each other without a gap."""
 
     archive: LogArchive
-    parts: list[LogPart]
     first: Position
     end: Position
 
 
 class StoredCluster:
-    """What some stores contain of one cluster, as listed when this object is created. All methods block.
+    """What some stores contain of one cluster, up to the end that they had when this object was created.
+
+    All methods block. Only `ranges` and the text of a refusal list the whole log.
 
     Args:
         cluster: UUID of the cluster.
@@ -80,11 +83,12 @@ class StoredCluster:
         self._cluster = cluster
         self._readers = Readers(stores, cluster, is_ignored)
         self._archives = [LogArchive(store, cluster=cluster) for store in stores]
-        self._runs = [run for archive in self._archives for run in _list_runs(archive)]
-        if not self._runs:
+        self._listed: dict[LogArchive, tuple[Position, Position]] = {}
+        """For each store, the last stretch of log that was found to have no gap."""
+        self.end = max((archive.end() for archive in self._archives), default=Position(0))
+        if self.end == 0:
             places = ", ".join(str(store.location) for store in stores)
             raise ConfigError(f"There is no log of cluster {cluster} in {places}.", path="source")
-        self.end = max(run.end for run in self._runs)
 
     def state_at(
         self,
@@ -112,7 +116,7 @@ class StoredCluster:
             raise self._outside(f"The stored log ends at {self.end}, before {point.position}.")
         limit = self.end if point.position is None else point.position
         state = known or newest_state(self._stores, self._cluster, point._replace(position=limit))
-        read_from, reach = state.position, min(limit, self._reach(state.position))
+        read_from, reach = state.position, self._reach(state.position, limit)
         state, is_at_time, damage = follow_log(state, self._archives, reach, point.time_ns, on_progress)
         if point.time_ns is not None and state.position > 0:
             # Times are shown rounded up, and a shown time must work.
@@ -136,7 +140,7 @@ class StoredCluster:
     def has_core(self, position: Position) -> bool:
         """Return whether the stores list everything from which the state of the core at a position follows."""
         state = newest_state(self._stores, self._cluster, LogPoint(position=position))
-        return self._reach(state.position) >= position
+        return self._reach(state.position, position) >= position
 
     def obstacle(self, state: CoreState) -> str:
         """Return why the cluster cannot be restored to the position of a known state; empty if it can.
@@ -144,7 +148,9 @@ class StoredCluster:
         No log is read, so a part that is listed with damaged content is not found.
         """
         newest = newest_state(self._stores, self._cluster, LogPoint(position=state.position))
-        if (reach := self._reach(newest.position)) < state.position or state.position > self.end:
+        if (
+            reach := self._reach(newest.position, state.position)
+        ) < state.position or state.position > self.end:
             return self._gap(min(reach, self.end))
         self._readers.check_keys(state)
         return self._stranded(state, self._starts(state, state.position)) or ""
@@ -154,8 +160,8 @@ class StoredCluster:
 
         This is no obstacle: a cluster can be lost between a snapshot and the next part of the log.
         """
-        newest = self._readers.snapshots[0][0] if self._readers.snapshots else None
-        if newest is None or newest.position <= self.end:
+        newest = self._readers.newest_behind(self.end)
+        if newest is None:
             return ""
         return (
             f"The stored log of {self._cluster} ends at {self.end}, but went on at least to {newest.position}, where "
@@ -185,9 +191,34 @@ class StoredCluster:
 
     # The log.
 
-    def _reach(self, position: Position) -> Position:
-        """Return how far one store has the log from a position on."""
-        return max((run.end for run in self._runs if run.first <= position <= run.end), default=position)
+    @cached_property
+    def _runs(self) -> list[_Run]:
+        return [
+            _Run(archive, first, min(end, self.end))
+            for archive in self._archives
+            for first, end in archive.runs()
+            if first < self.end
+        ]
+
+    def _reach(self, position: Position, upto: Position) -> Position:
+        """Return how far one store has the log from a position on, but at most `upto`."""
+        reach = position
+        for archive in self._archives:
+            first, end = self._listed.get(archive, (upto, upto))
+            # What was listed before is not listed again.
+            if position < first <= upto <= end:
+                found = archive.reach(position, first)
+                found = end if found == first else found
+            else:
+                found = end if first <= position <= upto <= end else archive.reach(position, upto)
+            if found >= upto:
+                self._listed[archive] = position, found
+                return upto
+            reach = max(reach, found)
+        return reach
+
+    def _has_log(self, start: Position, end: Position) -> bool:
+        return start >= end or self._reach(start, end) >= end
 
     def _begin(self, position: Position) -> Position:
         """Return from where on one store has the log up to a position."""
@@ -196,13 +227,14 @@ class StoredCluster:
     def _range(self, run: _Run, end: Position) -> RestorableRange | None:
         """Return the points of a run that can be restored, up to `end`."""
         for state in self._states_in(run, end):
-            stored = (
-                one.position for one, _ in self._readers.snapshots if state.position < one.position <= end
-            )
-            for start in map(Position, (state.position, *(sorted(stored) if run.first else ()))):
-                if None not in self._starts(state, start).values():
+            start: Position | None = state.position
+            while start is not None and start <= end:
+                starts = self._readers.starts(state, self._begin(start).__le__, start)
+                stranded = [one for one, at in starts.items() if at is None]
+                if not stranded:
                     first, last = (_time_at(run, state, position) for position in (start, end))
                     return RestorableRange(start, end, first, last)
+                start = self._readers.next_snapshot(stranded[0], start)
         return None
 
     def _without_lost_bases(self, run: _Run, whole: RestorableRange) -> Iterator[RestorableRange]:
@@ -219,7 +251,7 @@ class StoredCluster:
         ranges = [(whole.start, whole.end)]
         for (service, base), lost in readers.lost.items():
             # A later snapshot replaces the export, and so does a later base, at the latest at the end.
-            repairs = list(readers.usable(Reader(lost.name, is_gateway=False), base, base.position, end))
+            repairs = list(readers.usable(Reader(lost.name, is_gateway=False), base, lambda _: True, end))
             repairs += [end] if state.position == end and bases_of(state).get(service) != base else []
             repaired = min(repairs, default=end + 1)
             halves = [
@@ -235,12 +267,13 @@ class StoredCluster:
         state = None
         if run.first == 0 < end:
             with suppress(CorruptionError, StorageError):
-                frames = run.archive.fetch(run.parts[0])
+                frames = next(run.archive.pieces(run.first, Position(1))).frames
                 state = CoreState()
                 state.follow(frames[: decode_frames(frames, at=run.first, previous_term=state.term)[0].end])
                 yield state
-        for stored, states in reversed(stored_states(self._stores, self._cluster)):
-            if run.first <= stored.position <= end and (loaded := states.load_intact(stored)) is not None:
+        listed = stored_states(self._stores, self._cluster, end)
+        for stored, states in reversed(list(takewhile(lambda one: one[0].position >= run.first, listed))):
+            if (loaded := states.load_intact(stored)) is not None:
                 yield (state := loaded)
         if state is not None and state.position < end:
             # A service that has no snapshot may have been deleted since.
@@ -253,7 +286,9 @@ class StoredCluster:
     def _starts(
         self, state: CoreState, position: Position, *, reads_all: bool = False
     ) -> dict[Reader, Position | None]:
-        return self._readers.starts(state, self._begin(position), position, reads_all=reads_all)
+        return self._readers.starts(
+            state, partial(self._has_log, end=position), position, reads_all=reads_all
+        )
 
     def _read_behind(
         self, starts: dict[Reader, Position | None], end: Position, on_progress: OnProgress
@@ -318,21 +353,17 @@ class StoredCluster:
         return f"It can be restored to {'; or to '.join(map(str, ranges))}."
 
 
-def _list_runs(archive: LogArchive) -> list[_Run]:
-    runs = unbroken_runs(archive.parts())
-    if len(runs) > 1:
-        # A listing can miss a part that is stored meanwhile, and yet show the next one.
-        runs = unbroken_runs([part for part in archive.parts() if part.end <= runs[-1][-1].end])
-    return [_Run(archive, parts, parts[0].first, parts[-1].end) for parts in runs]
-
-
 def _time_at(run: _Run, state: CoreState, position: Position) -> datetime:
     """Return the time of the last frame before a position that is not before the state."""
-    part = next((one for one in reversed(run.parts) if one.hash and one.first < position), None)
-    if part is None or position == state.position:
-        return time_of(state.time_ns)
-    frames = decode_frames(run.archive.fetch(part), at=part.first, previous_term=part.term_before)
-    return time_of(max(frame.timestamp_ns for frame in frames if frame.at < position))
+    while run.first < position != state.position:
+        part = next(run.archive.chain(Position(position - 1), position), None)
+        if part is None:
+            raise StorageError(f"{run.archive.store.location} no longer lists the log before {position}.")
+        if part.hash:
+            frames = decode_frames(run.archive.fetch(part), at=part.first, previous_term=part.term_before)
+            return time_of(max(frame.timestamp_ns for frame in frames if frame.at < position))
+        position = part.first
+    return time_of(state.time_ns)
 
 
 def _lacking(readers: Sequence[Reader]) -> str:

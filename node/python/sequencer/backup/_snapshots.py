@@ -23,11 +23,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import groupby, takewhile
 from pathlib import Path
 from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
+from sequencer.backup._listing import Listed, newest_first, oldest_first
 from sequencer.backup._manifests import decode_manifest
 from sequencer.backup._origin import line_of
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
@@ -40,7 +42,6 @@ KEPT_MIN: Final = NEWEST_KEPT + 1
 _FORMAT: Final = 1
 _HASH_BYTES: Final = 32
 _READ_BYTES: Final = 1 << 20
-_SERVICE: Final = re.compile(r"clusters/([^/]+)/services/(\d+)/snapshots/")
 _MANIFEST: Final = re.compile(r"(\d{20})-v(\d+)\.json")
 
 
@@ -180,9 +181,7 @@ class SnapshotStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not return them.
         """
-        for position, version in sorted(self._places(), reverse=True):
-            if at_most is not None and position > at_most:
-                continue
+        for position, version in _places(newest_first(self.store, self._folder, at_most)):
             try:
                 manifest = self.find(position, version)
             except (CorruptionError, UnsupportedError) as error:
@@ -207,10 +206,16 @@ class SnapshotStore:
             )
             yield from owner.newest(at_most=min(limits, default=None))
 
-    def _places(self) -> set[tuple[Position, int]]:
-        """Return position and version of all manifests."""
-        names = (_MANIFEST.fullmatch(one.name.rpartition("/")[2]) for one in self.store.list(self._folder))
-        return {(Position(int(name[1])), int(name[2])) for name in names if name is not None}
+    def places(self, at_least: int = 0) -> Iterator[tuple[Position, int]]:
+        """Yield position and version of the manifests from a position on, oldest first, without reading them.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not list them.
+        """
+        return _places(oldest_first(self.store, self._folder, at_least))
+
+    def _versions_at(self, position: Position) -> list[int]:
+        return [version for _, version in takewhile(lambda one: one[0] == position, self.places(position))]
 
     def fetch(self, snapshot: StoredSnapshot, into: Path) -> None:
         """Download the data of a snapshot to a new file, and verify it.
@@ -250,7 +255,7 @@ class SnapshotStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not delete them.
         """
-        places = sorted(self._places())
+        places = sorted(self.places())
         if max(Counter(version for _, version in places).values(), default=0) <= max(keep, KEPT_MIN):
             return []
         series: dict[tuple[int, bool], list[Position]] = {}
@@ -272,7 +277,7 @@ class SnapshotStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not list them.
         """
-        return any(found == position for found, _ in self._places())
+        return bool(self._versions_at(position))
 
     def is_damaged_at(self, position: Position) -> bool:
         """Read the snapshots of a position, and return whether one is damaged. A missing key is no damage.
@@ -282,8 +287,8 @@ class SnapshotStore:
         """
         try:
             with suppress(ConfigError, UnsupportedError):
-                for found, version in self._places():
-                    if found == position and (manifest := self._read(position, version)) is not None:
+                for version in self._versions_at(position):
+                    if (manifest := self._read(position, version)) is not None:
                         self.verify(manifest)
         except (CorruptionError, StorageError):
             return True
@@ -295,7 +300,7 @@ class SnapshotStore:
         Raises:
             UnavailableError, NotAuthorizedError: The store does not delete them.
         """
-        versions = [version for found, version in self._places() if found == position]
+        versions = self._versions_at(position)
         for version in versions:
             self._delete(position, version)
         return bool(versions)
@@ -342,6 +347,14 @@ class SnapshotStore:
         return found
 
 
+def _places(listed: Iterable[Listed]) -> Iterator[tuple[Position, int]]:
+    """Yield position and version of the manifests in a listing. Of one position, the highest version is first."""
+    for position, same in groupby(listed, key=lambda one: one.position):
+        names = (_MANIFEST.fullmatch(one.name) for one in same)
+        for version in sorted((int(name[2]) for name in names if name is not None), reverse=True):
+            yield position, version
+
+
 def superfluous(positions: list[Position], keep: int) -> list[Position]:
     """Return the positions of snapshots that may go, if `keep` of them shall stay.
 
@@ -359,13 +372,16 @@ def superfluous(positions: list[Position], keep: int) -> list[Position]:
 def snapshot_stores(store: ObjectStore, *, cluster: str | None = None) -> list[SnapshotStore]:
     """Return the snapshots in a store, for each name of a service or gateway group, of one cluster or of all.
 
+    Some of them may be empty.
+
     Raises:
         UnavailableError, NotAuthorizedError: The store does not list them.
     """
-    folder = "clusters" if cluster is None else f"clusters/{cluster}/services"
-    names = (_SERVICE.match(one.name) for one in store.list(folder))
-    found = sorted({(name[1], int(name[2])) for name in names if name is not None})
-    return [SnapshotStore(store, cluster=uuid, service=service, is_gateway=None) for uuid, service in found]
+    return [
+        SnapshotStore(store, cluster=uuid, service=service, is_gateway=None)
+        for uuid in (store.folders("clusters") if cluster is None else [cluster])
+        for service in sorted(map(int, filter(str.isdecimal, store.folders(f"clusters/{uuid}/services"))))
+    ]
 
 
 class _Hash(NamedTuple):

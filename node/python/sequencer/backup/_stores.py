@@ -1,13 +1,14 @@
 """What an administrator does with the stores of a backup. None of it needs a running cluster."""
 
 from collections.abc import Collection, Sequence
+from itertools import islice
 from pathlib import Path
 
 import msgspec
 
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._fetching import fetch_log, fetch_snapshots
-from sequencer.backup._log_archive import LogArchive, log_archives, unbroken_runs
+from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._origin import line_of
 from sequencer.backup._restoring import only_cluster
 from sequencer.backup._snapshots import SnapshotStore, snapshot_stores
@@ -100,11 +101,9 @@ class BackupStores:
     def ranges(self, cluster: str | None = None) -> list[StoredRange]:
         """Return the stored ranges of the log, whether they can be restored or not."""
         return [
-            StoredRange(
-                cluster=one.cluster, start=run[0].first, end=run[-1].end, store=str(one.store.location)
-            )
+            StoredRange(cluster=one.cluster, start=start, end=end, store=str(one.store.location))
             for one in self._archives(cluster)
-            for run in unbroken_runs(one.parts())
+            for start, end in one.runs()
         ]
 
     def snapshots(self, service: str | None = None, *, cluster: str | None = None) -> list[SnapshotCopy]:
@@ -204,7 +203,7 @@ class BackupStores:
         start, end = fetch_log(self.stores, cluster, into, on_progress)
         snapshots = fetch_snapshots(self.stores, cluster, into / "services") if with_snapshots else {}
         archives = (LogArchive(store, cluster=cluster) for store in self.stores)
-        oldest = min(part.first for archive in archives for part in archive.own_parts()[:1])
+        oldest = min(part.first for archive in archives for part in islice(archive.parts_from(), 1))
         return FetchedBackup(cluster=cluster, start=start, end=end, snapshots=snapshots, oldest=oldest)
 
     def _archives(self, cluster: str | None) -> list[LogArchive]:

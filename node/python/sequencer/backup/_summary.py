@@ -4,7 +4,7 @@ from datetime import datetime
 
 import msgspec
 
-from sequencer.backup._log_archive import LogArchive, unbroken_runs
+from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import read_origin
 from sequencer.backup._restorable import RestorableRange, StoredCluster
 
@@ -54,5 +54,5 @@ def summarize(archive: LogArchive) -> Summary:
         restored_at=None if origin is None else origin.position,
         ranges=tuple(ranges),
         log_end=stored.end,
-        stored=tuple((run[0].first, run[-1].end) for run in unbroken_runs(archive.parts())),
+        stored=tuple(archive.runs()),
     )

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -10,6 +11,7 @@ from sequencer.backup._core_log import OnProgress
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._exports import BaseFinder, export_problem
 from sequencer.backup._log_archive import LogArchive, log_archives
+from sequencer.backup._log_parts import LogPart
 from sequencer.backup._points import LogPoint
 from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
@@ -96,7 +98,8 @@ def verify_logs(
     store: ObjectStore, cluster: str | None, ignored: Collection[str], on_progress: OnProgress
 ) -> list[LogCheck]:
     """Check the log of one cluster or of all, also of those that have nothing but snapshots in the store."""
-    clusters = {one.cluster for one in log_archives(store)} | {one.cluster for one in snapshot_stores(store)}
+    clusters = {one.cluster for one in log_archives(store)}
+    clusters |= {one.cluster for one in snapshot_stores(store) if any(one.places())}
     return [
         verify_log(LogArchive(store, cluster=one), ignored, on_progress)
         for one in sorted(clusters)
@@ -114,25 +117,38 @@ def verify_log(archive: LogArchive, ignored: Collection[str], on_progress: OnPro
         found = stored.state_at(LogPoint(), on_progress).services()
         services = {service: name for service, name, _ in found if name not in ignored}
         warning = stored.missing_end() or None
-    states, parts = CoreStates(archive.store, cluster=archive.cluster), archive.own_parts()
-    for state in states.all():
+    states = CoreStates(archive.store, cluster=archive.cluster)
+    for state in states.oldest():
         with _noting(errors):
             states.load(state)
     finders = [BaseFinder(service) for service in services]
-    for part in parts:
+    first, last = next(archive.parts_from(), None), archive.last_part()
+    for part, frames in archive.store.read_ahead(archive.parts_from(), partial(_read, archive), LogPart.size):
         with _noting(errors):
-            frames = archive.fetch(part)
+            if not isinstance(frames, bytes):
+                # A part that is no longer listed was merged meanwhile.
+                if part == next((one for one, _ in archive.dated_parts(part.first) if one >= part), None):
+                    raise frames
+                continue
             for export in (one for finder in finders for one in finder.read(frames, part.first)):
                 if problem := export_problem([archive.store], archive.cluster, export, reads=True):
                     errors.append(
                         f"{problem} Service {services[export.service]} needs it for a restore to an earlier point, "
                         "and for a replay of that epoch. Copy it from another store if one has it."
                     )
-        on_progress(part.end - parts[0].first, parts[-1].end - parts[0].first)
+        if first is not None and last is not None:
+            on_progress(min(part.end, last.end) - first.first, last.end - first.first)
     store = str(archive.store.location)
     if errors:
         errors[0] = f"The log of {archive.cluster} in {store}: {errors[0]}"
     return LogCheck(cluster=archive.cluster, store=store, error=_joined(errors), warning=warning)
+
+
+def _read(archive: LogArchive, part: LogPart) -> tuple[LogPart, bytes | SequencerError]:
+    try:
+        return archive.try_fetch(part)
+    except ConfigError as error:
+        return part, error
 
 
 @contextmanager

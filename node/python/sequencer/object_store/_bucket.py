@@ -13,7 +13,7 @@ import obstore
 from obstore import store as providers
 from obstore.exceptions import AlreadyExistsError, BaseError
 
-from sequencer._store_provider import PAGE_NAMES, PARTS_AT_ONCE, Content, StoredObject
+from sequencer._store_provider import PAGE_NAMES, PARTS_AT_ONCE, READS_AT_ONCE, Content, StoredObject
 from sequencer.errors import ConfigError, SequencerError
 from sequencer.object_store._bucket_errors import Answer, explain, reason_of
 from sequencer.object_store._location import Location
@@ -60,7 +60,9 @@ class Bucket:
     def _connect(self, **settings: str) -> providers.ObjectStore:
         location = self._location
         options: providers.ClientConfig = {
-            "timeout": timedelta(seconds=_REQUEST_S),
+            "read_timeout": timedelta(seconds=_REQUEST_S),
+            # Reads that run at once share a slow network.
+            "timeout": timedelta(seconds=READS_AT_ONCE * _REQUEST_S),
             "allow_http": location.endpoint.lower().startswith("http://"),
         }
         if location.scheme == "s3" and (bundle := os.environ.get("AWS_CA_BUNDLE", "").strip()):

@@ -13,7 +13,14 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, TypeVar
 
-from sequencer._store_provider import PAGE_NAMES, PARTS_AT_ONCE, RETRY_AFTER_S, Provider, StoredObject
+from sequencer._store_provider import (
+    PAGE_NAMES,
+    PARTS_AT_ONCE,
+    READS_AT_ONCE,
+    RETRY_AFTER_S,
+    Provider,
+    StoredObject,
+)
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError, UnavailableError
 from sequencer.object_store._bucket import Bucket
@@ -30,7 +37,6 @@ from sequencer.object_store._sealing import (
 
 T = TypeVar("T")
 R = TypeVar("R")
-READS_AT_ONCE: Final = 8
 _AHEAD_BYTES: Final = READS_AT_ONCE * PART_BYTES
 _AHEAD_MAX: Final = 4 * READS_AT_ONCE
 """Results that may wait behind a slow request."""
@@ -118,6 +124,15 @@ class ObjectStore:
         if found is None:
             raise failure
         return found
+
+    def replace(self, name: str, data: bytes) -> None:
+        """Store a small object in one step, whether one of that name exists or not.
+
+        Raises:
+            UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
+        """
+        with self._errors(f"{name} cannot be written to"):
+            self._provider.put(name, lambda: self._sealed(name, data), may_replace=True)
 
     def read(self, name: str) -> bytes | None:
         """Return the content of a small object, with one request; None if there is none of that name.

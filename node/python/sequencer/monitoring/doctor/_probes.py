@@ -276,7 +276,7 @@ def _probe_store(
     connection: Connection, environment: Environment, url: str, leader: NodeStatus | None, timeout_s: float
 ) -> StoreProbe:
     # The libraries for stores load slowly.
-    from sequencer.backup import LogArchive, StoredCluster, log_archives, unbroken_runs
+    from sequencer.backup import LogArchive, StoredCluster, log_archives
     from sequencer.object_store import ObjectStore
 
     directory = connection.directory
@@ -285,21 +285,22 @@ def _probe_store(
     try:
         store = ObjectStore(url, must_exist=not is_default, environment=environment)
         archive = LogArchive(store, cluster=connection.cluster)
-        runs = unbroken_runs(archive.parts()) if connection.cluster else []
+        runs = tuple(archive.runs()) if connection.cluster else ()
         if not runs:
             return msgspec.structs.replace(
                 found, other_clusters=tuple(one.cluster for one in log_archives(store))
             )
         # A listing needs neither the permission to read nor the key of an encrypted store.
-        archive.fetch(next((part for part in reversed(runs[-1]) if part.hash), runs[-1][-1]))
+        if (last := archive.last_part()) is not None:
+            archive.fetch(last)
         # The whole log is enough for a restore. Otherwise it depends on the snapshots.
-        if runs[-1][0].first > 0:
+        if runs[-1][0] > 0:
             ranges = StoredCluster([store], connection.cluster).ranges()
-            is_restorable = any(one.end >= runs[-1][-1].end for one in ranges)
+            is_restorable = any(one.end >= runs[-1][1] for one in ranges)
             found = msgspec.structs.replace(found, is_restorable=is_restorable)
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))
-    found = msgspec.structs.replace(found, runs=tuple((run[0].first, run[-1].end) for run in runs))
+    found = msgspec.structs.replace(found, runs=runs)
     end = found.runs[-1][1]
     if leader is None or not leader.positions.start <= end < leader.positions.commit:
         return found

@@ -1,0 +1,82 @@
+"""An archive in memory that grows as that of a running cluster does, with a clock that jumps."""
+
+import sys
+
+from sequencer._native import CoreState
+from sequencer.backup import CoreStates, LogArchive, SnapshotFacts, SnapshotStore
+from sequencer.types import Position, Term, service_id
+from support.fakes.memory_store import MemoryStore
+from support.logs.builder import START_NS, LogBuilder
+from support.logs.stored import OLD
+
+HOUR_S, DAY_S = 3600, 86400
+
+
+class AgedArchive:
+    """The log of a cluster, and what its archiver and replicas have stored. Log time is that of the store's clock.
+
+    Attributes:
+        position: End of the stored log; `state` is the state of the core there.
+    """
+
+    def __init__(self, directory, memory=None):
+        self.memory = memory or MemoryStore()
+        self.clock = self.memory.clock
+        self.clock.sleep(START_NS / 1e9 - self.clock.time())
+        self.store = self.memory.open()
+        self.archive = LogArchive(self.store, cluster=OLD)
+        self.states = CoreStates(self.store, cluster=OLD)
+        self.log, self.state, self.position = LogBuilder(), CoreState(), Position(0)
+        self.log.data = bytearray(self.log.data)
+        self._file = directory / "snapshot"
+        self._file.write_bytes(b"state")
+
+    def store_part(self, after_s=2, size=8):
+        """Let time pass, append a message, and store all new frames as one part."""
+        self.clock.sleep(after_s)
+        self.log.time_ns = round(self.clock.time() * 1e6) * 1000
+        self.log.message(bytes(size))
+        frames = bytes(self.log.data[self.position :])
+        part = self.archive.save(frames, self.position, Term(min(self.position, 1)))
+        self.state.follow(frames)
+        self.position = part.end
+        return part
+
+    def store_state(self):
+        """Store the state of the core."""
+        self.states.save(self.state.encode(), self.position)
+
+    def register(self, name):
+        """Append the registration of a service."""
+        self.log.registration(service_id(name), name)
+
+    def snapshots(self, name, *, is_gateway=False):
+        """Return the snapshots of a service or gateway group."""
+        return SnapshotStore(self.store, cluster=OLD, service=service_id(name), is_gateway=is_gateway)
+
+    def store_snapshot(self, name, version=1, *, is_gateway=False):
+        """Store a snapshot at the end of the stored log."""
+        facts = SnapshotFacts(name, version, self.position, digest=0 if is_gateway else 9, replica=0)
+        return self.snapshots(name, is_gateway=is_gateway).save(self._file, facts)
+
+    def names(self, folder):
+        """Return the names of the objects in a folder of the cluster."""
+        return sorted(name for name in self.memory.objects if name.startswith(f"clusters/{OLD}/{folder}/"))
+
+    def damage(self, name):
+        """Flip one bit of an object."""
+        data, time = self.memory.objects[name]
+        self.memory.objects[name] = bytes([data[0] ^ 1]) + data[1:], time
+
+    def read(self, position=0):
+        """Return the stored log from a position on."""
+        return b"".join(piece.frames for piece in self.archive.pieces(Position(position), self.position))
+
+
+def shrink(monkeypatch, memory, *, page_names, part_bytes):
+    """Scale pages of names and the largest part down, so that a small archive behaves as a large one."""
+    memory.page_names = page_names
+    for name, module in list(sys.modules.items()):
+        for constant, value in (("PAGE_NAMES", page_names), ("PART_BYTES_MAX", part_bytes)):
+            if name.startswith("sequencer.backup.") and hasattr(module, constant):
+                monkeypatch.setattr(module, constant, value)
