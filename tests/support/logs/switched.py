@@ -88,13 +88,14 @@ CODE = {1: One, 2: Two, 3: Three}
 class Switched(contextlib.ExitStack):
     """The service `till`, whose first version runs. Each step returns when the log has its result."""
 
-    def __init__(self, directory, *, stores=(), cluster_version=3):
+    def __init__(self, directory, *, stores=(), cluster_version=3, first=None, schema=401):
         super().__init__()
         self.directory, self.stores = directory, tuple(stores)
         self.cluster = SteppedCluster(cluster_version=cluster_version)
         self.name, self.epoch, self.version = self.cluster.connection.cluster, 1, 1
         self._numbers, self._programs = count(1), {}
-        self.start(1)
+        self._schema = schema
+        self.start(1, first)
 
     def start(self, version, machine=None, *, previous=(), **options):
         """Start a replica."""
@@ -107,7 +108,7 @@ class Switched(contextlib.ExitStack):
             state=self.directory / f"replica-{number}",
             replica=number,
             version=version,
-            client_schemas=(401,),
+            client_schemas=(self._schema,),
             stores=self.stores,
         )
         machines, older = [machine or CODE[version]], {one: [CODE[one]] for one in previous}

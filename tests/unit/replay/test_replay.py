@@ -573,6 +573,6 @@ def test_a_replay_does_not_end_quietly_at_a_missing_segment(recorded):
         replay(Shop, recorded.directory)
 
 
-def test_a_machine_in_rust_is_not_replayed() -> None:
+def test_a_machine_in_rust_is_refused_where_python_is_needed() -> None:
     with pytest.raises(ConfigError, match=r"sequencer.service.native:Echo is in Rust"):
         load_python_machines(["sequencer.service.native:Echo"])

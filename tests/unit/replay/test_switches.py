@@ -101,13 +101,16 @@ def test_a_violated_invariant_fails_the_replay(transfers, capsys):
     assert replay(transfers[0], {1: Strict}).difference is None
 
 
-def test_a_trimmed_log_is_replayed_from_its_first_export(transfers):
+def test_a_trimmed_log_is_replayed_from_its_first_export(transfers, capsys):
     log, till = transfers
     starts = [one.start for one in replay(log, [1]).epochs]
     report = replay(till.recorded(starts[2]), [1, 2, 3])
     assert compared(report) == {4: 1, 5: 2} and (report.begin, report.is_from_export) == (starts[2], True)
     with pytest.raises(FailedError, match="--version"):
         replay(till.recorded(starts[2]), [2])
+    assert command(till.recorded(starts[3]), "Three", "--version=3") == ExitCode.OK
+    out = capsys.readouterr().out
+    assert "Epochs before 5: not compared" in out and "All equal from epoch 5 on." in out
     with pytest.raises(ConfigError, match="--store"):
         replay(till.recorded(till.records()[-1][1]), [3])
     assert compared(replay(log, [1, 2, 3], compare_from=starts[3]))[1] is Omission.OUT_OF_RANGE

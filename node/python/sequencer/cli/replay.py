@@ -110,6 +110,7 @@ def replay(
     policy = policy_of(bad_input)
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.replay import replay_service
+    from sequencer.state_machine import Kernel
 
     disk = disk_of(log, options)
     history, until = open_history(disk, options), inspection.position(to_position)
@@ -142,6 +143,8 @@ def replay(
     if not inspection.is_wanted:
         print_replay(found, output)
         return
+    if not isinstance(found.kernel, Kernel):
+        raise FailedError(f"The state of {found.name} cannot be shown: its state machine is in Rust.")
     if until is not None and found.kernel.stopped is None and found.kernel.position != until:
         raise FailedError(
             f"The replay ends at {found.kernel.position}, where the version of {found.name} changes, and not at "

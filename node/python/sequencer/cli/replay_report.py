@@ -52,6 +52,9 @@ def print_report(report: "ReplayReport", service: str) -> None:
     print_text(
         f"Compared {report.outputs} outputs{in_epochs} and {report.digests} digests of the state{since}."
     )
+    first = report.epochs[0].epoch if report.epochs else 1
+    if first > 1:
+        print_text(f"  Epochs before {first}: not compared, the replay has read no log of them.")
     for share in report.epochs:
         if len(report.epochs) > 1 or not share.is_own:
             print_text(
@@ -82,7 +85,8 @@ def print_report(report: "ReplayReport", service: str) -> None:
         print_text(*(f"  {text}" for text in violation.invariants))
     if report.is_equal and (report.outputs or report.digests):
         omitted = len(report.epochs) - len(own)
-        print_text(f"All equal in {len(own)} of {len(report.epochs)} epochs." if omitted else "All equal.")
+        where = f" in {len(own)} of {len(report.epochs)} epochs" if omitted else ""
+        print_text(f"All equal{where}{f' from epoch {first} on' if first > 1 else ''}.")
     if report.shadow is not None:
         shadow = report.shadow
         print_text("")

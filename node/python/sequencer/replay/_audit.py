@@ -23,12 +23,12 @@ from sequencer.replay._chains import Chain, plan_chains
 from sequencer.replay._code import Code
 from sequencer.replay._epochs import Entry, Epoch, Epochs, LoggedRecord
 from sequencer.replay._log_history import LogHistory, Survey
+from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._report import EpochShare, Omission, ReplayReport
 from sequencer.replay._run import Run
 from sequencer.replay._scope import Outcome, Scope, Watcher
 from sequencer.replay._stops import find_skips
-from sequencer.state_machine import HandoverError, Kernel
-from sequencer.state_machine._snapshot import unpack
+from sequencer.state_machine import HandoverError
 from sequencer.state_machine.exports import read_export
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
@@ -68,12 +68,13 @@ class Audit:
         self._has_shadow = shadow
         self._has_origin = snapshot is not None or survey.begin == 0
         self._first_export = cache(self._load)
-        body, self._is_continued = (None, False) if snapshot is None else unpack(snapshot)
+        origin = code.origin(snapshot)
+        self._is_continued = origin.is_continued
         self.epochs = Epochs(
             survey.frames,
             survey.end,
-            saved=() if body is None else body.epochs,
-            current=0 if body is None else body.epoch_index,
+            saved=origin.epochs,
+            current=origin.current,
             version_of=lambda base: LogVersion.read(read_export(self._first_export(base)).number),
         )
         skips = find_skips(log, survey, code.service)
@@ -88,7 +89,7 @@ class Audit:
         self._differences: list[Difference] = []
 
     @property
-    def kernel(self) -> Kernel | None:
+    def kernel(self) -> AnyKernel | None:
         """Kernel of the last replay; None before `report`, or if no state could be converted."""
         return None if self._last is None else self._last.kernel
 

@@ -2,12 +2,31 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from sequencer.replay._chains import Chain
 from sequencer.replay._epochs import Epoch
+from sequencer.replay._native_replay import AnyKernel, NativeReplayKernel
+from sequencer.replay._shadow import ShadowKernel
+from sequencer.service._native_kernel import NativeKernel
+from sequencer.service.machine_loader import Machines, native_of, python_machines
 from sequencer.state_machine import BadInputPolicy, Kernel, StateMachine
-from sequencer.state_machine.exports import Continued, Export
+from sequencer.state_machine._snapshot import SavedEpoch, unpack
+from sequencer.state_machine.exports import Continued, Export, read_export
+
+
+class Origin(NamedTuple):
+    """What a snapshot says about the start of a replay.
+
+    Attributes:
+        current: Index of the current one among the `epochs`.
+        is_continued: Whether its state is that of a previous version.
+    """
+
+    position: int = 0
+    epochs: Sequence[SavedEpoch] = ()
+    current: int = 0
+    is_continued: bool = False
 
 
 @dataclass(frozen=True)
@@ -17,41 +36,80 @@ class Code:
     Attributes:
         name: Name of the service in messages.
         version: Version that the caller replays.
-        machines: State machines by version, including that one.
+        machines: State machines by version, including that one. One in Rust is the only version.
     """
 
     service: int
     name: str
     version: int
-    machines: Mapping[int, Sequence[type[StateMachine]]]
+    machines: Mapping[int, Machines]
     bad_input: BadInputPolicy
     guard: bool
 
+    def classes(self, version: int) -> list[type[StateMachine]]:
+        """Return the state machines of a version, if the replay has them, and they are in Python."""
+        return python_machines(self.machines.get(version, ()))
+
+    def origin(self, snapshot: bytes | None) -> Origin:
+        """Return position and epochs of a snapshot."""
+        if snapshot is None:
+            return Origin()
+        if native_of(self.machines[self.version]) is None:
+            body, is_continued = unpack(snapshot)
+            return Origin(body.position, body.epochs, body.epoch_index, is_continued)
+        kernel = self.kernel(Chain(self.version), snapshot)
+        epoch = SavedEpoch(kernel.epoch, kernel.epoch_version, kernel.position, 0, [], None, 0, False)
+        return Origin(kernel.position, [epoch] if kernel.epoch else [])
+
     def kernel(
+        self, chain: Chain, snapshot: bytes | None, skips: Collection[int] = (), *, has_shadow: bool = False
+    ) -> AnyKernel:
+        """Return a kernel for a chain, with the state of a snapshot or with empty state.
+
+        Args:
+            has_shadow: Whether it keeps the outputs that it computes in the epochs of other versions.
+        """
+        if (native := native_of(self.machines[chain.version])) is None:
+            return self._python_kernel(chain, snapshot, skips, ShadowKernel if has_shadow else Kernel)
+        options = self._options(chain.version, is_native=True)
+        kernel = NativeReplayKernel([native], skips=skips, snapshot=snapshot, **options)
+        if has_shadow:
+            kernel.keep_outputs_of(None)
+        return kernel
+
+    def _python_kernel(
         self, chain: Chain, snapshot: bytes | None, skips: Collection[int] = (), kind: type[Kernel] = Kernel
     ) -> Kernel:
-        """Return a kernel for a chain, with the state of a snapshot or with empty state."""
-        machines, options = self.machines[chain.version], self._options(chain.version)
-        options |= {"skips": skips, "previous": {number: self.machines[number] for number in chain.previous}}
+        machines, options = self.classes(chain.version), self._options(chain.version)
+        options |= {"skips": skips, "previous": {number: self.classes(number) for number in chain.previous}}
         kernel = (
             kind(machines, **options) if snapshot is None else kind.restore(snapshot, machines, **options)
         )
         kernel.name = self.name
         return kernel
 
-    def continue_from(self, export: Export, epoch: Epoch) -> Continued[Kernel]:
+    def export_digest(self, kernel: AnyKernel, version: int) -> int:
+        """Return the digest of a kernel's export for a version."""
+        if isinstance(kernel, Kernel):
+            return read_export(kernel.export(version, former=self.classes(version))).digest
+        return read_export(kernel.export(version)).digest
+
+    def continue_from(self, export: Export, epoch: Epoch) -> Continued[Kernel] | Continued[NativeKernel]:
         """Convert the export of the version before with the code of an epoch.
 
         Raises:
             HandoverError: That code cannot continue the state.
         """
         version, number = epoch.version.version, epoch.version.number
-        options = self._options(version) | {"former": self.machines.get(export.version, ())}
+        if (native := native_of(self.machines[version])) is not None:
+            options = self._options(version, is_native=True)
+            return NativeKernel.continue_from(export, [native], epoch=epoch.number, number=number, **options)
+        options = self._options(version) | {"former": self.classes(export.version)}
         return Kernel.continue_from(
-            export, self.machines[version], epoch=epoch.number, number=number, **options
+            export, self.classes(version), epoch=epoch.number, number=number, **options
         )
 
-    def continue_here(self, before: Kernel, epoch: Epoch) -> Continued[Kernel]:
+    def continue_here(self, before: AnyKernel, epoch: Epoch) -> Continued[Kernel]:
         """Convert a copy of a kernel's state as a replica does that has the code of both versions.
 
         Raises:
@@ -59,7 +117,10 @@ class Code:
         """
         runner = epoch.version.runner
         both = Chain(runner, previous={*before.acting, epoch.version.version} - {runner})
-        return self.kernel(both, before.snapshot()).continue_here(epoch.version.number, epoch=epoch.number)
+        return self._python_kernel(both, before.snapshot()).continue_here(
+            epoch.version.number, epoch=epoch.number
+        )
 
-    def _options(self, version: int) -> dict[str, Any]:
-        return {"service": self.service, "version": version, "bad_input": self.bad_input, "guard": self.guard}
+    def _options(self, version: int, *, is_native: bool = False) -> dict[str, Any]:
+        options = {"service": self.service, "version": version, "bad_input": self.bad_input}
+        return options if is_native else options | {"guard": self.guard}

@@ -1,6 +1,5 @@
 """Decodes the messages of a difference, by a second replay up to the frame before it."""
 
-from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -8,9 +7,10 @@ import msgspec
 
 from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Difference, What
+from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._pending_outputs import UnequalOutput
 from sequencer.state_machine import Input, Kernel, StateMachine, StoppedError
-from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION, TIME_BYTES
+from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SCHEMA_ID, SCHEMA_VERSION
 from sequencer.types import FrameKind, Position
 
 _OUTBOX_BYTES: Final = 1 << 20
@@ -18,7 +18,7 @@ _OUTBOX_BYTES: Final = 1 << 20
 
 def explain(
     found: Difference,
-    kernel: Kernel,
+    kernel: AnyKernel,
     parts: Iterable[tuple[list[Input], bytes, Position]],
     machines: Sequence[type[StateMachine]],
 ) -> Difference:
@@ -26,10 +26,11 @@ def explain(
 
     Args:
         kernel: New kernel at the start of the replay.
-        parts: Log from the start of the replay: inputs, times, and the end position of each part.
+        parts: Log from the start of the replay: inputs, frames and position of each part.
     """
     source, logged = _run_up_to(found, kernel, parts)
-    kernel.forget_differences()
+    if isinstance(kernel, Kernel):
+        kernel.forget_differences()
     decoding = Decoding(machines, kernel.emitted_schemas)
     changes: dict[str, object] = {}
     if source is not None:
@@ -64,27 +65,25 @@ def explain_pending(found: UnequalOutput, source: Input | None, decoding: Decodi
 
 
 def _run_up_to(
-    found: Difference, kernel: Kernel, parts: Iterable[tuple[list[Input], bytes, Position]]
+    found: Difference, kernel: AnyKernel, parts: Iterable[tuple[list[Input], bytes, Position]]
 ) -> tuple[Input | None, Input | None]:
     """Apply the log before the difference. Return the input that caused it, and the frame in the log."""
     source: Input | None = None
-    for inputs, times, upto in parts:
+    for inputs, frames, at in parts:
         source = next((item for item in inputs if item[AT] == found.cause), source)
         try:
-            if found.position >= upto:
-                kernel.apply(inputs, upto, times)
-                continue
-            before = bisect_left([item[AT] for item in inputs], found.position)
-            frames = bisect_left(memoryview(times).cast("Q")[::2].tolist(), found.position)
-            kernel.apply(inputs[:before], Position(found.position), times[: frames * TIME_BYTES])
+            if not frames:
+                kernel.pass_over(at)
+            kernel.apply_frames(frames[: max(0, found.position - at)], at)
         except StoppedError:
             # The error message of a stop is a sufficient explanation.
             return source, None
-        return source, next((item for item in inputs if item[AT] == found.position), None)
+        if found.position < at + len(frames):
+            return source, next((item for item in inputs if item[AT] == found.position), None)
     return source, None
 
 
-def _own_side(found: Difference, kernel: Kernel, decoding: Decoding) -> dict[str, object]:
+def _own_side(found: Difference, kernel: AnyKernel, decoding: Decoding) -> dict[str, object]:
     """Return the computed output: the next one that the kernel would send instead of the logged frame."""
     kernel.rewind()
     batch = kernel.outputs(_OUTBOX_BYTES)

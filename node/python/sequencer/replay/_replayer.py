@@ -8,11 +8,12 @@ from sequencer.replay._audit import Audit
 from sequencer.replay._chains import Chain
 from sequencer.replay._code import Code
 from sequencer.replay._log_history import LogHistory
+from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._scope import Watcher
 from sequencer.replay._start_point import SNAPSHOT_ADVICE
-from sequencer.state_machine import BadInputPolicy, Kernel, MisuseError, StateMachine
-from sequencer.state_machine._snapshot import unpack
+from sequencer.service.machine_loader import Machines, native_of
+from sequencer.state_machine import BadInputPolicy, MisuseError, StateMachine
 from sequencer.types import FrameKind, Position
 
 
@@ -20,7 +21,7 @@ class Replayer:
     """Runs state machines on recorded logs, and compares their outputs with those in the log.
 
     Args:
-        machines: Classes of the state machines, in the order in which they handle each input.
+        machines: Classes of the state machines, in the order in which they handle each input; or one in Rust.
         service: Id of the service.
         version: Version of this code. Its epochs are compared, and those of the versions in `previous`.
         bad_input: Policy for undecodable messages, as the replicas were started with.
@@ -32,11 +33,12 @@ class Replayer:
 
     Raises:
         MisuseError: The state machines are invalid.
+        ConfigError: A state machine in Rust has `previous`.
     """
 
     def __init__(
         self,
-        machines: Sequence[type[StateMachine]],
+        machines: Machines,
         *,
         service: int,
         version: int = 1,
@@ -51,12 +53,21 @@ class Replayer:
             raise MisuseError(
                 f"version {version} is the replayed one, and cannot be a previous one", path="previous"
             )
-        known = {**previous, version: list(machines)}
+        if previous and native_of(machines) is not None:
+            raise ConfigError(
+                "A state machine in Rust is replayed alone. Replay each version with its own code and --version.",
+                path="previous",
+            )
+        known: dict[int, Machines] = {**previous, version: list(machines)}
         self._code = Code(service, name or str(service), version, known, bad_input, guard)
         self._digests = digests
         self._shadow = shadow
         for number in known:
             self._code.kernel(Chain(number), None)
+
+    def blank_kernel(self) -> AnyKernel:
+        """Return a kernel of the replayed version that has applied nothing."""
+        return self._code.kernel(Chain(self._code.version), None)
 
     def run(
         self,
@@ -67,7 +78,7 @@ class Replayer:
         until: Position | None = None,
         compare_from: Position | None = None,
         on_progress: Watcher = lambda _what, _position: None,
-        on_end: Callable[[Kernel], None] = lambda _kernel: None,
+        on_end: Callable[[AnyKernel], None] = lambda _kernel: None,
     ) -> ReplayReport:
         """Replay a log.
 
@@ -95,7 +106,7 @@ class Replayer:
         """
         code = self._code
         if snapshot is not None:
-            begin = Position(unpack(snapshot)[0].position)
+            begin = Position(code.origin(snapshot).position)
         else:
             begin = log.earlier.first() if since is None else since
         if snapshot is None and until is not None and until < begin:

@@ -25,13 +25,13 @@ from sequencer.hosting.service_frames import frames_of_service
 from sequencer.replay._chains import Chain
 from sequencer.replay._epochs import Epoch, LoggedRecord
 from sequencer.replay._explanation import explain, explain_pending
+from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._pending_outputs import PendingOutputs
 from sequencer.replay._report import ShadowReport, Violation
 from sequencer.replay._scope import Outcome, Scope
-from sequencer.replay._shadow import Shadow, ShadowKernel
+from sequencer.replay._shadow import Shadow
 from sequencer.replay._stops import find_continuation, skips_in_effect
 from sequencer.state_machine import Diverged, HandoverError, Input, Kernel, MisuseError, StoppedError
-from sequencer.state_machine.exports import read_export
 from sequencer.state_machine.inputs import AT, CAUSE, EPOCH, KIND, SEQUENCE
 from sequencer.types import FrameKind, Position
 
@@ -106,13 +106,12 @@ class Run:
             begin = max(self._start, self._scope.compare_from)
             self._shadow = Shadow(self._service, begin=begin, own_epochs=own.__contains__, read=self._read)
 
-    def _make_kernel(self) -> Kernel:
+    def _make_kernel(self) -> AnyKernel:
         waiting = (epoch for epoch in self._chain.epochs if epoch.number not in self._early)
         skips = skips_in_effect(self._scope.skips, waiting)
-        kernel = self._scope.code.kernel(
-            self._chain, self._snapshot, skips, ShadowKernel if self._has_shadow else Kernel
-        )
+        kernel = self._scope.code.kernel(self._chain, self._snapshot, skips, has_shadow=self._has_shadow)
         for position, number in self._early.values():
+            assert isinstance(kernel, Kernel)  # noqa: S101  # only an observer changes its code
             kernel.continue_early(position, number)
         return kernel
 
@@ -244,10 +243,7 @@ class Run:
         if last is None or following is None or not last.record.digest or last.at < self._scope.compare_from:
             return
         try:
-            version = following.version.version
-            own = read_export(
-                kernel.export(version, former=self._scope.code.machines.get(version, ()))
-            ).digest
+            own = self._scope.code.export_digest(kernel, following.version.version)
             detail = "All outputs are equal, but this code has another state at the switch than the service exported."
         except (HandoverError, MisuseError) as error:
             own, detail = 0, f"This code cannot export the state that the service has exported: {error}."
@@ -270,6 +266,7 @@ class Run:
         if not self._is_computing() or self.kernel.epoch != progress.epoch:
             return
         own, logged = self.kernel.measure(), read_digest(progress.payload)
+        assert own is not None  # noqa: S101  # the kernel runs, and is in an epoch
         if own.k == progress.source_sequence:
             detail = (
                 f"All outputs up to {own.k} are equal, but the state, the timers or the random state differ."
@@ -332,17 +329,17 @@ class Run:
         count = native + self._wrong_digests + pending.count + (first is not None and first.what is What.STOP)
         if pending.first is not None and self._explains(pending.first.cause):
             epoch = self._numbers[pending.first.epoch]
-            decoding = Decoding(self._scope.code.machines[epoch.version.version], kernel.emitted_schemas)
+            decoding = Decoding(self._scope.code.classes(epoch.version.version), kernel.emitted_schemas)
             self._difference = explain_pending(pending.first, self._input_at(pending.first.cause), decoding)
         elif first is not None:
             log = self._scope.log.between(self._scope.survey, self._start, self._until)
-            parts = ((*self._decode(frames, at), Position(at + len(frames))) for at, _, frames in log)
+            parts = ((self._decode(frames, at)[0], frames, at) for at, _, frames in log)
             version = (
                 self._numbers[first.epoch].version.version
                 if first.epoch in self._numbers
                 else self._chain.version
             )
-            self._difference = explain(first, self._make_kernel(), parts, self._scope.code.machines[version])
+            self._difference = explain(first, self._make_kernel(), parts, self._scope.code.classes(version))
         return max(0, count - 1) if self._difference is not None else 0
 
     def _input_at(self, position: int) -> Input | None:
@@ -398,5 +395,5 @@ class Run:
         return next(following, None) if self.kernel.is_observer else None
 
     def _read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
-        decoding = Decoding(self._scope.code.machines[self._chain.version], self.kernel.emitted_schemas)
+        decoding = Decoding(self._scope.code.classes(self._chain.version), self.kernel.emitted_schemas)
         return decoding.read(schema_id, schema_version, payload)

@@ -6,14 +6,15 @@ from pathlib import Path
 
 from sequencer.errors import ConfigError, FailedError
 from sequencer.replay._log_history import LogHistory
+from sequencer.replay._native_replay import AnyKernel
 from sequencer.replay._replayer import Replayer
 from sequencer.replay._report import ReplayReport
 from sequencer.replay._scope import Watcher
 from sequencer.replay._start_point import choose_snapshot, read_snapshots
-from sequencer.service import load_python_machines
+from sequencer.service import load_machines
 from sequencer.service.machine_loader import default_name
 from sequencer.service.previous_code import load_previous
-from sequencer.state_machine import BadInputPolicy, Kernel
+from sequencer.state_machine import BadInputPolicy
 from sequencer.types import Position, parse_service, service_id
 
 
@@ -30,7 +31,7 @@ class ServiceReplay:
 
     name: str
     report: ReplayReport
-    kernel: Kernel
+    kernel: AnyKernel
 
     @property
     def is_active(self) -> bool:
@@ -85,7 +86,7 @@ def replay_service(
     Raises:
         ConfigError: A class cannot be loaded, or the service is not clear. Otherwise as `Replayer.run`.
     """
-    classes = load_python_machines(list(machines))
+    classes = load_machines(list(machines))
     end = None if until is None else Position(until)
     if service is None:
         number, name = _choose_service(log, end, default_name(classes), state, on_progress)
@@ -105,7 +106,7 @@ def replay_service(
         shadow=shadow,
         previous=load_previous(previous, machines),
     )
-    kernels: list[Kernel] = []
+    kernels: list[AnyKernel] = []
     report = replayer.run(
         log,
         snapshot=None if snapshot is None else snapshot.kernel,
@@ -115,9 +116,7 @@ def replay_service(
         on_progress=on_progress,
         on_end=kernels.append,
     )
-    return ServiceReplay(
-        name, report, kernels[0] if kernels else Kernel(classes, service=number, version=version)
-    )
+    return ServiceReplay(name, report, kernels[0] if kernels else replayer.blank_kernel())
 
 
 def _choose_service(

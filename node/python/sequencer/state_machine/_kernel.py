@@ -16,13 +16,11 @@ from sequencer.state_machine._invariants import find_violations
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._snapshot import ExactBody, KeptMachines, unpack
 from sequencer.state_machine._switching import Switching
-from sequencer.state_machine.engine_view import read_records
 from sequencer.state_machine.inputs import (
     KINDS,
     BadInputPolicy,
     Divergence,
     Input,
-    OutputBatch,
     Progress,
     Record,
 )
@@ -212,22 +210,6 @@ class Kernel(Switching):
         return self.stopped is not None and bool(self._native.look_ahead_inputs(inputs))
 
     # Sending.
-
-    def outputs(self, limit_bytes: int) -> OutputBatch | None:
-        """Return the next outputs for the epoch that is open in the log, each one only once until `rewind`.
-
-        Args:
-            limit_bytes: Upper bound on the payloads plus 48 bytes for each. At least one output is returned if there is
-                any.
-
-        Returns:
-            None if there is nothing to send, another version is active, or this replica has diverged.
-        """
-        batch = self.encoded_outputs(limit_bytes)
-        if batch is None:
-            return None
-        end_at = None if batch.end_at is None else Position(batch.end_at)
-        return OutputBatch(batch.epoch, batch.first_k, list(read_records(batch.records)), end_at)
 
     waiting_outputs: tuple[int, int, list[Record], int, int] | None = None
     """Always None: the engine compares outputs with the log itself."""

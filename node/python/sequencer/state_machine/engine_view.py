@@ -14,6 +14,7 @@ from sequencer.state_machine.inputs import (
     BadInputReason,
     Diverged,
     Divergence,
+    OutputBatch,
     Progress,
     Record,
 )
@@ -134,8 +135,24 @@ class EngineView:
 
     # Sending.
 
+    def outputs(self, limit_bytes: int) -> OutputBatch | None:
+        """Return the next outputs for the epoch that is open in the log, each one only once until `rewind`.
+
+        Args:
+            limit_bytes: Upper bound on the payloads plus 48 bytes for each. At least one output is returned if there is
+                any.
+
+        Returns:
+            None if there is nothing to send, another version is active, or this replica has diverged.
+        """
+        batch = self.encoded_outputs(limit_bytes)
+        if batch is None:
+            return None
+        end_at = None if batch.end_at is None else Position(batch.end_at)
+        return OutputBatch(batch.epoch, batch.first_k, list(read_records(batch.records)), end_at)
+
     def encoded_outputs(self, limit_bytes: int) -> EncodedBatch | None:
-        """Return the next outputs to send, encoded; see `Kernel.outputs`."""
+        """Return the next outputs to send, encoded; see `outputs`."""
         batch = self._native.outputs(limit_bytes)
         if batch is None:
             return None
