@@ -18,7 +18,7 @@ ANSWER_S = 8.0
 """Time within which a service that works answers, also behind a restart of its node."""
 INSIST_S = 40.0
 """Time within which a good switch must succeed."""
-CONSENTS = ("--no-way-back", "--may-lose", "--reinstate", "--readers-know")
+CONSENTS = ("--no-way-back", "--may-lose", "--reinstate", "--readers-know", "--other-code")
 """Options that the administrator adds if a refusal advises them."""
 
 

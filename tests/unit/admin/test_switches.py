@@ -15,6 +15,7 @@ import pytest
 import typer
 from sequencer._bodies import promote_body, rollback_body
 from sequencer.admin import Admin, SwitchVoidError
+from sequencer.canary import Expectation
 from sequencer.canary._workers import LocalWorker
 from sequencer.cli.app import make_app, run_app
 from sequencer.cli.exits import ExitCode
@@ -304,8 +305,9 @@ def test_a_version_that_recomputes_the_state_is_promoted_and_rewound(desk):
     desk.start(WrongTill, 1, 1)
     desk.deposit(1)
     desk.start(Till, 2, 2, recomputes=True)
-    assert "1 messages get other answers" in desk.refused("canary promote till")
-    assert "version 2 answers" in desk.run("canary promote till --max-differences 1")
+    said = desk.refused("canary promote till")
+    assert "1 messages get other answers" in said and "such as --max-differences 10." in said
+    assert "answered 1 compared messages differently" in desk.run("canary promote till --max-differences 1")
     assert desk.deposit(1) == 2
     assert "canary start MODULE:CLASS --name till --version 1" in desk.refused("canary rollback till")
     assert "switches to version 1" in desk.run("rewind till")
@@ -347,6 +349,27 @@ def test_no_frame_discards_the_state_unless_its_sender_has_looked_for_standbys(d
             desk.admin.log.send(*command, source_id=SERVICE)
     assert desk.switches() == [(1, 2, "converted")]
     assert desk.deposit(1) == 3
+
+
+def test_a_rollback_to_other_code_than_the_version_had_needs_consent(desk):
+    desk.start(Till, 1, 1)
+    desk.start(Till, 2, 2, standby=True, expectations=[Expectation(message="Balance", reason="none")])
+    desk.start(Till, 3, 3)
+    for version in (2, 3):
+        desk.deposit(1)
+        desk.run(f"canary promote till --version {version}")
+    desk.stop(2)
+    desk.start(WrongTill, 2, 4)
+    assert "now have other code" in desk.refused("canary rollback till")
+    desk.stop(4)
+    desk.start(Till, 2, 5)
+    desk.run("canary rollback till")
+    desk.deposit(1)
+    desk.run("force-promote till --version 3")
+    desk.stop(5)
+    desk.start(WrongTill, 2, 6)
+    desk.run("canary rollback till --other-code")
+    assert desk.deposit(1) == 5
 
 
 def test_a_refused_rewind_after_a_rollback_advises_a_command_that_works(desk):

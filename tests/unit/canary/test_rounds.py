@@ -331,6 +331,24 @@ def test_a_pending_timer_of_another_type_blocks_until_it_has_run(running):
     running.cluster.run_until(lambda: not reasons(host, min_messages=0), 10)
 
 
+class Chiming(Books, name="Books"):
+    def book(self, cents: int, ctx: Context) -> None:
+        ctx.schedule("remind", at=ctx.time_ns + 1, payload=cents)
+
+    @on_timer("remind")
+    def remind(self, cents: int, ctx: Context) -> None:
+        ctx.emit(Balance(cents))
+
+
+@only_standby
+def test_a_timer_is_not_counted_as_the_output_at_which_it_runs(stage):
+    stage.start(Chiming, 1, 1)
+    stage.pay(5)
+    host = stage.canary(Chiming)
+    stage.pay(7)
+    assert {one.name for one in host.canary.report.messages.values()} == {"Deposit", "timer"}
+
+
 def test_rounds_get_rare_under_steady_load(running):
     host = running.canary(Books)
     for _ in range(100):

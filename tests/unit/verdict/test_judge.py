@@ -238,6 +238,12 @@ def test_old_code_returns_in_the_active_replicas_only_if_it_has_had_their_packag
     assert ("Start a replica with the code of version 1" in " ".join(found.advice)) == (run_by is None)
 
 
+def test_a_version_that_recomputes_needs_consent_to_skip_past_messages():
+    service = view(active(), standby(2, rounds=[], found={"unreadable": 3}, methods=("frame_recomputed",)))
+    assert "would lose past messages" in verdict(service).unmet[0]
+    assert verdict(service, may_lose=("*",)).is_ready
+
+
 def test_a_canary_without_a_round_may_rehearse_whatever_it_has_compared():
     assert verdict(view(active(), standby(2, rounds=[], found={"messages": {}}))).may_rehearse
     assert not verdict(view(active(), standby(2, found={"messages": {}}))).may_rehearse

@@ -156,6 +156,7 @@ class Canary:
         to: int | None = None,
         may_lose: bool | Sequence[str] = False,
         reinstate: bool = False,
+        other_code: bool = False,
         at: int = 0,
         allow_unseen: bool = False,
         timeout_s: float = 0.0,
@@ -170,6 +171,7 @@ class Canary:
         Args:
             to: Version to return to; None for the one that the active version has continued, according to the log.
             may_lose: Whether to accept that the older version drops attributes, timers or types of messages.
+            other_code: Whether to accept replicas with other code or packages than the log names for that version.
         """
         check_numbers(to=to, at=at)
         terms = Terms(
@@ -181,7 +183,12 @@ class Canary:
             is_planned=at > 0,
         )
         request = SwitchRequest(
-            terms=terms, at=at, timeout_s=timeout_s, wait_s=wait_s, on_progress=on_progress
+            terms=terms,
+            other_code=other_code,
+            at=at,
+            timeout_s=timeout_s,
+            wait_s=wait_s,
+            on_progress=on_progress,
         )
         if (switch := self._switch(request)) is not None:
             return switch

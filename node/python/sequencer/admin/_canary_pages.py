@@ -72,7 +72,8 @@ class PageCanary:
         wait_for(is_decided, clock=self._log.admin.environment.clock, timeout_s=wait_s or REHEARSAL_S)
         version = found[0].report.version
         if reasons:
-            advice = " ".join(dict.fromkeys(advise(one.report, gates) for one in found))
+            differing = max(one.report.differing for one in found)
+            advice = " ".join(dict.fromkeys(advise(one.report, gates, differing) for one in found))
             raise UnmetConditionsError(f"Version {version} is not ready", reasons, advice)
         return self._switch(found, LogVersion.of(version), at, wait_s, on_progress)
 

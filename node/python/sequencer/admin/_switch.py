@@ -62,6 +62,7 @@ class Switch:
         is_converted: Whether the log has confirmed that the next version has converted the state.
         is_answering: Whether a replica of the next version has replied to a query since.
         lost: What the switch drops with the caller's consent, according to its rehearsal.
+        differing: Messages that the next version has answered differently while it was compared.
     """
 
     request: Appended
@@ -73,6 +74,7 @@ class Switch:
     is_converted: bool = False
     is_answering: bool = False
     lost: tuple[str, ...] = ()
+    differing: int = 0
 
 
 _Change = TypeVar("_Change", bound=Switch | TakeOver)

@@ -28,7 +28,7 @@ from sequencer.errors import RefusedError, SequencerError, UnavailableError
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import FrameKind, Position
 from sequencer.verdict import Terms, Verdict
-from sequencer.verdict.service_facts import RECORD_METHODS
+from sequencer.verdict.service_facts import RECORD_METHODS, had_other_code
 
 _AGAIN_S_MIN: Final = 2.0
 """Time after which a rehearsal is requested again. A replica that has restarted meanwhile never reads the first one."""
@@ -42,6 +42,7 @@ class SwitchRequest:
     terms: Terms
     gates: Gates = _DEFAULT_GATES
     code: str = ""
+    other_code: bool = False
     at: int = 0
     timeout_s: float = 0.0
     wait_s: float
@@ -101,6 +102,9 @@ class VerdictSwitch:
             epoch=facts["epoch"],
             start=start,
             lost=verdict.lost,
+            differing=max((one.canary.differing for one in verdict.reports if one.canary), default=0)
+            if verdict.run_by is None
+            else 0,
             run_by=verdict.run_by,
         )
         if facts["method"] in RECORD_METHODS:
@@ -137,6 +141,16 @@ class VerdictSwitch:
             advice = f"See what they have found with `sequencer service canary status {name}`."
         elif request.at and verdict.method is SwitchMethod.TRANSFER:
             unmet, advice = "a transfer of the state cannot be planned for a position", "Omit --at."
+        elif (request.terms.rollback and verdict.run_by is None and not request.other_code) and (
+            before := had_other_code(self._routes.view(), verdict.version, verdict.code)
+        ):
+            unmet = (
+                f"version {verdict.version} had the code {before[:8]}, but its replicas now have other code or "
+                f"packages ({verdict.code[:8]})"
+            )
+            advice = (
+                "Start them with the right release. If you have rebuilt it on purpose, pass --other-code."
+            )
         if unmet:
             raise self._unmet(
                 msgspec.structs.replace(verdict, unmet=(unmet,), advice=(advice,)), request.terms

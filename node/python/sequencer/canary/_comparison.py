@@ -1,6 +1,6 @@
 """Counts and names the messages that a version answers differently than the log."""
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
 
 import msgspec
@@ -11,10 +11,11 @@ from sequencer.canary.decoding import Decoding
 from sequencer.canary.differences import Answer, Difference, What
 from sequencer.canary.matching import Judged, difference_of, read_input
 from sequencer.state_machine import Input, StateMachine
-from sequencer.state_machine.inputs import SCHEMA_ID, SCHEMA_VERSION
-from sequencer.types import Position
+from sequencer.state_machine.inputs import KIND, SCHEMA_ID, SCHEMA_VERSION
+from sequencer.types import FrameKind, Position
 
 DIFFERENCES_KEPT: Final = 100
+_MESSAGES: Final = (FrameKind.MESSAGE, FrameKind.SEQUENCED_QUERY, FrameKind.OUTPUT)
 
 
 def decoding_of(machines: Sequence[type[StateMachine]]) -> Decoding:
@@ -92,7 +93,10 @@ class Comparison:
         if len(self.differences) < DIFFERENCES_KEPT:
             self.differences.append(difference)
 
-    def _count(self, item: Input | None) -> MessageCount:
+    def _count(self, item: Input | None, handled: Container[int]) -> MessageCount:
+        """Return the count for the type of an input. At a frame that the service does not handle, a timer has run."""
+        if item is not None and (item[KIND] not in _MESSAGES or item[SCHEMA_ID] not in handled):
+            item = None
         schema_id = 0 if item is None else item[SCHEMA_ID]
         found = self.messages.get(schema_id)
         if found is None:

@@ -59,7 +59,7 @@ class Recount(Comparison):
         for judged in self._matching.take(inputs, kernel.take_kept()):
             if judged.cause < self._begin:
                 continue
-            count = self._count(judged.item)
+            count = self._count(judged.item, kernel.schemas)
             count.compared += 1
             if judged.is_equal:
                 continue

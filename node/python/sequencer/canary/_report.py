@@ -174,6 +174,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
         mismatches: Attributes and queries with unexpected values: the first mismatch of each.
         violations: Invariants that the state of this version has violated, as sentences without a full stop.
         overdue_at: Position behind which its code takes unusually long, so that it may hang; None if it does not.
+        unreadable: Past messages that a version which recomputes its state has skipped for their schema version.
     """
 
     service: str
@@ -207,6 +208,7 @@ class CanaryReport(msgspec.Struct, frozen=True, kw_only=True):
     mismatches: list[Mismatch] = []
     violations: list[str] = []
     overdue_at: int | None = None
+    unreadable: int = 0
 
     @property
     def compared(self) -> int:

@@ -325,7 +325,7 @@ class RoundRunner(Comparison):
             (difference, item), self._stop = self._stop, None
             # After an earlier difference, the failure may follow from it.
             if self._spoiled_at == difference.position - 1:
-                count = self._count(item)
+                count = self._count(item, self._schemas)
                 count.compared += 1
                 self._note(count, difference)
 
@@ -336,7 +336,7 @@ class RoundRunner(Comparison):
         self._has_changed = True
         if self._spoiled_at is not None and cause > self._spoiled_at:
             return
-        count = self._count(judged.item)
+        count = self._count(judged.item, self._schemas)
         count.compared += 1
         if judged.is_equal:
             return

@@ -35,7 +35,7 @@ from sequencer.service._processing_times import ProcessingTimes
 from sequencer.service._readiness import LAG_BYTES_MAX
 from sequencer.service._way_back_checks import WayBackChecks
 from sequencer.service.machine_loader import Machines, Previous, python_machines
-from sequencer.state_machine import Diverged, Kernel
+from sequencer.state_machine import BadInputReason, Diverged, Kernel
 from sequencer.state_machine.versions import LogVersion
 from sequencer.types import Position
 
@@ -47,6 +47,7 @@ _WRITE_EVERY_S: Final = 1.0
 _WRITE_AGAIN_S: Final = 0.02
 """Time between two reports with news."""
 _LOGGED_MAX: Final = 10
+_OTHER_VERSION: Final = (BadInputReason.TOO_NEW, BadInputReason.NO_UPCASTER)
 _FIRST_ROUND_S: Final = 5.0
 """Longest wait for the first round before a canary calls itself ready; the active version may be down."""
 
@@ -363,6 +364,7 @@ class Canary:
             mismatches=list(trial.mismatches.values()),
             violations=trial.violations if recount is None else self._invariants.violations or [],
             overdue_at=trial.overdue_at,
+            unreadable=0 if recount is None else sum(kernel.bad_input_counts[one] for one in _OTHER_VERSION),
             rehearsal=found.rehearsal,
             rounds=trial.rounds,
             round_every_s=trial.pace.every_s if recount is None else 0.0,

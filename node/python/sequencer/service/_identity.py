@@ -30,7 +30,10 @@ class Identity(NamedTuple):
     program: str
     """The environment, and the code of the state machines, including that of previous versions."""
     code: str
-    """The environment, the own code, and the declared differences. Approvals and objections name this one."""
+    """The environment, the own code, and the declared differences. Approvals and objections name this one.
+
+    Its second half leaves the differences out; see `sequencer.verdict.service_facts.had_other_code`.
+    """
 
     @classmethod
     def of(cls, machines: Machines, expectations: Sequence[Expectation] = ()) -> "Identity":
@@ -40,7 +43,7 @@ class Identity(NamedTuple):
         declared = sorted(
             msgspec.json.encode(msgspec.structs.replace(one, reason="")) for one in expectations
         )
-        return cls(environment, _digest([own, _previous_digest()]), _digest([own, declared]))
+        return cls(environment, _digest([own, _previous_digest()]), _digest([own, declared])[:16] + own[:16])
 
 
 def environment_digest(machines: Machines) -> str:

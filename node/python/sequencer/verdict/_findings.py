@@ -74,6 +74,7 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
     Args:
         known: Reasons that the caller has already; they are not repeated for each replica.
     """
+    differing = max((one.canary.differing for one in case.reports if one.canary), default=0)
     for report in case.reports:
         canary = report.canary
         if canary is not None and terms.rehearsed_since:
@@ -82,7 +83,7 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
         reasons = ["it has compared nothing yet"] if canary is None else _unmet(case, canary, gates)
         is_failed = canary is not None and _has_failed(canary)
         is_failed |= canary is not None and canary.differing > gates.max_differences
-        advice = "" if canary is None else advise(canary, gates)
+        advice = "" if canary is None else advise(canary, gates, differing)
         if canary is not None and canary.control:
             # A correct copy of the old code differs too if a dependency has changed. A standby needs no copy.
             advice = case.restart_advice
@@ -104,13 +105,23 @@ def judge_comparison(case: Case, terms: Terms, gates: Gates, *, known: set[str])
             )
 
 
-def advise(canary: CanaryReport, gates: Gates) -> str:
-    """Return the next steps for the findings of one replica that the gates do not accept, as sentences."""
+def advise(canary: CanaryReport, gates: Gates, differing: int) -> str:
+    """Return the next steps for the findings of one replica that the gates do not accept, as sentences.
+
+    Args:
+        differing: Highest number of differences among all replicas.
+    """
     steps, rehearsal = [], canary.rehearsal
     if _has_failed(canary) or canary.differing > gates.max_differences:
         steps.append(_CORRECT)
-    if canary.differing > gates.max_differences:
-        steps.append(f"To accept the other answers as they are, pass --max-differences {canary.differing}.")
+    if canary.differing > gates.max_differences and canary.rounds:
+        steps.append(f"To accept the other answers as they are, pass --max-differences {differing}.")
+    elif canary.differing > gates.max_differences:
+        # A state of its own stays different, so that further messages add to the count.
+        steps.append(
+            "To accept the other answers as they are, pass a limit with room for the messages that still arrive, such "
+            f"as --max-differences {10 ** len(str(2 * differing))}."
+        )
     if gates.needs_way_back and rehearsal is not None and (rehearsal.way_back or rehearsal.lost):
         steps.append(
             "Make a rollback possible with `@migrates(to_version=...)`, or do without one: pass --no-way-back."

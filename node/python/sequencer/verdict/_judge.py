@@ -85,7 +85,10 @@ def _judge_rehearsal(case: Case, method: SwitchMethod, terms: Terms) -> Rehearse
         return judge_return(case.reports, version=case.version, since=terms.rehearsed_since)
     if method is SwitchMethod.FRAME_RECOMPUTED:
         # Nothing is converted.
-        return Rehearsed(pause_s=0.0)
+        has_skipped = any(one.canary is not None and one.canary.unreadable for one in case.reports)
+        return Rehearsed(
+            pause_s=0.0, lost=["past messages in schema versions that it cannot read"] * has_skipped
+        )
     # Both methods of a replica with the old code convert the state in the same way.
     rehearsed = method if method is SwitchMethod.TRANSFER else SwitchMethod.IN_PROCESS
     return judge_rounds(case.reports, method=rehearsed, epoch=case.view.epoch, since=terms.rehearsed_since)

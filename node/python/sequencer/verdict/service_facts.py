@@ -95,6 +95,18 @@ def continued_version(view: ServiceView) -> int:
     return named.pop() if len(named) == 1 else 0
 
 
+def had_other_code(view: ServiceView, version: int, code: str) -> str:
+    """Return the digest with which a version has last become active, if that is of other code or packages than `code`.
+
+    The result is empty if they are equal, or if the log names none, as for the first version. Declared differences,
+    which only the first half of a digest covers, do not count.
+    """
+    for entry in reversed(view.history):
+        if entry.outcome is SwitchOutcome.CONVERTED and entry.version == version and entry.run_by is None:
+            return entry.code if code and entry.code[16:] != code[16:] else ""
+    return ""
+
+
 def free_number(service: ServiceStatus) -> int:
     """Return a replica number above those of all replicas that the leader knows."""
     numbers = [one.replica for one in service.connected or ()] + [one.replica for one in service.replicas]

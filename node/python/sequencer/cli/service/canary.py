@@ -303,6 +303,10 @@ def rollback(
     ] = None,
     may_lose: LoseOption = False,
     reinstate: ReinstateOption = False,
+    other_code: Annotated[
+        bool,
+        typer.Option("--other-code", help="Accept other code or packages than the older version had before."),
+    ] = False,
     at: AtOption = 0,
     allow_unseen: UnseenOption = False,
     timeout: TimeoutOption = 0.0,
@@ -320,6 +324,7 @@ def rollback(
     with _printing_switch(name, output, is_waiting=wait > 0) as on_progress:
         options.canary(name, changes=True).rollback(
             to=to,
+            other_code=other_code,
             may_lose=may_lose,
             reinstate=reinstate,
             timeout_s=timeout,
@@ -354,6 +359,10 @@ def _printing_switch(name: str, output: Output, *, is_waiting: bool) -> Iterator
         if switch.is_answering:
             ended = [] if switch.end is None else [describe_end(switch.end)]
             lost = [f"It has dropped {', '.join(switch.lost)}."] if switch.lost else []
+            if switch.differing:
+                lost.append(
+                    f"Before, it would have answered {switch.differing} compared messages differently."
+                )
             who = f"The replicas of version {switch.run_by or switch.version} run it, so keep these running."
             return [f"{name}: version {switch.version} answers all messages {where}.", who, *ended, *lost]
         if is_waiting:
