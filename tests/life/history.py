@@ -309,6 +309,7 @@ class History(Player):
         """Follow the advice of the status, and nothing else, until the service answers."""
         self._thaw()
         for attempt in range(10):
+            was_planned = self.log.awaits_end
             if self._answers(1.0 + attempt):
                 break
             self.ground.run(self.site.status_lag_s)
@@ -320,7 +321,6 @@ class History(Player):
         else:
             raise Violation("advice works", "the service does not answer after ten rounds of advice")
         # The answer to this query shows the whole state.
-        was_planned = self.log.awaits_end
         self.customer.ask()
         self._answers()
         self.ground.run(ANSWER_S, self._is_answered)

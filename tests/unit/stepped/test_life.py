@@ -75,6 +75,13 @@ def test_replicas_that_restart_during_a_rollback_do_not_delay_it(ambush):
     assert "version 1 answers all messages" in outcome.story, outcome.story
 
 
+def test_the_status_advises_no_take_over_before_the_log_has_reached_the_switch():
+    steps = history("deploy:equal, force_promote:later, crash:active, status")
+    outcome = search.play_steps(*steps, tells=True)
+    assert not outcome.broken and '"state":"down"' in outcome.story
+    assert "take-over" not in outcome.story.partition("the end: advice")[0]
+
+
 @pytest.mark.parametrize("is_kubernetes", [False, True])
 def test_the_same_seed_gives_the_same_log(is_kubernetes):
     seed = next(one for one in range(1, 200) if plan(one)[0].is_kubernetes == is_kubernetes)

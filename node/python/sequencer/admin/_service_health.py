@@ -105,7 +105,9 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     )
     is_up = len(working) >= service.agree
     state, why, remedies = _find_trouble(service, active, len(working), hanging)
-    if remedies and not is_up and _is_followed(service) and not service.is_taken_over:
+    # The leader refuses a take-over until the log has reached the switch.
+    is_ahead = isinstance(service, ServiceView) and (service.until or 0) > service.commit
+    if remedies and not is_up and _is_followed(service) and not (service.is_taken_over or is_ahead):
         remedies["Or let the promoted version answer"] = f"take-over {shlex.quote(service.name)}"
     options = id_option(service) + options
     return ServiceHealth(
