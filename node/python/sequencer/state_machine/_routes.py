@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, cast
 
 import msgspec
 from msgspec.msgpack import Decoder
@@ -73,7 +73,7 @@ def check_machines(classes: Sequence[type[StateMachine]]) -> list[dict[str, Any]
                     "another state machine of the service; use the same class in both",
                     path=path,
                 )
-    return [check_methods(cls) for cls in classes]
+    return [check_methods(cast(type, cls)) for cls in classes]
 
 
 def make_routes(

@@ -73,7 +73,7 @@ class StateCodec:
     def __init__(self, cls: type[StateMachine], assumed: Mapping[str, Any] | None = None) -> None:
         self.cls = cls
         self.has_hooks = hasattr(cls, "snapshot")
-        inspected = _inspect_declared(cls)
+        inspected = _inspect_declared(typing.cast(type, cls))
         if assumed and not self.has_hooks:
             inspected = {name: _inspect(it, self.path(name)) for name, it in assumed.items()} | inspected
         self.types = {name: one.annotation for name, one in inspected.items()}
@@ -458,7 +458,7 @@ class _Inspected(NamedTuple):
 
 
 @cache
-def _inspect_declared(cls: Any) -> dict[str, _Inspected]:  # noqa: ANN401  # a type of classes need not be hashable
+def _inspect_declared(cls: type[StateMachine]) -> dict[str, _Inspected]:
     """Inspect the attributes of a class once: each round of a canary, and each switch, starts its machines again."""
     types = _hook_type(cls) if hasattr(cls, "snapshot") else declared_types(cls)
     return {name: _inspect(it, f"{cls.__qualname__}.{name}") for name, it in types.items()}
