@@ -17,6 +17,7 @@ from sequencer.backup._fetching import (
 )
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._log_parts import LogPart, LogPiece, chain_from, unbroken_runs
+from sequencer.backup._notes import Cut, read_cut
 from sequencer.backup._origin import Origin, line_of, read_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._replacement import forget_replacement, replacement_of
@@ -31,6 +32,7 @@ __all__ = [
     "ArchivedLog",
     "BackupStores",
     "CoreStates",
+    "Cut",
     "DeletedSnapshot",
     "FetchedBackup",
     "FetchedLog",
@@ -61,6 +63,7 @@ __all__ = [
     "line_of",
     "log_archives",
     "only_cluster",
+    "read_cut",
     "read_origin",
     "replacement_of",
     "restore_cluster",

@@ -18,7 +18,7 @@ from sequencer.backup._exports import BaseExport, export_problem, find_base_expo
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import line_of
 from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
-from sequencer.errors import ConfigError, CorruptionError, StorageError
+from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position, service_id
 
@@ -116,8 +116,16 @@ class Readers:
             if (name := next(found, None)) is not None:
                 yield Reader(name, is_gateway=True)
 
-    def check_keys(self, state: CoreState) -> None:
-        """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one."""
+    def check_keys(self, state: CoreState, *, of_all: bool = False) -> None:
+        """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one.
+
+        Args:
+            of_all: Also refuse if a folder's newest manifest cannot be read, which may hide a gateway group.
+        """
+        for place, end in self._folders if of_all else ():
+            at_most = state.position if end is None else min(state.position, end)
+            if isinstance(newest := next(place.newest(at_most=at_most), None), UnsupportedError):
+                raise newest
         for service, name, _ in state.services():
             for store in () if self._is_ignored(name) else self._stores:
                 found = SnapshotStore(store, cluster=self._cluster, service=service).usable(

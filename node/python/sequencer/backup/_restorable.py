@@ -7,6 +7,7 @@ only if
 2. each service has a stored snapshot, or its registration, and log without a gap from there to the point, in one store.
    If it has a base, the export of that base stands for its registration, and older snapshots do not count. The same
    holds for each gateway group that has stored a snapshot; the start of the log stands for its registration.
+3. retention has not given it up, whether the objects are deleted yet or not.
 
 `latest` is the end of the newest stored part, and never an earlier point. Whether the code of a service can use a
 snapshot is not known here: a drill tests that.
@@ -25,6 +26,7 @@ from sequencer._native import CoreState, decode_frames
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress, stored_states
 from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._notes import oldest_point
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._readers import Reader, Readers, bases_of
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
@@ -97,6 +99,7 @@ class StoredCluster:
         *,
         reads_all: bool = True,
         known: CoreState | None = None,
+        read_from: Position | None = None,
     ) -> CoreState:
         """Return the state of the core at a point, if the whole cluster can be restored to it.
 
@@ -105,6 +108,7 @@ class StoredCluster:
             reads_all: Also read the snapshots and the older log that replicas and gateways need. Otherwise it is
                 enough that the stores list them.
             known: State at an earlier point, to continue from.
+            read_from: With `known`, the position from which on the log up to that state was already read.
 
         Raises:
             ConfigError: The point is outside of the stored log, or inside of a frame.
@@ -116,11 +120,14 @@ class StoredCluster:
             raise self._outside(f"The stored log ends at {self.end}, before {point.position}.")
         limit = self.end if point.position is None else point.position
         state = known or newest_state(self._stores, self._cluster, point._replace(position=limit))
-        read_from, reach = state.position, self._reach(state.position, limit)
+        read_from = state.position if read_from is None else read_from
+        reach = self._reach(state.position, limit)
         state, is_at_time, damage = follow_log(state, self._archives, reach, point.time_ns, on_progress)
         if point.time_ns is not None and state.position > 0:
             # Times are shown rounded up, and a shown time must work.
             is_at_time = is_at_time or point.time_ns - state.time_ns < 1000
+        if point != LogPoint() and (limit if point.time_ns is None else state.position) < self._oldest:
+            raise self._outside("That point is older than the recovery window, so retention has given it up.")
         if damage is not None and not is_at_time:
             raise self._damaged(damage, state.position) from damage
         if not is_at_time and state.position < limit:
@@ -136,6 +143,28 @@ class StoredCluster:
         if reads_all:
             self._read_behind(starts, read_from, on_progress)
         return state
+
+    def needed_from(self, position: Position, *, reads_all: bool) -> Position:
+        """Return the oldest position of the log, of a state or of a snapshot that a restore to a position uses.
+
+        Args:
+            reads_all: See `state_at`.
+
+        Raises:
+            StorageError, CorruptionError, UnsupportedError: No restore works, so what it needs is unknown.
+        """
+        state = newest_state(self._stores, self._cluster, LogPoint(position=position))
+        read_from = state.position
+        state, _, damage = follow_log(state, self._archives, self._reach(read_from, position), None)
+        if state.position < position:
+            raise damage or StorageError(self._gap(state.position))
+        self._readers.check_keys(state, of_all=True)
+        starts = self._starts(state, position, reads_all=reads_all)
+        if (why := self._stranded(state, starts)) is not None:
+            raise StorageError(why)
+        if reads_all:
+            self._read_behind(starts, read_from, no_progress)
+        return min((read_from, *(start for start in starts.values() if start is not None)))
 
     def has_core(self, position: Position) -> bool:
         """Return whether the stores list everything from which the state of the core at a position follows."""
@@ -199,6 +228,11 @@ class StoredCluster:
             for first, end in archive.runs()
             if first < self.end
         ]
+
+    @cached_property
+    def _oldest(self) -> Position:
+        """Oldest point that retention has left in any store."""
+        return min(oldest_point(store, self._cluster) for store in self._stores)
 
     def _reach(self, position: Position, upto: Position) -> Position:
         """Return how far one store has the log from a position on, but at most `upto`."""
@@ -265,14 +299,14 @@ class StoredCluster:
     def _states_in(self, run: _Run, end: Position) -> Iterator[CoreState]:
         """Yield the states with which a range may begin, oldest first."""
         state = None
-        if run.first == 0 < end:
+        if run.first == self._oldest == 0 < end:
             with suppress(CorruptionError, StorageError):
                 frames = next(run.archive.pieces(run.first, Position(1))).frames
                 state = CoreState()
                 state.follow(frames[: decode_frames(frames, at=run.first, previous_term=state.term)[0].end])
                 yield state
-        listed = stored_states(self._stores, self._cluster, end)
-        for stored, states in reversed(list(takewhile(lambda one: one[0].position >= run.first, listed))):
+        listed, first = stored_states(self._stores, self._cluster, end), max(run.first, self._oldest)
+        for stored, states in reversed(list(takewhile(lambda one: one[0].position >= first, listed))):
             if (loaded := states.load_intact(stored)) is not None:
                 yield (state := loaded)
         if state is not None and state.position < end:

@@ -1,0 +1,116 @@
+"""Notes about the upkeep of a stored cluster. They are empty objects, whose names say everything.
+
+```text
+clusters/CLUSTER/upkeep/cuts/POINT-START     retention has given up the points before POINT, and the log before START
+clusters/CLUSTER/upkeep/merged/POSITION      bookmarks of work that is done up to POSITION; also swept/ and thinned/
+```
+A note is never changed, so buckets that forbid changes take them too. The newest one of a folder counts.
+"""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime
+from itertools import islice
+from typing import Final, NamedTuple
+
+from sequencer.backup._listing import newest_first, oldest_first
+from sequencer.backup._origin import read_origin
+from sequencer.errors import SequencerError
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position
+
+_CUT: Final = re.compile(r"\d{20}-(\d{20})")
+_DELETED_MAX: Final = 100
+
+
+class Cut(NamedTuple):
+    """Decision of retention. What is missing before it is no damage."""
+
+    point: Position
+    """Oldest position to which the cluster may be restored."""
+    start: Position
+    """The log before this position may be deleted."""
+    noted_at: datetime
+
+
+def cuts_of(store: ObjectStore, cluster: str) -> Iterator[Cut]:
+    """Yield the cuts of a cluster, newest first.
+
+    Raises:
+        UnavailableError, NotAuthorizedError: The store does not list them.
+    """
+    for one in newest_first(store, _folder(cluster, "cuts")):
+        if (found := _CUT.fullmatch(one.name)) is not None:
+            yield Cut(one.position, Position(int(found[1])), one.modified)
+
+
+def read_cut(store: ObjectStore, cluster: str) -> Cut | None:
+    """Return the newest cut in the folder of a cluster; None if retention has made none. Raises as `cuts_of`."""
+    return next(cuts_of(store, cluster), None)
+
+
+def note_cut(store: ObjectStore, cluster: str, point: Position, start: Position) -> None:
+    """Announce a cut.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not take the note.
+    """
+    store.create(f"{_folder(cluster, 'cuts')}/{point:020d}-{start:020d}", b"")
+
+
+def forget_cuts_before(store: ObjectStore, cluster: str, point: Position) -> None:
+    """Delete older cuts, if the store allows it."""
+    _delete_before(store, _folder(cluster, "cuts"), point)
+
+
+def oldest_point(store: ObjectStore, cluster: str) -> Position:
+    """Return the oldest position that retention has left to a cluster, also in the log of its ancestors.
+
+    Raises:
+        CorruptionError, UnsupportedError: The origin of a restored cluster cannot be read.
+        UnavailableError, NotAuthorizedError: The store does not answer.
+    """
+    if (cut := read_cut(store, cluster)) is not None:
+        return cut.point
+    if (origin := read_origin(store, cluster)) is None:
+        return Position(0)
+    inherited = oldest_point(store, origin.cluster)
+    return inherited if inherited <= origin.position else Position(origin.start)
+
+
+class Bookmark:
+    """Position up to which some work is done. If it is lost, the work only looks at the older objects again.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not answer. All methods may raise these.
+    """
+
+    def __init__(self, store: ObjectStore, cluster: str, work: str) -> None:
+        self._store = store
+        self._folder = _folder(cluster, work)
+        self._position: Position | None = None
+
+    def read(self) -> Position:
+        """Return the position. Only the first call asks the store."""
+        if self._position is None:
+            newest = next(newest_first(self._store, self._folder), None)
+            self._position = Position(0) if newest is None else newest.position
+        return self._position
+
+    def advance(self, position: Position) -> None:
+        """Move the bookmark, but never backwards."""
+        if position > self.read():
+            self._store.create(f"{self._folder}/{position:020d}", b"")
+            self._position = position
+            _delete_before(self._store, self._folder, position)
+
+
+def _folder(cluster: str, kind: str) -> str:
+    return f"clusters/{cluster}/upkeep/{kind}"
+
+
+def _delete_before(store: ObjectStore, folder: str, position: Position) -> None:
+    with suppress(SequencerError):
+        oldest = islice(oldest_first(store, folder), _DELETED_MAX)
+        store.delete([f"{folder}/{one.name}" for one in oldest if one.position < position])
