@@ -3,11 +3,10 @@
 import tempfile
 from pathlib import Path
 
-from released.build import released_build
+from released.build import FIRST, released_build
 
 from e2e.cluster import Provider
-from e2e.images import build_all
-from e2e.images.variants import write_variant
+from e2e.images.variants import load_variant
 
 _PATCHES = {
     "crashing": """
@@ -41,19 +40,17 @@ def load_faulty(provider: Provider, fault: str) -> str:
     """Load an image with a fault onto all Kubernetes nodes, and return its name."""
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "sitecustomize.py").write_text(_PATCHES[fault], encoding="utf-8")
-        return _load(provider, Path(folder), fault)
+        return load_variant(provider, "sequencer-node", f"localhost/sequencer-node:{fault}", Path(folder))
 
 
 def load_released(provider: Provider) -> str:
-    """Load an image with the released build, and return its name. The image needs the Python version of this host."""
-    (packages,) = released_build().python.parents[1].glob("lib/python*/site-packages")
-    return _load(provider, packages, "released")
+    """Load an image with the first release, and return its name."""
+    return load_variant(
+        provider, "sequencer-node", "localhost/sequencer-node:released", released_packages(FIRST)
+    )
 
 
-def _load(provider: Provider, modules: Path, tag: str) -> str:
-    reference = f"localhost/sequencer-node:{tag}"
-    with tempfile.TemporaryDirectory() as folder:
-        archive = Path(folder) / "image.tar"
-        write_variant(build_all(["sequencer-node"], print)["sequencer-node"], modules, reference, archive)
-        provider.load(archive)
-    return reference
+def released_packages(release: str) -> Path:
+    """Return the folder with the packages of a release. An image with them needs the Python version of this host."""
+    (packages,) = released_build(release).python.parents[1].glob("lib/python*/site-packages")
+    return packages

@@ -1,76 +1,29 @@
-"""The life of a user's own service: 1, 2, back, 3 with another dependency, back, 4, and the loss of its whole cluster.
+"""Releases of a user's own service: promotions and rollbacks of every kind, halts, and the loss of its whole cluster.
 
-Everything is real. Each version charges another amount, so the balance after each payment shows which code has
-answered. `make soak` runs this test; `test_exchange.py` takes a promotion and a rollback in each run.
+Everything is real. `make soak` runs these tests; `test_exchange.py` takes a promotion and a rollback in each run.
 """
 
 import asyncio
-import secrets
-import tempfile
+import re
+import shlex
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
-from support.operator.bank_code import EXPECTED, OPENING, SPEC, Paid, Pay, write_bank
+from released.build import LATEST
+from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, EchoAnswer, EchoCount, EchoCounted, EchoMessage
+from support.operator.bank_code import OPENING, POISON
 
-from e2e.canaries import STEP_S, canary_of, wait
+from e2e.bank import SMALL, Bank, cost, load_banks
+from e2e.canaries import STEP_S, active_in, wait
 from e2e.cluster import Provider
-from e2e.images import build_all
-from e2e.images.variants import write_variant
+from e2e.images import image_named
 from e2e.namespaces import Namespace, new_namespace
 from e2e.object_store import ObjectStorage
-from e2e.operated_cluster import OperatedCluster, Resource, new_cluster
+from e2e.operated_cluster import Resource, new_cluster
 from e2e.plugin import new_administrator, run_plugin
 
 pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("operator")]
-
-CODE: dict[int, dict[str, Any]] = {1: {}, 2: {"surcharge": 1}, 3: {"fee": 20}, 4: {"surcharge": 300}}
-CENTS = 1000
-
-
-class Bank:
-    """The service, and the balance that it must have."""
-
-    def __init__(self, cluster: OperatedCluster, balance: int) -> None:
-        self.cluster, self.balance = cluster, balance
-        self.resource = Resource(cluster.namespace, "statemachineservice", "bank")
-
-    def apply(self, version: int, approval: str = "Automatic") -> None:
-        """Apply the manifest of a version."""
-        canary = {"minMessages": 0, "minSeconds": 1, "approval": approval, "expected": EXPECTED}
-        code = {"image": f"localhost/bank:{version}", "version": version, "canary": canary}
-        self.resource.apply(SPEC | code | {"resources": {"cpu": "200m", "memory": "256Mi"}})
-
-    def reaches(self, phase: str) -> None:
-        """Wait for a phase of the version in the resource."""
-        wait(self.resource, phase, lambda: canary_of(self.resource).get("phase") == phase)
-
-    def answers(self, version: int) -> None:
-        """Wait until only the image of one version runs, and check a payment against the rules of that version."""
-
-        def look() -> bool:
-            status, pods = self.resource.status(), self._pods()
-            images = [one["image"].partition("@")[0] for pod in pods for one in pod["containers"]]
-            is_active = status.get("active", {}).get("version") == version and status["phase"] == "Ready"
-            return is_active and images == [f"localhost/bank:{version}"] * 2
-
-        wait(self.resource, f"only version {version} runs, and answers", look)
-        assert not any("initContainers" in pod for pod in self._pods())
-        self.balance -= CENTS + sum(CODE[version].values())
-        assert asyncio.run(self._pay()) == self.balance
-
-    def _pods(self) -> list[dict[str, Any]]:
-        namespace = self.cluster.namespace
-        found = namespace.kubectl.get(
-            "pods", "--namespace", namespace.name, "-l", "sequencer.dev/service=bank"
-        )
-        return [one["spec"] for one in found["items"]]
-
-    async def _pay(self) -> int:
-        async with self.cluster.client() as client:
-            session = await client.open_session(f"pay-{secrets.token_hex(4)}")
-            return (await session.call("bank", Pay(CENTS), Paid, timeout_s=STEP_S)).balance
 
 
 def test_a_service_outlives_its_releases_and_its_cluster(
@@ -80,10 +33,10 @@ def test_a_service_outlives_its_releases_and_its_cluster(
     tmp_path: Path,
     say: Callable[[str], None],
 ) -> None:
-    load_images(provider)
+    load_banks(provider, 1, 2, 3, 4)
     storage.grant(namespace)
     lost = new_cluster(namespace, replicas=1, backup=storage.backup, deletionPolicy="SnapshotThenDelete")
-    bank, administrator = Bank(lost, OPENING), new_administrator(namespace, tmp_path)
+    bank, administrator = Bank(lost), new_administrator(namespace, tmp_path)
 
     def plugin(command: str) -> None:
         say(run_plugin(namespace, command, "bank", kubeconfig=administrator))
@@ -98,7 +51,7 @@ def test_a_service_outlives_its_releases_and_its_cluster(
     bank.apply(2)
     bank.reaches("Withdrawn")
 
-    bank.apply(3, "Manual")
+    bank.apply(3, approval="Manual")
     bank.reaches("AwaitingApproval")
     plugin("canary")
     plugin("approve")
@@ -109,6 +62,7 @@ def test_a_service_outlives_its_releases_and_its_cluster(
 
     bank.apply(4)
     bank.answers(4)
+    assert not any("initContainers" in pod for pod in bank.pods())
     namespace.run("create", "job", "now", "--from=cronjob/bank-drill")
     namespace.run("wait", "--for=condition=complete", "job/now", f"--timeout={STEP_S:.0f}s")
     lost.resource.wait_for_condition("BackupReady", "True")
@@ -129,13 +83,77 @@ def test_a_service_outlives_its_releases_and_its_cluster(
         bank.reaches("Withdrawn")
 
 
-def load_images(provider: Provider) -> None:
-    """Load an image of each version onto all Kubernetes nodes."""
-    node = build_all(["sequencer-node"], print)["sequencer-node"]
-    for version, code in CODE.items():
-        with tempfile.TemporaryDirectory() as folder:
-            archive = Path(folder) / "image.tar"
-            write_variant(
-                node, write_bank(Path(folder) / "code", **code), f"localhost/bank:{version}", archive
-            )
-            provider.load(archive)
+def test_the_advice_of_a_halted_service_works_from_a_laptop(namespace, provider, tmp_path):
+    load_banks(provider, 1, 5, 6)
+    bank, administrator = Bank(new_cluster(namespace, replicas=1)), new_administrator(namespace, tmp_path)
+
+    def follow(message, command):
+        assert re.search(r"position \d+: .*an unlucky amount", message)
+        (advice,) = re.findall(rf"`kubectl sequencer ({command} [^`]*)`", message)
+        run_plugin(namespace, *shlex.split(advice), kubeconfig=administrator)
+
+    bank.apply(1)
+    bank.answers(1)
+    bank.apply(5)
+    bank.answers(5)
+    follow(bank.halt(), "rollback")
+    bank.balance -= cost(1, POISON)
+    bank.answers(1)
+    bank.apply(6)
+    bank.answers(6)
+    follow(bank.halt(), "service skip")
+    bank.answers(6)
+
+
+def test_a_state_is_continued_in_process_and_then_computed_again(namespace, provider):
+    load_banks(provider, 1, 2, 4)
+    bank = Bank(new_cluster(namespace, replicas=1))
+    bank.apply(1)
+    bank.answers(1)
+    bank.apply(2, inProcess=True)
+    bank.answers(2)
+    assert "in_process" in run_plugin(namespace, "service", "history", "bank", "--output=json")
+    bank.apply(4, recompute=True)
+    bank.balance = OPENING - 2 * cost(4)
+    bank.answers(4)
+    namespace.run("delete", "pods", "--selector=sequencer.dev/service=bank")
+    bank.answers(4)
+
+
+def test_a_service_of_the_last_release_leaves_its_old_images_behind(namespace, provider):
+    load_banks(provider, 1, release=LATEST)
+    load_banks(provider, 2, 3)
+    bank = Bank(new_cluster(namespace, replicas=1))
+    bank.apply(1, LATEST)
+    bank.answers(1, LATEST)
+    bank.apply(2)
+    bank.answers(2)
+    bank.apply(3)
+    bank.answers(3)
+    assert not any("initContainers" in pod for pod in bank.pods())
+    bank.resource.delete()
+    bank.apply(3)
+    bank.answers(3)
+
+
+def test_a_service_in_rust_keeps_its_state_in_both_directions(namespace):
+    cluster, echo = new_cluster(namespace, replicas=1), Resource(namespace, "statemachineservice", "echo")
+    spec = SMALL | {
+        "clusterRef": "main",
+        "image": image_named("sequencer-node").reference,
+        "entrypoints": ["sequencer.service.native:Echo"],
+        "clientSchemas": [ECHO_MESSAGE, ECHO_COUNT],
+        "canary": {"minMessages": 0, "minSeconds": 1, "approval": "Automatic"},
+    }
+
+    async def count_after_one_more():
+        async with cluster.client() as client:
+            session = await client.open_session("echoes")
+            await session.call("echo", EchoMessage(b"one"), EchoAnswer, timeout_s=STEP_S)
+            return (await client.query("echo", EchoCount(), EchoCounted, timeout_s=STEP_S)).value.count
+
+    for count, version in enumerate((1, 2, 1), 1):
+        echo.apply(spec | {"version": version})
+        wait(echo, f"version {version} answers", lambda wanted=version: active_in(echo) == wanted)
+        echo.wait_for("Ready")
+        assert asyncio.run(count_after_one_more()) == count

@@ -4,20 +4,37 @@ import hashlib
 import io
 import json
 import tarfile
+import tempfile
+from collections.abc import Iterable
 from pathlib import Path
+
+from e2e.cluster import Provider
+from e2e.images.build import build_all
 
 _FOLDER = "opt/variant"
 
 
-def write_variant(archive: Path, modules: Path, reference: str, target: Path) -> None:
-    """Write an archive with the image of `archive` under another name, with a folder as its `PYTHONPATH`."""
+def load_variant(provider: Provider, image: str, reference: str, *modules: Path) -> str:
+    """Load a variant of one of the project's images onto all Kubernetes nodes, and return `reference`, its name."""
+    with tempfile.TemporaryDirectory() as folder:
+        archive = Path(folder) / "image.tar"
+        write_variant(build_all([image], print)[image], modules, reference, archive)
+        provider.load(archive)
+    return reference
+
+
+def write_variant(archive: Path, modules: Iterable[Path], reference: str, target: Path) -> None:
+    """Write an archive with the image of `archive` under another name, with folders in its `PYTHONPATH`."""
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as files:
-        files.add(modules, _FOLDER, filter=_readable)
+        for folder in modules:
+            files.add(folder, _FOLDER, filter=_readable)
     with tarfile.open(archive) as old, tarfile.open(target, "w") as new:
         (manifest,) = json.loads(_read(old, "manifest.json"))
         config = json.loads(_read(old, manifest["Config"]))
-        config["config"]["Env"].append(f"PYTHONPATH=/{_FOLDER}")
+        variables = dict(one.split("=", 1) for one in config["config"]["Env"])
+        variables["PYTHONPATH"] = f"/{_FOLDER}:{variables.get('PYTHONPATH', '')}".rstrip(":")
+        config["config"]["Env"] = [f"{name}={value}" for name, value in variables.items()]
         config["rootfs"]["diff_ids"].append(f"sha256:{hashlib.sha256(layer.getbuffer()).hexdigest()}")
         config.pop("history", None)
         for name in manifest["Layers"]:

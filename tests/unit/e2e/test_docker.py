@@ -168,7 +168,7 @@ def test_a_variant_needs_nothing_that_the_python_of_debian_12_lacks(tmp_path, mo
         for name in ("manifest.json", "config.json"):
             image.add(tmp_path / name, name)
     (tmp_path / "modules").mkdir(mode=0o700)
-    write_variant(tmp_path / "image.tar", tmp_path / "modules", "node:variant", tmp_path / "variant.tar")
+    write_variant(tmp_path / "image.tar", [tmp_path / "modules"], "node:variant", tmp_path / "variant.tar")
     with (
         tarfile.open(tmp_path / "variant.tar") as image,
         tarfile.open(fileobj=image.extractfile("variant.tar")) as layer,

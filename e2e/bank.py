@@ -1,0 +1,109 @@
+"""A service of a user. Each version charges another amount, so a balance shows which code has answered."""
+
+import asyncio
+import os
+import secrets
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from support.operator.bank_code import EXPECTED, OPENING, POISON, SPEC, Paid, Pay, write_bank
+
+from e2e.canaries import STEP_S, canary_of, wait
+from e2e.cluster import Provider
+from e2e.faulty_nodes import released_packages
+from e2e.images.variants import load_variant
+from e2e.operated_cluster import OperatedCluster, Resource
+
+CODE: Mapping[int, Mapping[str, Any]] = {
+    1: {},
+    2: {"surcharge": 1},
+    3: {"fee": 20},
+    4: {"surcharge": 300},
+    5: {"is_faulty": True},
+    6: {"is_faulty": True, "surcharge": 1},
+}
+"""Arguments of `write_bank` for the image of each version."""
+CENTS = 1000
+SMALL = {"resources": {"cpu": "200m", "memory": "256Mi"}}
+
+
+def load_banks(provider: Provider, *versions: int, release: str | None = None) -> None:
+    """Load the images of some versions onto all Kubernetes nodes; with `release`, they contain that build."""
+    for version in versions:
+        with tempfile.TemporaryDirectory() as folder:
+            code = write_bank(Path(folder), **CODE[version])
+            # Tests that run side by side load the same tags, which must then have the same digests.
+            for path in (code, *code.rglob("*")):
+                os.utime(path, (0, 0))
+            folders = [code] if release is None else [code, released_packages(release)]
+            load_variant(provider, "sequencer-node", _image(version, release), *folders)
+
+
+def _image(version: int, release: str | None) -> str:
+    return f"localhost/bank:{version}" + ("" if release is None else f"-{release}")
+
+
+def cost(version: int, cents: int = CENTS) -> int:
+    """Return what a version takes from the balance for one payment."""
+    return int(cents + CODE[version].get("surcharge", 0) + CODE[version].get("fee", 0))
+
+
+class Bank:
+    """The service, and the balance that it must have."""
+
+    def __init__(self, cluster: OperatedCluster, balance: int = OPENING) -> None:
+        self.cluster, self.balance = cluster, balance
+        self.resource = Resource(cluster.namespace, "statemachineservice", "bank")
+
+    def apply(self, version: int, release: str | None = None, **canary: object) -> None:
+        """Apply the manifest of a version, with some fields of `spec.canary`."""
+        lenient = {"minMessages": 0, "minSeconds": 1, "approval": "Automatic", "expected": EXPECTED}
+        code = {"image": _image(version, release), "version": version, "canary": lenient | canary}
+        self.resource.apply(SPEC | SMALL | code)
+
+    def reaches(self, phase: str) -> None:
+        """Wait for a phase of the version in the resource."""
+        wait(self.resource, phase, lambda: canary_of(self.resource).get("phase") == phase)
+
+    def answers(self, version: int, release: str | None = None) -> None:
+        """Wait until only the image of one version runs, and check a payment against the rules of that version."""
+
+        def look() -> bool:
+            status, pods = self.resource.status(), self.pods()
+            images = [one["image"].partition("@")[0] for pod in pods for one in pod["containers"]]
+            is_active = status.get("active", {}).get("version") == version and status["phase"] == "Ready"
+            return is_active and images == [_image(version, release)] * 2
+
+        wait(self.resource, f"only version {version} runs, and answers", look)
+        self.balance -= cost(version)
+        assert asyncio.run(self._pay()) == self.balance
+
+    def halt(self) -> str:
+        """Send the payment at which faulty code raises, and return the message of the condition that reports it."""
+
+        async def publish() -> None:
+            async with self.cluster.client() as client:
+                await (await client.open_session(_session())).publish(Pay(POISON))
+
+        asyncio.run(publish())
+        wait(self.resource, "the halt", lambda: self.resource.condition("Ready").get("reason") == "Stopped")
+        return self.resource.condition("Ready")["message"]
+
+    def pods(self) -> list[dict[str, Any]]:
+        """Return the specs of the pods of all versions."""
+        namespace = self.cluster.namespace
+        found = namespace.kubectl.get(
+            "pods", "--namespace", namespace.name, "-l", "sequencer.dev/service=bank"
+        )
+        return [one["spec"] for one in found["items"]]
+
+    async def _pay(self) -> int:
+        async with self.cluster.client() as client:
+            session = await client.open_session(_session())
+            return (await session.call("bank", Pay(CENTS), Paid, timeout_s=STEP_S)).balance
+
+
+def _session() -> str:
+    return f"pay-{secrets.token_hex(4)}"
