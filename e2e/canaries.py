@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from e2e.cluster import ClusterError, until
-from e2e.exchange import NAMESPACE, Exchange, Trading
+from e2e.exchange import Exchange, Trading
 from e2e.operated_cluster import Resource
 from e2e.plugin import run_plugin
 
@@ -82,5 +82,5 @@ def wait(service: Resource, what: str, look: Callable[[], object]) -> None:
         what,
         lambda: bool(look()),
         limit_s=STEP_S,
-        look=f"See `kubectl --namespace {NAMESPACE} describe sms {service.name}`.",
+        look=f"See `kubectl --namespace {service.namespace.name} describe sms {service.name}`.",
     )

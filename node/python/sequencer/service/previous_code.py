@@ -26,6 +26,8 @@ from sequencer.state_machine.versions import SEPARATE
 PACKAGE_PREFIX = "previous_version_"
 """Start of the names under which the modules of previous versions are imported."""
 _UNCHANGED = "__unchanged_classes__"
+_OF_THE_HOST = frozenset({"sequencer", "msgspec"})
+"""Packages whose classes the replica must recognise in the old code, even if its directory has copies of them."""
 
 
 def load_previous(options: Sequence[str], names: Sequence[str]) -> Previous:
@@ -123,7 +125,7 @@ class _Scope(MetaPathFinder):
 
     def _owns(self, name: str) -> bool:
         top = self.directory / name.partition(".")[0]
-        return top.with_suffix(".py").is_file() or top.is_dir()
+        return top.name not in _OF_THE_HOST and (top.with_suffix(".py").is_file() or top.is_dir())
 
     def _import(
         self,

@@ -174,7 +174,8 @@ def _describe(facts: ServiceFacts, canary: CanaryStatus) -> str:
             pause = "" if canary.pause_ms is None else " `status.canary.pauseMs` has the pause of the switch."
             return f"{what}, and meets all conditions.{why}{pause} {verb} it with {approve}."
         case _:
-            text = f"{what}, and is not ready: {canary.unmet[0] if canary.unmet else 'its replicas start'}."
+            why = canary.unmet[0].rstrip(".") if canary.unmet else "its replicas start"
+            text = f"{what}, and is not ready: {why}."
             if not set(canary.lost) <= set(facts.spec.canary.may_lose):
                 text += " To accept a loss, list it in spec.canary.mayLose."
             return f"{text} {canary.difference}".rstrip()
