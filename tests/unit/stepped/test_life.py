@@ -52,6 +52,9 @@ ONCE_FAILED = {
     "a rewind directly behind a take-over": history(
         f"{HALTED}, deploy:corrected, force_promote, take_over, rewind"
     ),
+    "a version on Kubernetes has no way back": history(
+        "deploy:points, promote:insist, traffic, deploy:points, promote:insist", is_kubernetes=True
+    ),
     "a forced promotion of replicas that cannot compute the state": history(
         "traffic, deploy:equal, force_promote, deploy:shape, force_promote, traffic, rollback:insist",
         previous=1,

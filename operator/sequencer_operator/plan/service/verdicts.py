@@ -21,6 +21,8 @@ ALL: Final = ("*",)
 """Consent to every loss."""
 _EXPECT: Final = re.compile(r"`--expect '?([^.=`]+)\.?([^=`]*)=REASON'?`")
 """Advice for the command line, which does not apply to pods."""
+_NO_WAY_BACK: Final = re.compile(r"there is no way back|a return to the previous version would lose")
+_WAY_BACK_ADVICE: Final = "; add `@migrates(to_version=...)`, or set spec.canary.requireWayBack to false"
 
 
 def canary_gates(trial: ServiceFacts) -> JsonObject:
@@ -93,7 +95,10 @@ def unmet_by_verdict(trial: ServiceFacts) -> list[str]:
     if verdict is None:
         return ["the leader has given no verdict yet"]
     entry = r'`{message: "\1", field: "\2", reason: REASON}` in spec.canary.expected'
-    return [_EXPECT.sub(entry, reason) for reason in verdict.unmet]
+    return [
+        _EXPECT.sub(entry, reason) + (_WAY_BACK_ADVICE if _NO_WAY_BACK.search(reason) else "")
+        for reason in verdict.unmet
+    ]
 
 
 def answering_image(active: ServiceFacts) -> LoggedImage | None:
