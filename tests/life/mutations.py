@@ -92,6 +92,11 @@ MUTATIONS = {
         ("sequencer.admin._rewind_check:find_rewind_harm", "", "return None"),
         ("sequencer.admin._rewind_check:find_rewind_obstacle", "", "return None"),
     ),
+    "returned-epoch-runs-the-new-code": _mutation(
+        56,
+        "promote.*rollback",
+        (f"{_MACHINE}.versions:Versions.machines", ".version]", ".runner]"),
+    ),
     "old-code-needs-the-new-packages": _mutation(
         48,
         "dependency",
@@ -194,6 +199,15 @@ MUTATIONS = {
         (f"{_SERVICE}._host:Host._check_code", "", "if self.halt: self.snapshots.code.accept()"),
     ),
     # A good version fails, or a status is not true.
+    "version-is-blamed-for-an-earlier-one": _mutation(
+        14,
+        "wrong.*deploy.*promote",
+        (
+            f"{_VERDICT}._findings:judge_comparison",
+            "if is_current and (",
+            "if found.version < case.version and (",
+        ),
+    ),
     "timer-can-never-be-removed": _mutation(
         7,
         "renamed timer",

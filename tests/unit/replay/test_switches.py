@@ -67,6 +67,8 @@ def test_each_version_audits_its_own_epochs_alone_and_names_the_others(transfers
     assert "it needs the code of version 2" in out and "All equal in 1 of 4 epochs." in out
     assert command(log, "Three", "--version=4") == ExitCode.FAILED
     assert command(log, "One", "--previous=2=support.logs.switched:Two") == ExitCode.OK
+    assert command(log, "One", "--previous=2=support.logs.switched:Three") == ExitCode.DIFFERENT
+    assert "replay it in its own environment, with --version 2" in capsys.readouterr().out
 
 
 class Hoarding(One, name="Till"):

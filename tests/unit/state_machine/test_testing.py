@@ -71,7 +71,7 @@ def test_machines_of_one_service_read_what_the_service_emits() -> None:
 
 
 def test_a_machine_that_answers_itself_for_ever_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.testing._log._OUTPUTS_MAX", 50)
+    monkeypatch.setattr("sequencer.testing._leader._OUTPUTS_MAX", 50)
     log = MemoryLog()
     log.start(Endless)
     with pytest.raises(RejectedError, match="handles its own outputs"):

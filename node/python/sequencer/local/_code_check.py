@@ -16,9 +16,10 @@ from sequencer.errors import FailedError, SequencerError
 from sequencer.local.code import CodeRecord, digest_of
 from sequencer.local.project import is_own
 from sequencer.replay import RecordedLog, Replayer, ShadowReport
+from sequencer.replay._native_replay import AnyKernel
 from sequencer.service import load_python_machines
 from sequencer.service.machine_loader import client_schemas_of, default_name
-from sequencer.state_machine import Kernel, schema_of
+from sequencer.state_machine import schema_of
 from sequencer.state_machine.versions import UNKNOWN_VERSION
 from sequencer.types import service_id
 
@@ -39,7 +40,7 @@ def check(data: Path, machines: list[str]) -> tuple[CodeRecord, ShadowReport | N
     inputs = {schema: names[schema] for schema in client_schemas_of(classes)}
     record = CodeRecord(name=default_name(classes), files=files, digest=digest_of(files), inputs=inputs)
     service, log = service_id(record.name), RecordedLog(data)
-    kernels: list[Kernel] = []
+    kernels: list[AnyKernel] = []
     replayer = Replayer(classes, service=service, version=UNKNOWN_VERSION, shadow=True, name=record.name)
     start = log.earlier.first()
     is_known = start == 0 and service in log.services()

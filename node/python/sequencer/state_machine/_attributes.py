@@ -16,7 +16,7 @@ from sequencer.state_machine._exact_form import ExactForm
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, outline
-from sequencer.state_machine._plain_form import decoder_of, encode_plain
+from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
 from sequencer.state_machine._state import Kept, StateCodec
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
@@ -131,7 +131,7 @@ def untyped_attribute(found: object, path: str) -> SavedAttribute:
     """
     try:
         data = encode_plain(found, has_sets=True)
-    except (TypeError, NotImplementedError, OverflowError, UnicodeEncodeError, RecursionError) as error:
+    except (*UNSAVABLE, *UNWRITABLE) as error:
         raise MisuseError(f"it cannot be saved without a declared type: {error}", path=path) from error
     facts = ExportedAttribute(type="", hash=short_hash(data), is_initial=False)
     return SavedAttribute(facts, Kept(data, is_exact=False))

@@ -27,7 +27,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from sequencer.state_machine._containers import factory_name, find_factory, missing_value
-from sequencer.state_machine._plain_form import decoder_of, encode_plain
+from sequencer.state_machine._plain_form import UNWRITABLE, decoder_of, encode_plain
 from sequencer.state_machine._round_trip import (
     ATOMS,
     UNKNOWN,
@@ -51,8 +51,6 @@ _ITEMS: dict[str, Callable[[Iterable[Any]], Any]] = {
     cls.__name__: cls for cls in (list, tuple, set, frozenset)
 }
 _DICTS = ("dict", "defaultdict", "OrderedDict", "Counter")
-_UNWRITABLE = (OverflowError, UnicodeEncodeError)
-"""Errors of `msgspec` for values of these types that it cannot encode."""
 
 
 class _Free(Reached):
@@ -132,7 +130,7 @@ class ExactForm:
         if self._fits([found], shape):
             try:
                 return ["typed", self._encode(found)]
-            except _UNWRITABLE:
+            except UNWRITABLE:
                 pass
         shape = member_of(shape, *([Dict] if isinstance(found, dict) else [Items, Tuple]))
         item = shape.item if isinstance(shape, Items) else UNKNOWN
@@ -167,7 +165,7 @@ class ExactForm:
                 return ["plain", _ENCODER.encode(items)]
             if self._fits(items, shape):
                 return ["typed", self._encode(items)]
-        except _UNWRITABLE:
+        except UNWRITABLE:
             pass
         if len(classes) > 1:
             places = {cls: place for place, cls in enumerate(classes)}

@@ -7,10 +7,15 @@ their order, since a handler may iterate over them.
 import types
 from collections import Counter, OrderedDict, defaultdict, deque
 from functools import cache
-from typing import Any, get_args, get_origin
+from typing import Any, Final, get_args, get_origin
 
 import msgspec
 from msgspec.msgpack import Decoder, Encoder
+
+UNWRITABLE: Final = (OverflowError, UnicodeEncodeError)
+"""Errors for a value that only the exact form can hold: an int of more than 64 bits, or text with surrogates."""
+UNSAVABLE: Final = (TypeError, NotImplementedError, RecursionError)
+"""Errors for a value of a type that has no plain form, or for one that contains itself."""
 
 
 def encode_plain(found: object, *, has_sets: bool) -> bytes:
@@ -20,7 +25,7 @@ def encode_plain(found: object, *, has_sets: bool) -> bytes:
         has_sets: Whether the declared type contains sets.
 
     Raises:
-        TypeError, NotImplementedError, OverflowError, UnicodeEncodeError, RecursionError: The value has no plain form.
+        Exception: One of `UNWRITABLE` or `UNSAVABLE`.
     """
     return _ENCODER.encode(_sorted_sets(found) if has_sets else found)
 

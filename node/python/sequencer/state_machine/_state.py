@@ -28,7 +28,7 @@ from sequencer.state_machine._exact_form import FREE, ExactForm
 from sequencer.state_machine._field_types import Found, find_in_type
 from sequencer.state_machine._float_repair import with_whole_numbers
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._plain_form import decoder_of, encode_plain, readable
+from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain, readable
 from sequencer.state_machine._round_trip import (
     ATOMS,
     UNKNOWN,
@@ -45,8 +45,6 @@ from sequencer.state_machine.instances import NoFormError, field_names
 _Reached = dict[int, str]
 _ADAPTED = {defaultdict, OrderedDict, Counter, deque}
 """Containers whose form depends on what `__init__` assigns; see `_containers`."""
-_UNWRITABLE = (OverflowError, UnicodeEncodeError)
-"""Errors of `msgspec` for an int of more than 64 bits, and for text with surrogates."""
 
 
 class Kept(NamedTuple):
@@ -324,9 +322,9 @@ class StateCodec:
             return None
         try:
             return encode_plain(found, has_sets=name in self._with_sets)
-        except _UNWRITABLE:
+        except UNWRITABLE:
             return None
-        except (TypeError, NotImplementedError, RecursionError) as error:
+        except UNSAVABLE as error:
             raise MisuseError(f"it cannot be saved: {error}", path=self.path(name)) from error
 
     def _exact(self, name: str, found: object, other: ExactForm | None = None) -> bytes:
@@ -374,7 +372,7 @@ class StateCodec:
         try:
             found = decoder_of(self.types[name]).decode(data)
             return encode_plain(found, has_sets=name in self._with_sets) == data
-        except (msgspec.MsgspecError, *_UNWRITABLE):
+        except (msgspec.MsgspecError, *UNWRITABLE):
             return False
 
     def _values(self, machine: StateMachine) -> dict[str, Any]:

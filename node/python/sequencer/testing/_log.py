@@ -1,4 +1,4 @@
-"""In-memory log that admits frames like a leader, and the services that follow it."""
+"""In-memory log for tests: what clients and an operator do to it. `_leader` orders and delivers the frames."""
 
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
@@ -6,29 +6,25 @@ from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
-from sequencer._bodies import promote_body, service_body
-from sequencer._native import encode_body, encode_record
+from sequencer._bodies import service_body
+from sequencer._native import encode_body
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.state_machine import (
     BadInputPolicy,
-    Input,
     MisuseError,
-    OutputBatch,
     StateMachine,
-    StoppedError,
     schema_of,
 )
 from sequencer.state_machine._machine import START
-from sequencer.state_machine.inputs import CAUSE, KIND, SCHEMA_ID, SOURCE_ID
+from sequencer.state_machine.inputs import CAUSE, SCHEMA_ID, SOURCE_ID
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
-from sequencer.state_machine.query_failures import read_failure, skipped_positions
+from sequencer.state_machine.query_failures import read_failure
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
-from sequencer.testing._frames import LoggedFrame, make_input
-from sequencer.testing._replicas import InvariantError, Replicas
+from sequencer.testing._leader import MemoryLeader
+from sequencer.testing._replicas import Replicas
 from sequencer.testing._service import TestedService, read_answer
-from sequencer.testing._transfer import transfer
 from sequencer.types import FrameKind, Position, QueryAnswer, service_id
 
 if TYPE_CHECKING:
@@ -38,16 +34,11 @@ START_NS = 1_750_000_000_000_000_000
 """Default start time of a log, in ns since the Unix epoch: in June 2025."""
 
 NS_PER_S = 1_000_000_000
-_OUTPUTS_MAX = 100_000
-"""Largest number of outputs that may follow from one frame.
-
-A larger number means that a state machine answers itself in an endless loop.
-"""
 
 R = TypeVar("R", bound=msgspec.Struct)
 
 
-class MemoryLog:
+class MemoryLog(MemoryLeader):
     """Totally ordered log, whose clock advances only on request.
 
     Each call returns only after the services have handled the new frame, its outputs, and all frames that follow from
@@ -58,38 +49,11 @@ class MemoryLog:
     """
 
     def __init__(self, *, start_ns: int = START_NS) -> None:
-        self.time_ns = start_ns
-        """Current time; it never goes back. `advance` moves it."""
-        self._inputs: list[Input] = []
-        self._services: list[Replicas] = []
-        self._replaced: list[Replicas] = []
-        """Replicas whose state another version has continued."""
+        super().__init__(start_ns)
         self._registered: set[int] = set()
         self._unnumbered: dict[int, str] = {}
         """Names by id of the services that were started without an id, or with 1."""
         self._sequences: dict[int, int] = {}
-        self._known: dict[tuple[int, int], type[msgspec.Struct]] = {}
-        self.readers: list[Callable[[Input], None]] = []
-        """Functions that receive each new frame."""
-        self._append(
-            FrameKind.NEW_TERM, encode_body(FrameKind.NEW_TERM, term=1, previous=0, leader=1), source=1
-        )
-
-    @property
-    def end(self) -> Position:
-        """Position of the next frame."""
-        return Position(self._inputs[-1][1] if self._inputs else 0)
-
-    @property
-    def frames(self) -> list[LoggedFrame]:
-        """All frames in order."""
-        self._learn_messages()
-        return [self._to_frame(item) for item in self._inputs]
-
-    @property
-    def inputs(self) -> Sequence[Input]:
-        """All frames in order, in the form that `readers` receive."""
-        return self._inputs
 
     # Add frames.
 
@@ -345,40 +309,6 @@ class MemoryLog:
             )
         return service._replicas
 
-    def _transfer(
-        self, old: Replicas, machines: Sequence[type[StateMachine]], to: LogVersion
-    ) -> tuple[Replicas, list[str], Position]:
-        """Replace replicas by others that continue their state. Return these, the losses, and the switch's position."""
-        self._settle()
-        self._learn_messages()
-        epoch, kernel = self._next_epoch(old.service), old.kernels[0]
-        new, lost = transfer(old, machines, self._inputs, self._skipped(old), version=to.version, epoch=epoch)
-        start = new.kernels[0].position
-        new.apply([item for item in self._inputs if item[0] >= start], self.end)
-        self._services[self._services.index(old)] = new
-        self._replaced.append(old)
-        # Other versions on this log learn of the switch from these two frames. The new replicas ignore them.
-        at = self._append_promotion(old.service, to, continues=True)
-        if kernel.is_in_charge:
-            k = kernel.admitted[1] if kernel.admitted[0] == kernel.epoch else 0
-            self._append(
-                FrameKind.OUTPUT_END, b"", source=old.service, epoch=kernel.epoch, sequence=k + 1, cause=at
-            )
-        return new, lost, at
-
-    def _append_promotion(self, service: int, to: LogVersion, *, continues: bool) -> Position:
-        return self._append(
-            FrameKind.PROMOTE,
-            promote_body(version=to.number, at=0),
-            source=service,
-            epoch=self._next_epoch(service),
-            sequence=encode_record("continuation", version=1, at=0)[1] if continues else 0,
-        )
-
-    def _next_epoch(self, service: int) -> int:
-        switches = (FrameKind.SERVICE_REGISTRATION, FrameKind.PROMOTE)
-        return 1 + sum(item[KIND] in switches and item[SOURCE_ID] == service for item in self._inputs)
-
     def check(self) -> None:
         """Check that a replay gives the same results, in one piece and with restarts from snapshots.
 
@@ -409,139 +339,3 @@ class MemoryLog:
                 path="start",
             )
         return candidates[0] if candidates else given or service_id(name)
-
-    def _append(
-        self,
-        kind: FrameKind,
-        payload: bytes,
-        *,
-        source: int = 0,
-        epoch: int = 0,
-        sequence: int = 0,
-        schema: tuple[int, int] = (0, 0),
-        cause: int = 0,
-        is_quiet: bool = False,
-    ) -> Position:
-        item = make_input(
-            self.end,
-            self.time_ns,
-            kind,
-            payload,
-            source=source,
-            epoch=epoch,
-            sequence=sequence,
-            schema=schema,
-            cause=cause,
-        )
-        self._inputs.append(item)
-        for reader in self.readers:
-            reader(item)
-        if not is_quiet:
-            self._apply([item])
-            # A state machine may set up its state in `@on_start`, which runs at the frame after the registration.
-            if kind is not FrameKind.SERVICE_REGISTRATION:
-                self._check_invariants(item)
-        return Position(item[0])
-
-    def _apply(self, inputs: Sequence[Input]) -> None:
-        """Apply frames to every service, even if one of them stops."""
-        error: StoppedError | None = None
-        for replicas in self._services:
-            try:
-                replicas.apply(inputs, self.end)
-            except StoppedError as stopped:
-                error = error or stopped
-        if error is not None:
-            raise error
-
-    def _check_invariants(self, item: Input) -> None:
-        for replicas in self._services:
-            if violations := replicas.violations():
-                self._learn_messages()
-                frame = self._to_frame(item)
-                what = (
-                    f"the {frame.kind.name.lower()} frame" if frame.message is None else repr(frame.message)
-                )
-                raise InvariantError(
-                    f"after {what} at position {frame.position}, version {replicas.version} of service "
-                    f"{replicas.kernels[0].name} violates {'; and '.join(violations)}",
-                    position=frame.position,
-                    violations=violations,
-                )
-
-    def _settle(self) -> None:
-        """Admit outputs, and the outputs that follow from them, until there are no more."""
-        admitted = 0
-        is_moving = True
-        while is_moving:
-            is_moving = False
-            for replicas in self._services:
-                batch = replicas.take()
-                if batch is None:
-                    continue
-                is_moving = True
-                admitted += len(batch.records)
-                if admitted > _OUTPUTS_MAX:
-                    raise RejectedError(
-                        f"more than {_OUTPUTS_MAX} outputs follow from one frame: check whether a state machine "
-                        "handles its own outputs"
-                    )
-                self._admit(replicas.service, batch)
-
-    def _admit(self, service: int, batch: OutputBatch) -> None:
-        for number, (schema_id, version, cause, payload) in enumerate(batch.records):
-            self._append(
-                FrameKind.OUTPUT,
-                payload,
-                source=service,
-                epoch=batch.epoch,
-                sequence=batch.first_k + number,
-                schema=(schema_id, version),
-                cause=cause,
-            )
-        if batch.end_at is not None:
-            self._append(
-                FrameKind.OUTPUT_END,
-                b"",
-                source=service,
-                epoch=batch.epoch,
-                sequence=batch.first_k + len(batch.records),
-                cause=batch.end_at,
-            )
-
-    def _restart(self, replicas: Replicas) -> None:
-        # A new kernel knows its output classes only after it has emitted them, so save the known ones.
-        self._learn_messages()
-        replicas.restart(self._inputs, self.end, self._skipped(replicas))
-        self._settle()
-
-    def _skipped(self, replicas: Replicas) -> frozenset[int]:
-        return frozenset(skipped_positions(self._inputs, replicas.service))
-
-    def _learn_messages(self) -> None:
-        for replicas in self._services:
-            for kernel in replicas.kernels:
-                self._known.update(kernel.emitted_schemas)
-
-    def _to_frame(self, item: Input) -> LoggedFrame:
-        at, _, time_ns, kind, source, epoch, sequence, schema_id, version, cause, payload = item
-        message = None
-        known = self._known.get((schema_id, version))
-        if known is not None and kind in (FrameKind.MESSAGE, FrameKind.OUTPUT):
-            try:
-                message = msgspec.msgpack.decode(payload, type=known)
-            except msgspec.MsgspecError:
-                message = None
-        return LoggedFrame(
-            Position(at),
-            time_ns,
-            FrameKind(kind),
-            source,
-            sequence,
-            epoch,
-            Position(cause),
-            schema_id,
-            version,
-            payload,
-            message,
-        )

@@ -112,6 +112,20 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
     waiting_error: str = ""
 
 
+class BaseProbe(Struct, frozen=True, kw_only=True):
+    """Whether a new replica of a service could get the state at its base.
+
+    Attributes:
+        service: Name of the service.
+        problem: Why it could not, as a sentence; empty if it could.
+        error: Why that is unknown; empty if it is known.
+    """
+
+    service: str
+    problem: str = ""
+    error: str = ""
+
+
 class Observations(Struct, frozen=True, kw_only=True):
     """Everything that the checks judge.
 
@@ -135,6 +149,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     admins: tuple[AdminProbe, ...] = ()
     logs: tuple[LogProbe, ...] = ()
     stores: tuple[StoreProbe, ...] = ()
+    bases: tuple[BaseProbe, ...] = ()
     views: dict[int, ServiceView | str] = {}
     thresholds: Thresholds = Thresholds()
     options: str = ""

@@ -2,7 +2,7 @@
 
 1. The admin endpoints of the connection.
 2. The admin endpoints of the other members, and the log ports of all.
-3. The leader's views of the services, and the stores. These come last, so that whatever the nodes have
+3. The leader's views of the services, their bases, and the stores. These come last, so that whatever the nodes have
    reported as archived must be there.
 
 All requests only read. Connections to the log open no session.
@@ -24,6 +24,7 @@ from sequencer._certificate_dates import read_validities
 from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
+from sequencer.admin._service_health import is_in_use
 from sequencer.admin._service_views import read_view, services_with_views
 from sequencer.environment import Environment
 from sequencer.errors import (
@@ -33,8 +34,10 @@ from sequencer.errors import (
     SequencerError,
     UnavailableError,
 )
+from sequencer.monitoring.doctor._bases import probe_base
 from sequencer.monitoring.doctor._observations import (
     AdminProbe,
+    BaseProbe,
     LogProbe,
     Observations,
     OwnCertificate,
@@ -113,8 +116,24 @@ def observe(
         lambda url, why: StoreProbe(location=_location(url), error=why, is_silent=True),
         timeout_s,
     )
+    # A base in front of the nodes' log is part of the archive, which the probes of the stores cover.
+    based = {
+        one.name: one
+        for one in (leader.services if leader and with_stores else ())
+        if leader and is_in_use(one) and one.base and one.base.position >= leader.positions.start
+    }
+    bases = _Round(
+        environment,
+        list(based),
+        lambda name: probe_base(connection, environment, based[name], timeout_s),
+        lambda name, why: BaseProbe(service=name, error=why),
+        timeout_s,
+    )
     return msgspec.structs.replace(
-        seen, stores=tuple(stores.results()), views=dict(zip(services, views.results(), strict=True))
+        seen,
+        stores=tuple(stores.results()),
+        bases=tuple(bases.results()),
+        views=dict(zip(services, views.results(), strict=True)),
     )
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from sequencer._units import size_text, span_text
+from sequencer.monitoring.doctor._bases import judge_bases
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations, StoreProbe
 from sequencer.node.status import NodeStatus
@@ -15,6 +16,7 @@ def judge_stores(seen: Observations) -> Iterator[Finding]:
     stores = [one for one in seen.stores if not one.is_default or one.runs or one.error]
     for store in stores:
         yield from _judge_store(seen, store)
+    yield from judge_bases(seen)
     if newest is None:
         yield NO_STATUS
     elif not stores and is_archived:
