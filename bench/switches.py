@@ -2,8 +2,9 @@
 
 Three nodes, the replicas of a bank and a client run on this host, with a directory as the object store.
 
-  pause     promotes versions under load. It prints the client's waits in a calm window, during the rehearsals, at the
-            switch, and behind it until the snapshots are written; also the steps of a transfer, timed by themselves
+  pause     promotes versions under load. It prints the client's waits in a calm window, during a snapshot, during the
+            rehearsals, at the switch, and behind it until the snapshots are written; also the steps of a transfer,
+            timed by themselves
   age       compares CPU time, memory and start of a replica after many versions with those after one
   pods      does the same for the operator's pod template
   canaries  compares the leader's CPU time with and without canaries
@@ -16,6 +17,7 @@ Usage: python -m bench switches [WHAT...] [--way WAY]... [--accounts N]...
 import argparse
 import json
 import tempfile
+import time
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,14 +52,19 @@ def main() -> None:
     add("--turns", type=int, default=5, help="switches, or pairs of windows")
     add("--seconds", type=float, default=3.0, help="duration of each window")
     add("--versions", type=int, default=100, help="versions of the old service")
-    add("--keep", type=Path, help="directory in which the old service stays, so that the next run is short")
+    add(
+        "--keep",
+        type=Path,
+        help="directory in which clusters and logs stay; `age` continues with its service there",
+    )
     wishes = parser.parse_args()
     wanted, sizes = wishes.what or MEASUREMENTS, wishes.accounts or ACCOUNTS
     load = {"rate": wishes.rate, "turns": wishes.turns, "seconds": wishes.seconds}
     for accounts in sizes if "pause" in wanted else ():
         say("steps", {"accounts": accounts} | measure_steps(accounts))
         for way in wishes.way or Way:
-            for figures in measure_switches(way, accounts=accounts, replicas=wishes.replicas, **load):
+            home = wishes.keep and wishes.keep / f"{way}-{accounts}-{time.time_ns()}"
+            for figures in measure_switches(way, home, accounts=accounts, replicas=wishes.replicas, **load):
                 say("pause", {"way": way, "accounts": accounts} | figures)
     if "age" in wanted:
         with tempfile.TemporaryDirectory(prefix="sequencer-bench-") as home:

@@ -3,12 +3,16 @@
 import contextlib
 import enum
 import os
+import signal
+import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from sequencer.admin import UnmetConditionsError
+from sequencer.errors import FailedError
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
 from sequencer.local.processes import stop_all
 from sequencer.node.config import Durability
@@ -115,7 +119,13 @@ class Deployment:
 
         def is_promoted() -> bool:
             nonlocal announced_s
-            verdict = canary.status().verdict
+            for one in self.running[version]:
+                one.check()
+            try:
+                verdict = canary.status().verdict
+            except FailedError:
+                # The leader has no report yet.
+                return False
             if verdict is not None and verdict.is_blocked:
                 raise SystemExit(f"version {version} cannot be promoted: {verdict.unmet}")
             if verdict is None or verdict.pause_s is None or verdict.method != self._way.method:
@@ -163,5 +173,24 @@ def _is_ready(replica: Process) -> bool:
 def deployment(directory: Path | None = None, *, replicas: int, way: Way) -> Iterator[Deployment]:
     """Run a cluster during the block; see `run_cluster`."""
     with run_cluster(directory, ClusterSettings(durability=Durability.MEMORY)) as cluster:
-        cluster.wait_for_leader()
-        yield Deployment(cluster, replicas, way)
+        is_over = threading.Event()
+        threading.Thread(target=_watch_memory, args=(cluster, is_over), daemon=True).start()
+        try:
+            cluster.wait_for_leader()
+            yield Deployment(cluster, replicas, way)
+        finally:
+            is_over.set()
+
+
+def _watch_memory(cluster: RunningCluster, is_over: threading.Event) -> None:
+    """End the benchmark before the host runs out of memory, and its kernel kills other programs."""
+    while not is_over.wait(0.2):
+        memory = {
+            line.split(":")[0]: int(line.split()[1])
+            for line in Path("/proc/meminfo").read_text(encoding="utf-8").splitlines()
+        }
+        if memory["MemAvailable"] < memory["MemTotal"] / 4:
+            print("Less than a quarter of the memory is left: use fewer --accounts.", file=sys.stderr)
+            cluster.kill()
+            os.kill(os.getpid(), signal.SIGINT)
+            return

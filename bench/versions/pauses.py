@@ -23,20 +23,26 @@ from bench.versions.bank import Bank
 from bench.versions.client import open_accounts, sending
 from bench.versions.deployment import Way, deployment
 
+_LIMIT_S: Final = 300.0
 _MARGIN_S: Final = 0.25
 """The window of a switch begins this long before the leader's reply, and ends this long after the first answer."""
 
 
 def measure_switches(
-    way: Way, *, accounts: int, replicas: int, rate: int, turns: int, seconds: float
+    way: Way, home: Path | None, *, accounts: int, replicas: int, rate: int, turns: int, seconds: float
 ) -> Iterator[dict[str, Any]]:
     """Promote one version after another under load, and yield the waits around each switch."""
-    with deployment(replicas=replicas, way=way) as bank:
+    with deployment(home, replicas=replicas, way=way) as bank:
         bank.start(1)
         open_accounts(bank.cluster.description, accounts)
+        # A replica forks only once it has found that its state is large, and this one has grown within seconds.
+        bank.service.snapshot(wait_s=_LIMIT_S, stores=[bank.store])
         with sending(bank.cluster.description, accounts=accounts, rate=rate) as client:
             for version in range(2, 2 + turns):
                 calm = client.next_waits(seconds)
+                marked_s = time.monotonic()
+                bank.service.snapshot(wait_s=_LIMIT_S, stores=[bank.store])
+                snapshot = client.waits(marked_s, time.monotonic())
                 bank.start(version)
                 ready_s = time.monotonic()
                 promotion = bank.promote(version)
@@ -45,6 +51,7 @@ def measure_switches(
                 saved_s = max(time.monotonic(), last_s + _MARGIN_S)
                 windows = {
                     "calm": calm,
+                    "snapshot": snapshot,
                     "rehearsals": client.waits(min(ready_s, first_s - _MARGIN_S), first_s),
                     "switch": client.waits(first_s, last_s),
                     "behind": client.waits(last_s, saved_s),
