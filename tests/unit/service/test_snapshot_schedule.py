@@ -61,3 +61,35 @@ def test_a_replica_goes_on_without_a_snapshot_that_is_refused_and_says_why(
         assert positions == [*ends[:2], *[ends[1]] * 3, ends[5]]
         (record,) = caplog.records
         assert "Shares.last: it cannot be saved" in record.__dict__["facts"]["why"]
+
+
+def test_markers_do_not_pile_up_copies_of_the_process(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    log = MemoryLog()
+    log.start(Shares, service=1)
+    for _ in range(7):
+        log.publish(Share(2))
+    *inputs, last = log._inputs
+    settings = ServiceSettings(cluster="c", addresses=(), name="s", service=1, version=1, state=tmp_path)
+    with (
+        caplog.at_level(logging.WARNING),
+        SnapshotDirectory(tmp_path) as snapshots,
+        contextlib.closing(ReplicaSnapshots(settings, [Shares], snapshots)) as keeper,
+    ):
+        kernel = keeper.begin()
+        assert isinstance(kernel, Kernel)
+        kernel.apply(inputs[:-6], Position(inputs[-7][1]))
+        # Without a turn, the replica learns of no copy that has ended.
+        for item in inputs[-6:]:
+            kernel.apply([item], Position(item[1]))
+            keeper.mark()
+        assert keeper.is_marking
+        keeper.finish()
+        assert (keeper.taken, keeper.is_marking) == (3, False)
+        assert ["is omitted" in one.message for one in caplog.records] == [True] * 3
+
+        kernel.apply([last], Position(last[1]))
+        keeper.mark()
+        keeper.finish()
+        assert (keeper.taken, keeper.position) == (4, last[1])

@@ -260,7 +260,8 @@ class Canary:
             and self._digests.epoch != observer.epoch
             and not observer.observed_difference
         ):
-            self._digests.turn(host.snapshots.marked, observer.epoch, now_s)
+            snapshots = host.snapshots
+            self._digests.turn(snapshots.marked, observer.epoch, now_s, is_marking=snapshots.is_marking)
 
     @property
     def _is_higher(self) -> bool:

@@ -6,6 +6,7 @@ requests a marker, at which all replicas compute a digest, and compares its own 
 Invariant: each kernel proves this anew, in each epoch. Nothing of it outlives a restart.
 """
 
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import Final
@@ -35,6 +36,7 @@ class DigestCheck:
         self._request_marker = request_marker
         self._logged: deque[Progress] = deque(maxlen=_LOGGED_MAX)
         self._next_s = 0.0
+        self._marking_since_s = math.inf
         self._pause_s = _PAUSE_S_MIN
         self.epoch = 0
 
@@ -46,10 +48,18 @@ class DigestCheck:
                     Progress(item[EPOCH], Position(item[CAUSE]), item[SEQUENCE], body["digest"])
                 )
 
-    def turn(self, marked: Progress | None, epoch: int, now_s: float) -> None:
-        """Compare the replica's progress at the last marker with the log, or request a marker if that is due."""
+    def turn(self, marked: Progress | None, epoch: int, now_s: float, *, is_marking: bool) -> None:
+        """Compare the replica's progress at the last marker with the log, or request a marker if that is due.
+
+        Args:
+            is_marking: Whether a copy of the process still works for a marker.
+        """
+        self._marking_since_s = min(self._marking_since_s, now_s) if is_marking else math.inf
         if marked is not None and marked.epoch == epoch and marked in self._logged:
             self.epoch, self._pause_s = epoch, _PAUSE_S_MIN
+        elif is_marking:
+            # Each marker copies all replicas, and so delays this one. The others get as much time again.
+            self._next_s = max(self._next_s, now_s + max(_PAUSE_S_MIN, now_s - self._marking_since_s))
         elif now_s >= self._next_s:
             self._request_marker()
             self._next_s = now_s + self._pause_s

@@ -6,7 +6,7 @@ executor writes it, because the disk may be slow. In an environment without fork
 
 import logging
 from concurrent.futures import Future
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -19,6 +19,8 @@ from sequencer.state_machine import Kernel, MisuseError, Progress
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
+MARKING_MAX: Final = 3
+"""Copies that work for markers at the same time. Each may need more than twice the memory of the state."""
 
 
 class _CopyTask(NamedTuple):
@@ -64,6 +66,11 @@ class SnapshotWriter:
     def is_busy(self) -> bool:
         """Whether a snapshot is being encoded or written."""
         return self._writing is not None or any(task.has_snapshot for task in self._tasks.values())
+
+    @property
+    def marking(self) -> int:
+        """Number of copies of the process that work for markers."""
+        return sum(task.is_marker for task in self._tasks.values())
 
     def computes_digest(self, upto: Position) -> bool:
         """Return whether a copy still computes a digest of this position or an earlier one."""

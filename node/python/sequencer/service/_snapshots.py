@@ -27,7 +27,7 @@ from sequencer.service._mode import mode_of
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshot_loader import SnapshotLoader
-from sequencer.service._snapshot_writer import SnapshotWriter
+from sequencer.service._snapshot_writer import MARKING_MAX, SnapshotWriter
 from sequencer.service.machine_loader import Machines, Previous
 from sequencer.state_machine import Kernel, Progress
 from sequencer.state_machine.exports import Continued
@@ -112,6 +112,11 @@ class ReplicaSnapshots:
     def taken(self) -> int:
         """Number of snapshots written so far."""
         return self._writer.taken
+
+    @property
+    def is_marking(self) -> bool:
+        """Whether a copy of the process still computes the digest at a marker, or writes that snapshot."""
+        return self._writer.marking > 0
 
     @property
     def stored(self) -> Mapping[str, Position]:
@@ -221,11 +226,19 @@ class ReplicaSnapshots:
     def mark(self) -> None:
         """Compute a digest and take a snapshot, because the kernel stands at a marker. Every replica does so.
 
+        Invariant: markers never pile up copies of the process. One that finds too many is omitted, and a replica that
+        needs a marker requests another one.
+
         Raises:
             As for `save` and `Kernel.mark`.
         """
         kernel = self._kernel
-        _LOG.info("the log requests a snapshot", extra={"facts": {"position": kernel.position}})
+        facts = {"position": kernel.position}
+        if self._writer.marking >= MARKING_MAX:
+            text = "a snapshot is omitted, because earlier ones are still being taken: request it again later"
+            _LOG.warning(text, extra={"facts": facts})
+            return
+        _LOG.info("the log requests a snapshot", extra={"facts": facts})
         self._markers.passed(kernel.position)
         self._is_marker_demanded = False
         if self._head() is not None and kernel.is_in_charge:
