@@ -34,13 +34,20 @@ def measure_age(
         young.start(1)
         open_accounts(young.cluster.description, accounts)
         banks = {"one": young, "many": old}
-        for _ in range(turns):
-            for name, bank in banks.items():
-                ((replica,),) = bank.running.values()
-                replica_us, leader_us = _cpu_us(bank, [replica, _leader(bank)], accounts, rate, seconds)
-                samples["replica_us_per_message"][name].append(replica_us)
-                samples["leader_us_per_message"][name].append(leader_us)
-                samples["replica_mib"][name].append(rss_kib(replica.pid) / 1024)
+        replicas = {name: next(iter(bank.running.values()))[0] for name, bank in banks.items()}
+        processes = {("replica", name): one for name, one in replicas.items()}
+        processes |= {("leader", name): _leader(bank) for name, bank in banks.items()}
+        # Both get their load at the same time, because the speed of the host changes within seconds.
+        with (
+            sending(young.cluster.description, accounts=accounts, rate=rate),
+            sending(old.cluster.description, accounts=accounts, rate=rate),
+        ):
+            for _ in range(turns):
+                found = _cpu_us(list(processes.values()), rate, seconds)
+                for (role, name), cpu_us in zip(processes, found, strict=True):
+                    samples[f"{role}_us_per_message"][name].append(cpu_us)
+                for name, one in replicas.items():
+                    samples["replica_mib"][name].append(rss_kib(one.pid) / 1024)
         for bank in banks.values():
             # A service that has never switched has no base, so its replicas would read the whole log.
             bank.service.snapshot(stores=[bank.store])
@@ -71,15 +78,12 @@ def _leader(bank: Deployment) -> Process:
     return bank.cluster.nodes[bank.cluster.wait_for_leader().node]
 
 
-def _cpu_us(
-    bank: Deployment, processes: Sequence[Process], accounts: int, rate: int, seconds: float
-) -> list[float]:
-    """Return the CPU time of each process per message, during a window of load."""
-    with sending(bank.cluster.description, accounts=accounts, rate=rate) as client:
-        before_s, began_s = list(map(exact_cpu_s, processes)), time.monotonic()
-        client.next_waits(seconds)
-        messages = rate * (time.monotonic() - began_s)
-        return [(exact_cpu_s(one) - s) * 1e6 / messages for one, s in zip(processes, before_s, strict=True)]
+def _cpu_us(processes: Sequence[Process], rate: int, seconds: float) -> list[float]:
+    """Return the CPU time of each process per message, during a window in which a client sends at this rate."""
+    before_s, began_s = list(map(exact_cpu_s, processes)), time.monotonic()
+    time.sleep(seconds)
+    messages = rate * (time.monotonic() - began_s)
+    return [(exact_cpu_s(one) - s) * 1e6 / messages for one, s in zip(processes, before_s, strict=True)]
 
 
 def _start_s(bank: Deployment, *, keeps_directory: bool) -> float:
@@ -147,9 +151,11 @@ def measure_canaries(*, accounts: int, rate: int, turns: int, seconds: float) ->
     with deployment(replicas=2, way=Way.TRANSFER) as bank:
         bank.start(1)
         open_accounts(bank.cluster.description, accounts)
-        for _ in range(turns):
-            samples["without"] += _cpu_us(bank, [_leader(bank)], accounts, rate, seconds)
-            bank.start(2)
-            samples["with"] += _cpu_us(bank, [_leader(bank)], accounts, rate, seconds)
-            bank.kill(2)
+        leader = _leader(bank)
+        with sending(bank.cluster.description, accounts=accounts, rate=rate):
+            for _ in range(turns):
+                samples["without"] += _cpu_us([leader], rate, seconds)
+                bank.start(2)
+                samples["with"] += _cpu_us([leader], rate, seconds)
+                bank.kill(2)
     return {"leader_us_per_message": _compare(samples)}
