@@ -38,7 +38,7 @@ class LogFacts:
     def __init__(self, first, read_frames, tell):
         self._first, self._read_frames, self._tell = first, read_frames, tell
         self._frames, self._skips, self._epochs, self._take_overs = [], {}, {}, {}
-        self._books = None
+        self._books, self._unanswered = None, {}
         self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
         self.starts, self.returns, self._states = {}, set(), {}
         self.end, self.records, self.requested, self.pending = 0, 0, -1, None
@@ -89,7 +89,10 @@ class LogFacts:
             switches, before = [], 1
             for epoch, (start, is_rescue, release) in sorted(self._epochs.items()):
                 rescue = start if is_rescue else self._take_overs.get(before, inf)
-                switches.append(oracle.Switch(start, rescue, release, self._states.get(epoch, "continued")))
+                taken_from = self._unanswered.get(before, inf) if epoch in self._states else inf
+                switches.append(
+                    oracle.Switch(start, rescue, release, self._states.get(epoch, "continued"), taken_from)
+                )
                 before = epoch
             self._books = oracle.fold(self._first, self._frames, switches, self._skips)
         return self._books
@@ -139,6 +142,7 @@ class LogFacts:
             self._skips.setdefault(frame.cause, frame.at)
         elif name == "take_over":
             self._take_overs.setdefault(frame.epoch, frame.at)
+            self._unanswered.setdefault(frame.epoch, self.outputs[-1][0] + 1 if self.outputs else 0)
         elif kind == FrameKind.DIVERGENCE_REPORT:
             self.divergences.append(frame.at)
 

@@ -6,6 +6,7 @@
 3. At each frame, the due timers run, and then the input.
 4. A version that recomputes begins with the state that its own rules give for all earlier frames. A rewind past it
    returns to the state that the version before would have without it.
+5. If a version with a state of its own takes over, it answers all inputs behind the last one that the log had answered.
 """
 
 from dataclasses import dataclass, field
@@ -32,6 +33,7 @@ class Switch(NamedTuple):
     rescue: float
     release: Release
     state: Literal["continued", "recomputed", "rewound"] = "continued"
+    taken_from: float = inf
 
 
 class Change(NamedTuple):
@@ -132,7 +134,8 @@ def fold(first, frames, switches, skips):
     for frame in frames:
         skip, before = skips.get(frame.at, inf), (len(books.outputs), len(books.changes))
         while switches and (
-            switches[0].start <= frame.at or (books.halts_at(frame) and switches[0].rescue < skip)
+            min(switches[0].start, switches[0].taken_from) <= frame.at
+            or (books.halts_at(frame) and switches[0].rescue < skip)
         ):
             switch = switches.pop(0)
             if switch.state == "continued":

@@ -55,6 +55,9 @@ ONCE_FAILED = {
     "a version on Kubernetes has no way back": history(
         "deploy:points, promote:insist, traffic, deploy:points, promote:insist", is_kubernetes=True
     ),
+    "a version with a state of its own takes over": history(
+        "traffic, deploy:fee+recompute, promote:insist, crash:active, traffic, rewind, take_over"
+    ),
     "a forced promotion of replicas that cannot compute the state": history(
         "traffic, deploy:equal, force_promote, deploy:shape, force_promote, traffic, rollback:insist",
         previous=1,
