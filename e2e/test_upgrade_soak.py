@@ -180,7 +180,7 @@ def test_the_release_can_come_back_until_the_upgrade_is_finalized(
             ends_with(cluster, image)
             assert cluster.resource.status()["versions"]["supported"] == supported
         cluster.resource.patch({"upgrade": {"finalizeAfterSeconds": 0}})
-        wait(cluster, "the finalization", lambda status: status["versions"]["finalized"] == 3)
+        wait(cluster, "the finalization", lambda status: status["versions"]["finalized"] == 4)
         before = cluster.uids()
         cluster.resource.patch({"image": released})
         wait(cluster, "the refusal", lambda status: "its release is too old" in str(status["conditions"]))

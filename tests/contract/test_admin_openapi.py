@@ -38,6 +38,7 @@ PROMISED = {
         for action in ("rehearse", "switch", "void", "image", "withdraw", "skip")
     ),
     ("post", "/v1/trim"),
+    ("post", "/v1/backup/release"),
     ("post", "/v1/checkpoint"),
     ("post", "/v1/finalize"),
     ("post", "/v1/claim/give-up"),

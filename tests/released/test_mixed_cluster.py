@@ -113,11 +113,11 @@ def test_after_the_finalization_old_programs_go_on_but_no_member_of_the_first_re
 
         cluster.replace(2, CURRENT)
         cluster.wait_until_caught_up(2)
-        assert "Cluster version 3 is finalized" in run(CURRENT, *finalize)
+        assert "Cluster version 4 is finalized" in run(CURRENT, *finalize)
         cluster.wait_until_all_agree()
         cluster.replace(2, latest)
         assert cluster.wait_for_end(2) != ExitCode.OK
-        assert "hardstate has format version 3" in cluster.log_text(2)
+        assert "hardstate has format version 4" in cluster.log_text(2)
         cluster.builds[2] = CURRENT
         cluster.start(2)
         found.wait_for_more()

@@ -150,7 +150,7 @@ def test_all_programs_of_the_releases_skip_typed_records(
     run(latest, "backup", "restore", "--from", cluster.name, "--into", tmp_path / "restored", *store.option)
 
 
-def test_version_3_waits_for_the_archiver_and_released_programs_go_on_beside_a_transfer(
+def test_the_finalization_waits_for_the_archiver_and_released_programs_go_on_beside_a_transfer(
     tmp_path: Path, builds: Sequence[Build], latest: Build
 ) -> None:
     store = Store(tmp_path / "store")
@@ -165,7 +165,7 @@ def test_version_3_waits_for_the_archiver_and_released_programs_go_on_beside_a_t
                     lambda: cluster.admin(cluster.leader()).status().retention.archived,
                     "the archiver's report",
                 )
-                assert "no archiver that supports cluster version 3" in run_command(CURRENT, finalize).stderr
+                assert "no archiver that supports cluster version 4" in run_command(CURRENT, finalize).stderr
             with store.copying(cluster, CURRENT):
                 wait_for(lambda: run_command(CURRENT, finalize).returncode == 0 or None, "the finalization")
                 client = _native.Client(cluster.name, list(cluster.addresses.values()), role="operator")

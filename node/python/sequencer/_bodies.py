@@ -6,7 +6,7 @@ No other module takes a body apart.
 
 from collections.abc import Iterable
 from enum import IntEnum
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from sequencer._native import (
     Frame,
@@ -217,6 +217,16 @@ def archived_body(position: Position | None) -> bytes:
     if position is None:
         return encode_record("archive_ended")[2]
     return encode_body(FrameKind.RETENTION, what="archived", position=position, bytes_max=0, id=0)
+
+
+def store_body(record: Literal["store_added", "store_released"], store: str) -> bytes:
+    """Encode the record that begins or ends the hold of a store, as the body of a `cluster_version` command."""
+    return encode_record(record, store=store)[2]
+
+
+def stored_body(store: str, first: Position, end: Position) -> bytes:
+    """Encode the report that a store has the log between two positions, as the body of a `cluster_version` command."""
+    return encode_record("stored", store=store, first=first, end=end)[2]
 
 
 def replaced_body() -> bytes:

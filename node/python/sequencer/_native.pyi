@@ -44,6 +44,7 @@ __all__ = [
     "scan_log",
     "seal",
     "successor_number",
+    "survey_frames",
     "unseal",
 ]
 
@@ -164,6 +165,13 @@ def decode_frames(data: bytes, *, at: Position, previous_term: Term) -> list[Fra
     """
 
 # inputs.rs
+
+def survey_frames(frames: bytes) -> tuple[int, int]:
+    """Return the kinds among verified frames, as a mask over `FrameKind`, and the offset of the last frame.
+
+    Raises:
+        CorruptionError: A frame has an invalid length.
+    """
 
 _Input: TypeAlias = tuple[int, int, int, int, int, int, int, int, int, int, bytes]
 
@@ -399,6 +407,26 @@ class CoreState:
     @property
     def time_ns(self) -> int:
         """Time of the newest frame, in ns since the Unix epoch."""
+    @property
+    def version(self) -> int:
+        """Cluster version."""
+    @property
+    def floor(self) -> Position:
+        """Trim floor: the nodes have the log from here on."""
+    @property
+    def closed_at(self) -> Position | None:
+        """Position of the frame that has closed the cluster; 0 if 0.2.0 wrote it, and None if it is open."""
+    @property
+    def are_gateways_off(self) -> bool:
+        """Whether the cluster is a copy that was not activated, be it closed or not."""
+    def stores(self) -> dict[str, tuple[Position, Position]]:
+        """Return the range of the log that each store with a hold has reported, by name; none below version 4."""
+    def pins(self) -> dict[int, Position]:
+        """Return the first position that each reader with a pin needs, by the id of the pin."""
+    def restores(self) -> list[tuple[str, Position, Position, Literal["copy", "replacement", "drill"]]]:
+        """Return ancestor, end of the restored log, start of the new log and mode of each restore, oldest first."""
+    def groups(self) -> list[int]:
+        """Return the ids of all role groups."""
     def services(self) -> list[tuple[int, str, Position]]:
         """Return id, name and position of the registration of each service that is not deleted."""
     def bases(self) -> dict[int, tuple[Position, int, int]]:
@@ -413,10 +441,17 @@ class CoreState:
 
     def encode(self) -> bytes:
         """Return the state as a snapshot."""
-    def restored_at(self, start: Position, is_copy: bool) -> bytes:
+    def restored_at(
+        self, start: Position, is_copy: bool, *, ancestor: str | None = None, is_drill: bool = False
+    ) -> bytes:
         """Return the snapshot with which another cluster begins, whose log starts at `start`.
 
         The gateways of a copy stay inactive until somebody turns them on.
+
+        Args:
+            ancestor: UUID of the cluster that is restored. From cluster version 4 on, the first leader then appends the
+                record `restored`. A state that only follows the new log needs none.
+            is_drill: The copy can never be activated. This needs version 4 and `ancestor`.
         """
     @staticmethod
     def restored_start(newest: Position) -> Position:

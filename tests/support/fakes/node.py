@@ -62,6 +62,8 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
             "floor": 0,
             "holder": None,
             "archived": None,
+            "stores": [],
+            "restores": [],
             "is_replaced": False,
             "are_gateways_off": False,
         },

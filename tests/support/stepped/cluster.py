@@ -79,7 +79,12 @@ class SteppedCluster:
     """
 
     def __init__(
-        self, seed: int = 0, *, token: str | None = None, cluster_version: int = 3, **settings: Any
+        self,
+        seed: int = 0,
+        *,
+        token: str | None = None,
+        cluster_version: int = _native.CLUSTER_VERSION,
+        **settings: Any,
     ) -> None:
         data = UUID(int=1)
         fields = {"cluster": UUID(int=2), "node": 1, "data": data, "directory": "/stepped"}

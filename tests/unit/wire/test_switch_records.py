@@ -14,6 +14,7 @@ from sequencer._bodies import OwnerKind, read_record, schema_body, service_body
 from sequencer._switch_records import (
     PART_BYTES_MAX,
     REPORT_BYTES_MAX,
+    SWITCH_CLUSTER_VERSION,
     TEXT_BYTES_MAX,
     ActiveImage,
     Base,
@@ -80,9 +81,9 @@ def cluster():
     return cluster
 
 
-def test_every_typed_record_has_a_value_with_the_same_fields():
+def test_every_record_of_switches_has_a_value_with_the_same_fields():
     for case in VECTORS:
-        if "type" in case:
+        if "type" in case and case["since"] == SWITCH_CLUSTER_VERSION:
             record = read_frame(frame_of(bytes.fromhex(case["hex"])))
             assert set(record.__struct_fields__) == set(case["decoded"]), case["name"]
             assert read_frame(frame_of(encode(record))) == record

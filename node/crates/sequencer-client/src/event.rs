@@ -192,7 +192,7 @@ pub enum Event<'a> {
     SubscriptionEnded {
         /// Reason.
         reason: EndReason,
-        /// First position of the log, or the end of the committed log.
+        /// First position of the log, the end of the committed log, or the end of the log that was restored.
         position: Position,
     },
 }

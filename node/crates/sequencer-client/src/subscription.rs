@@ -213,7 +213,7 @@ impl Subscription {
     pub(crate) fn on_ended(&mut self, reason: EndReason, position: Position, now_ns: u64) -> AfterEnd {
         (self.tag, self.is_confirmed) = (None, false);
         let is_over = match reason {
-            EndReason::Trimmed | EndReason::NotPermitted => true,
+            EndReason::Trimmed | EndReason::NotPermitted | EndReason::Restored => true,
             EndReason::Damaged => false,
             EndReason::NoSuchPosition => {
                 let since = *self.refused_since_ns.get_or_insert(now_ns);

@@ -31,6 +31,7 @@ mod outputs;
 mod records;
 mod retention;
 mod sessions;
+mod stores;
 mod switches;
 
 /// Result of the admission rules for one request.
@@ -145,6 +146,15 @@ impl Core {
     /// Whether a frame of the current term is committed.
     pub(crate) fn is_ready(&self) -> bool {
         self.commit > self.term_start
+    }
+
+    /// Checks that no other cluster has replaced this one, before an output or a tick. The replacement answers all open inputs itself.
+    #[inline]
+    pub(crate) fn check_open(&self) -> Result<(), Refusal> {
+        if self.ledger.retention.is_replaced() && !mutations::is_active(Bug::AnswerWhenReplaced) {
+            return Err(Refusal::Closed);
+        }
+        Ok(())
     }
 
     /// Whether a frame of this size may be appended. Ingress frames are refused when the disks are full; the others are needed to free space.

@@ -4,7 +4,7 @@
 //! that the ancestor may have used.** So a position, and everything derived from one, such as the ids that services assign, never gets a second meaning, even
 //! if the ancestor has acknowledged messages that the archive lacks.
 
-use sequencer_wire::{Frames, LogEnd, Position};
+use sequencer_wire::{Frames, LogEnd, Position, RestoreMode, RestoreRecord, Text};
 
 use crate::ledger::encode_snapshot;
 use crate::state::{ReplayError, Snapshot};
@@ -50,9 +50,13 @@ impl Snapshot {
     ///
     /// Sessions, services, schemas and role groups continue, so repeats are recognized. The founders of the new cluster replace the members. Readers of the old
     /// log have no pins in the new one. In a copy, no gateway becomes active: the gateways of the ancestor may still act on the same outside world.
+    ///
+    /// From cluster version 4 on, the first leader writes `ancestor` and `mode` into the log. So a state that only follows that log needs no ancestor.
     #[must_use]
-    pub fn restored_at(mut self, start: Position, is_copy: bool) -> Self {
-        self.ledger.begin_cluster(start, is_copy);
+    pub fn restored_at(mut self, start: Position, mode: RestoreMode, ancestor: Option<&str>) -> Self {
+        let position = self.end.position;
+        let origin = ancestor.map(|name| RestoreRecord { position, start, mode, ancestor: Text(name) });
+        self.ledger.begin_cluster(start, mode != RestoreMode::Replacement, origin.as_ref());
         self.end.position = start;
         self
     }

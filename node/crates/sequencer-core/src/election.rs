@@ -170,6 +170,7 @@ impl Core {
         }
         self.set_role(Role::Leader, effects);
         self.append_new_term(now);
+        self.record_restore(now);
         self.start_leadership();
         self.round += 1;
         self.heartbeat_deadline_ns = now.monotonic_ns + self.config.heartbeat_ns;

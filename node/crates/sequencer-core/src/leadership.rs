@@ -5,7 +5,7 @@
 //! 3. A vacant role is granted to the session of the group that has been open longest. If the last holder closed its session or was silent for its whole
 //!    timeout, it is no longer active, and the role is granted at once. Otherwise the role is granted after that timeout, counted both from the vacancy and
 //!    from the start of this leader. A holder that reopens its session gets the role back at once (`admission::sessions`).
-//! 4. When a service requests ticks and the log has had no new frame for that interval, the leader appends a tick.
+//! 4. When a service requests ticks and the log has had no new frame for that interval, the leader appends a tick, unless the cluster is closed.
 //! 5. When a switch is not decided by its deadline, the leader makes it void (`admission::conversion`).
 //!
 //! This state is not in the log, so it must not affect the meaning of a frame. It only decides which frames a leader appends.
@@ -230,7 +230,7 @@ impl Core {
     fn tick_log(&mut self, now: Now) {
         let asked =
             self.ledger.services.values().map(|service| service.tick_ns).filter(|tick_ns| *tick_ns > 0);
-        let Some(interval_ns) = asked.min() else { return };
+        let Some(interval_ns) = asked.min().filter(|_| self.check_open().is_ok()) else { return };
         let last_ns = self.last_frame_ns;
         let now_ns = self.clock.stamp(now);
         if now_ns.saturating_sub(last_ns) >= interval_ns {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use sequencer_wire::{
     Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
-    PinId, Position, Retention as Hold, SchemaOwner, SnapshotStep,
+    Position, RestoreRecord, Retention as Hold, SchemaOwner, SnapshotStep,
 };
 
 mod codec;
@@ -23,6 +23,7 @@ mod retention;
 mod schemas;
 mod services;
 mod sessions;
+mod stores;
 mod undo;
 mod versions;
 
@@ -38,6 +39,7 @@ use self::services::{REPORTS_MAX, SKIPS_MAX};
 pub use self::services::{SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
 pub use self::sessions::WINDOW;
 pub(crate) use self::sessions::{Hot, Sessions};
+pub use self::stores::{Restore, STORES_MAX, StoreHold};
 pub use self::versions::{
     Base, HISTORY_MAX, ObjectionEntry, PendingSwitch, SwitchEntry, SwitchOutcome, Versions, Withdrawn,
 };
@@ -289,14 +291,12 @@ impl Ledger {
 
     fn apply_hold(&mut self, hold: &Hold) {
         match *hold {
-            Hold::ARCHIVE_ENDED => self.retention.archived = None,
-            Hold::Archived { to } => self.retention.archived = Some(to),
-            Hold::Pin { id, position, bytes_max } => {
-                let pins = &mut self.retention.pins;
-                pins.retain(|pin| pin.id != id);
-                let index = pins.partition_point(|pin| pin.id < id);
-                pins.insert(index, Pin { id, position, bytes_max });
+            Hold::ARCHIVE_ENDED => {
+                self.retention.archived = None;
+                self.retention.stores.clear();
             }
+            Hold::Archived { to } => self.retention.archived = Some(to),
+            Hold::Pin { id, position, bytes_max } => self.retention.set_pin(Pin { id, position, bytes_max }),
             Hold::Unpin { id } => self.retention.pins.retain(|pin| pin.id != id),
         }
     }
@@ -322,14 +322,28 @@ impl Ledger {
         self.journal.reserve(entries);
     }
 
-    /// Replaces what belongs to the cluster rather than to its log: the members, the pins, and the bounds of the stored log.
-    pub(crate) fn begin_cluster(&mut self, start: Position, is_copy: bool) {
+    /// Replaces what belongs to the cluster rather than to its log: the members, the pins, and the holds of the stores.
+    ///
+    /// The new cluster may have other stores. So one hold without a name takes their place, until its archiver has named them.
+    pub(crate) fn begin_cluster(
+        &mut self,
+        start: Position,
+        is_copy: bool,
+        origin: Option<&RestoreRecord<'_>>,
+    ) {
         self.members = None;
         self.members_end = Position::START;
-        let archived = self.retention.archived.map(|_| start);
-        let off = Pin { id: PinId::GatewaysOff.number(), position: Position::START, bytes_max: 0 };
-        self.retention =
-            Retention { floor: start, archived, pins: is_copy.then_some(off).into_iter().collect() };
+        let archived = self.retention.archive_end().map(|_| start);
+        let mut restores = std::mem::take(&mut self.retention.restores);
+        // Only the newest restore can still get its record.
+        restores.iter_mut().for_each(|restore| restore.is_recorded = true);
+        self.retention = Retention { floor: start, archived, restores, ..Retention::default() };
+        if is_copy {
+            self.retention.turn_gateways_off();
+        }
+        if let Some(origin) = origin.filter(|_| self.version >= ClusterVersion::STORES) {
+            self.retention.note_restore(Restore::of(origin, false));
+        }
         if self.version >= ClusterVersion::SWITCHES {
             self.services.values_mut().for_each(|service| service.restore(start));
         }
@@ -419,6 +433,11 @@ impl Ledger {
     /// Id, owner and newest version of each schema at the end of the log, ordered by id.
     pub fn schemas(&self) -> impl Iterator<Item = (u16, SchemaOwner, u16)> {
         self.schemas.iter()
+    }
+
+    /// Ids of all role groups, in ascending order.
+    pub fn group_ids(&self) -> impl Iterator<Item = u32> {
+        self.groups.keys().copied()
     }
 
     /// State of a role group at the end of the log, including uncommitted frames.

@@ -45,8 +45,8 @@ pub use crate::effect::{Effect, Effects, FrameSource, Outgoing};
 pub use crate::event::{Event, Now};
 pub use crate::ledger::{
     Base, GROUP_SESSIONS_MAX, Group, HISTORY_MAX, Holder, Ledger, ObjectionEntry, PINS_MAX, PendingSwitch,
-    Pin, Retention, SCHEMA_ID_MAX, SWITCHES_MAX, ServiceProgress, ServiceState, SnapshotError, Switch,
-    SwitchEntry, SwitchOutcome, Versions, WINDOW, Withdrawn,
+    Pin, Restore, Retention, SCHEMA_ID_MAX, STORES_MAX, SWITCHES_MAX, ServiceProgress, ServiceState,
+    SnapshotError, StoreHold, Switch, SwitchEntry, SwitchOutcome, Versions, WINDOW, Withdrawn,
 };
 pub use crate::log_buffer::{LogBuffer, Slices};
 pub use crate::log_clock::{CLOCK_SKEW_NS_MAX, LogClock};

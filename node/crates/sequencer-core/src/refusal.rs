@@ -33,6 +33,12 @@ pub enum Refusal {
     // Another cluster takes the requests.
     #[error("another cluster was restored from the log of this one, and replaces it; connect to that one")]
     Replaced,
+    #[error(
+        "another cluster replaces this one, which admits no outputs unless `sequencer backup activate` opens it again"
+    )]
+    Closed,
+    #[error("this cluster is a drill, which can never be activated; restore a copy or a replacement instead")]
+    Drill,
 
     // The request itself is invalid.
     #[error("a payload of {bytes} bytes exceeds the limit of {limit_bytes}; split the message")]
@@ -158,6 +164,16 @@ pub enum Refusal {
         "only a replica has the snapshot of service {service} at {position}, so the log is still needed; delete the service to release the log"
     )]
     SnapshotNotStored { service: u32, position: Position },
+    #[error(
+        "the store is reported to have the log from position {first} on, but it needs the log from {needed} on; store that part first"
+    )]
+    StoreGap { first: Position, needed: Position },
+    #[error("since cluster version 4, a report about the archive must name its store; upgrade the archiver")]
+    StoreUnnamed,
+    #[error(
+        "the log is held by {limit} stores, which is the maximum; release those that are no longer used with `sequencer backup release-hold`"
+    )]
+    TooManyStores { limit: usize },
     #[error("the log has {limit} pins, which is the maximum")]
     TooManyPins { limit: usize },
     #[error("the membership change at {at} is not committed yet; try again shortly")]
@@ -235,6 +251,7 @@ impl Refusal {
                 | Self::HandingOver { .. }
                 | Self::Backpressure { .. }
                 | Self::LogFull
+                | Self::Closed
                 | Self::TooManySessions { .. }
                 | Self::NotActive { .. }
                 | Self::EpochNotOpen { .. }

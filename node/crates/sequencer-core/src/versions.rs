@@ -62,7 +62,7 @@ impl Core {
                 }
             }
         }
-        let has_archive = self.ledger.retention().archived.is_some();
+        let has_archive = self.ledger.retention().archive_end().is_some();
         let archiver = self.leadership.archiver.unwrap_or(ClusterVersion::FIRST);
         if has_archive && version >= ClusterVersion::SWITCHES && archiver < version {
             return Err(Refusal::ArchiverOutdated { version });

@@ -7,7 +7,7 @@
 //! Invariant: an initiator with a secret requires a proof of the acceptor, so an attacker cannot disable the authentication.
 
 use hmac::{Hmac, KeyInit, Mac};
-use sequencer_wire::{ClusterId, ClusterVersion, NodeId};
+use sequencer_wire::{ClusterId, ClusterVersion, NodeId, Position};
 use sha2::Sha256;
 
 use crate::hello::{
@@ -68,12 +68,32 @@ pub struct Acceptor {
     node: NodeId,
     data: [u8; 16],
     payload_bytes_max: u32,
+    ancestors: Vec<(String, Position)>,
 }
 
 impl Acceptor {
     /// Creates the handshake for one connection to this node.
     pub fn new(cluster: ClusterId, node: NodeId, data: [u8; 16], payload_bytes_max: u32) -> Self {
-        Self { state: AcceptorState::Waiting, cluster, node, data, payload_bytes_max }
+        Self { state: AcceptorState::Waiting, cluster, node, data, payload_bytes_max, ancestors: Vec::new() }
+    }
+
+    /// Names the clusters from which this one was restored, each by its UUID and the end of its log that was kept.
+    #[must_use]
+    pub fn with_ancestors(self, ancestors: Vec<(String, Position)>) -> Self {
+        Self { ancestors, ..self }
+    }
+
+    fn refuse_cluster(&self, hello: &Hello) -> Refused {
+        let (own, wanted) = (self.cluster, hello.cluster.to_string());
+        let Some((_, position)) = self.ancestors.iter().find(|(ancestor, _)| *ancestor == wanted) else {
+            let text = format!("this node belongs to cluster {own}, not to {wanted}");
+            return Refused::new(RefusalCode::WrongCluster, text);
+        };
+        let knows_code = hello.role != Role::Peer && hello.supported >= ClusterVersion::STORES;
+        let text = format!(
+            "cluster {wanted} was restored as cluster {own}, which has its log up to position {position} and has lost the rest; connect with the new UUID, and check which of your messages it has"
+        );
+        Refused::new(if knows_code { RefusalCode::Restored } else { RefusalCode::WrongCluster }, text)
     }
 
     /// Processes a message and appends the answer. Returns `Some` when the initiator is authenticated: the connection is open after the answer has been sent.
@@ -91,9 +111,7 @@ impl Acceptor {
         match (std::mem::replace(&mut self.state, AcceptorState::Over), greeting) {
             (AcceptorState::Waiting, Greeting::Hello(hello)) => {
                 if hello.cluster != self.cluster {
-                    let text =
-                        format!("this node belongs to cluster {}, not to {}", self.cluster, hello.cluster);
-                    return Err(Refused::new(RefusalCode::WrongCluster, text));
+                    return Err(self.refuse_cluster(&hello));
                 }
                 let challenge = Challenge {
                     needs_proof: !keys.insecure,

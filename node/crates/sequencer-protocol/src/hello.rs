@@ -111,6 +111,8 @@ pub enum RefusalCode {
     Protocol = 8,
     /// The node is stopping.
     Stopping = 9,
+    /// The node belongs to a cluster that was restored from the expected one. Only for clients that support cluster version 4.
+    Restored = 10,
 }
 
 /// Refusal of a connection, with a description.

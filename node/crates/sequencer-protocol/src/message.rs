@@ -210,7 +210,7 @@ pub enum Tell<'a> {
     Ended {
         /// Reason for the end.
         reason: EndReason,
-        /// First position in the log, or the end of the committed log.
+        /// First position in the log, the end of the committed log, or the end of the log that was restored.
         position: Position,
     },
     /// Query that a replica should answer.
@@ -256,6 +256,8 @@ pub enum EndReason {
     Damaged = 3,
     /// The identity may read nothing. Only connections with TLS have permissions.
     NotPermitted = 4,
+    /// A restore has lost the log before the requested position. Only for clients that support cluster version 4.
+    Restored = 5,
 }
 
 /// List of positions in a message.

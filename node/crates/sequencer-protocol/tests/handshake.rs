@@ -132,6 +132,25 @@ fn who_may_not_is_refused_with_a_code() {
 }
 
 #[test]
+fn a_client_of_an_ancestor_learns_of_the_restore_by_a_code_that_it_knows() {
+    let ancestor = ClusterId([8; 16]);
+    for (role, supported, expected) in [
+        (Role::Client, ClusterVersion::STORES, RefusalCode::Restored),
+        (Role::Client, ClusterVersion(2), RefusalCode::WrongCluster),
+        (Role::Peer, ClusterVersion::STORES, RefusalCode::WrongCluster),
+    ] {
+        let mut bytes = Vec::new();
+        Initiator::new(&Hello { role, supported, cluster: ancestor, ..hello() }, None, None, &mut bytes);
+        let mut node =
+            acceptor().with_ancestors(vec![(ancestor.to_string(), sequencer_wire::Position(4096))]);
+        let refused =
+            node.receive(only(&bytes), &Keys::default(), [2; 32], &mut Vec::new()).expect_err("refused");
+        assert_eq!(refused.code, expected);
+        assert!(refused.message.contains("up to position 4096"), "{refused}");
+    }
+}
+
+#[test]
 fn an_operator_may_connect_as_a_client_and_not_the_other_way_round() {
     let operator = Hello { role: Role::Operator, ..hello() };
     assert!(greet(&hello(), None, Some(SECRET), &keys(Role::Operator), |_, _| {}).is_ok());

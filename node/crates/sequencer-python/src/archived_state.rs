@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use sequencer_core::Snapshot;
-use sequencer_wire::Position;
+use sequencer_wire::{PinId, Position, RestoreMode};
 
 use crate::error::Error;
 
@@ -44,6 +44,58 @@ impl CoreState {
         self.with(|state| state.last_timestamp_ns)
     }
 
+    #[getter]
+    fn version(&self) -> u8 {
+        self.with(|state| state.ledger.version().0)
+    }
+
+    #[getter]
+    fn floor(&self) -> u64 {
+        self.with(|state| state.ledger.retention().floor.0)
+    }
+
+    #[getter]
+    fn closed_at(&self) -> Option<u64> {
+        self.with(|state| state.ledger.retention().closed_at().map(|at| at.0))
+    }
+
+    #[getter]
+    fn are_gateways_off(&self) -> bool {
+        self.with(|state| {
+            state.ledger.retention().pins.iter().any(|pin| PinId::read(pin.id) == PinId::GatewaysOff)
+        })
+    }
+
+    /// Return the range of the log that each store with a hold has reported, by the name of the store.
+    fn stores(&self) -> BTreeMap<String, (u64, u64)> {
+        self.with(|state| {
+            let stores = state.ledger.retention().stores.iter();
+            stores.map(|it| (it.store.to_string(), (it.first.0, it.end.0))).collect()
+        })
+    }
+
+    /// Return the first position that each reader with a pin needs, by the id of the pin.
+    fn pins(&self) -> BTreeMap<u64, u64> {
+        self.with(|state| {
+            let pins = state.ledger.retention().pins.iter();
+            let of_readers = pins.filter(|pin| matches!(PinId::read(pin.id), PinId::Reader(_)));
+            of_readers.map(|pin| (pin.id, pin.position.0)).collect()
+        })
+    }
+
+    /// Return ancestor, end of the restored log, start of the new log and mode of each restore, oldest first.
+    fn restores(&self) -> Vec<(String, u64, u64, &'static str)> {
+        self.with(|state| {
+            let restores = state.ledger.retention().restores.iter();
+            restores.map(|it| (it.ancestor.to_string(), it.position.0, it.start.0, it.mode.name())).collect()
+        })
+    }
+
+    /// Return the ids of all role groups.
+    fn groups(&self) -> Vec<u32> {
+        self.with(|state| state.ledger.group_ids().collect())
+    }
+
     /// Return id, name and position of the registration of each service that is not deleted.
     fn services(&self) -> Vec<(u32, String, u64)> {
         self.with(|state| {
@@ -70,8 +122,22 @@ impl CoreState {
         PyBytes::new(py, &py.detach(|| self.with(|state| state.encode())))
     }
 
-    fn restored_at<'py>(&self, py: Python<'py>, start: u64, is_copy: bool) -> Bound<'py, PyBytes> {
-        let encode = || self.with(|state| state.clone().restored_at(Position(start), is_copy).encode());
+    #[pyo3(signature = (start, is_copy, *, ancestor=None, is_drill=false))]
+    fn restored_at<'py>(
+        &self,
+        py: Python<'py>,
+        start: u64,
+        is_copy: bool,
+        ancestor: Option<&str>,
+        is_drill: bool,
+    ) -> Bound<'py, PyBytes> {
+        let mode = match (is_drill, is_copy) {
+            (true, _) => RestoreMode::Drill,
+            (false, true) => RestoreMode::Copy,
+            (false, false) => RestoreMode::Replacement,
+        };
+        let encode =
+            || self.with(|state| state.clone().restored_at(Position(start), mode, ancestor).encode());
         PyBytes::new(py, &py.detach(encode))
     }
 

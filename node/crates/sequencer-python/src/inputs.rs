@@ -87,6 +87,17 @@ pub(crate) fn decode_inputs<'py>(
     Ok((list, PyBytes::new(py, &times)))
 }
 
+/// Return the kinds among verified frames as a mask, and the offset of the last frame.
+#[pyfunction]
+pub(crate) fn survey_frames(frames: &[u8]) -> Result<(u64, usize), Error> {
+    let (mut kinds, mut last, mut next) = (0, 0, 0);
+    while let Some(rest) = frames.get(next..).filter(|rest| rest.len() >= HEADER_BYTES) {
+        kinds |= header_kind(rest).map_or(1, bit);
+        (last, next) = (next, next + peek_length(rest, Position(next as u64))?);
+    }
+    Ok((kinds, last))
+}
+
 /// Python integer that is kept for the next frame, which often has the same value.
 struct Number<'py> {
     value: u64,

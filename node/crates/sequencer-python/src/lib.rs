@@ -29,7 +29,7 @@ mod _native {
     use super::frame::{Frame, decode_frames, encode_frame, encode_new_term};
 
     #[pymodule_export]
-    use super::inputs::decode_inputs;
+    use super::inputs::{decode_inputs, survey_frames};
 
     #[pymodule_export]
     use super::kernel::{Engine, MachineContext, ServiceClock};

@@ -11,8 +11,10 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// First version with the typed records of switches, and with the reports of replicas.
     pub const SWITCHES: Self = Self(3);
+    /// First version with a hold for each store, and with the record of a restore.
+    pub const STORES: Self = Self(4);
     /// Newest version that this software supports.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
 
     /// Reads the byte of a handshake. The first release sends 0 there.
     #[must_use]

@@ -131,6 +131,12 @@ pub enum Bug {
     AnswerAfterExport,
     /// A service with a base no longer holds the log.
     TrimAboveBase,
+    /// Only the store that has the most log holds it.
+    TrustFastestStore,
+    /// A report moves the hold of a store past log that the store lacks.
+    PassGapOfStore,
+    /// A replaced cluster admits outputs and appends ticks.
+    AnswerWhenReplaced,
 }
 
 impl Bug {
@@ -197,6 +203,9 @@ impl Bug {
         Bug::DecideTwice,
         Bug::AnswerAfterExport,
         Bug::TrimAboveBase,
+        Bug::TrustFastestStore,
+        Bug::PassGapOfStore,
+        Bug::AnswerWhenReplaced,
     ];
 
     /// Returns the name for command lines and reports.
@@ -264,6 +273,9 @@ impl Bug {
             Bug::DecideTwice => "decide-twice",
             Bug::AnswerAfterExport => "answer-after-export",
             Bug::TrimAboveBase => "trim-above-base",
+            Bug::TrustFastestStore => "trust-fastest-store",
+            Bug::PassGapOfStore => "pass-gap-of-store",
+            Bug::AnswerWhenReplaced => "answer-when-replaced",
         }
     }
 

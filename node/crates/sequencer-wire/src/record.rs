@@ -6,6 +6,7 @@
 mod envelope;
 mod named;
 mod request;
+mod stores;
 mod switches;
 
 use self::named::named;
@@ -19,6 +20,7 @@ use crate::{
 pub use self::envelope::RecordEnvelope;
 pub use self::named::{Carrier, Encoded, Named, Variant};
 pub use self::request::{Continuation, NamedRequest, ServiceName};
+pub use self::stores::{RestoreMode, RestoreRecord, StoreName, Stored};
 pub use self::switches::{
     ActiveImage, Converted, ExportPart, ExportPlace, ExportPurpose, ExportWanted, Exported, Objection,
     SchemaLimit, SwitchKind, SwitchMethod, SwitchRecord, Void, VoidReason, Withdrawal,
@@ -35,9 +37,9 @@ named! {
         /// The replicas of the service also read archived log.
         ArchiveReader(body: Service<'a>) "archive_reader" since 2,
             Carrier::Reserved(FrameKind::ServiceRegistration, "bit 63 of `hold_bytes_max` is set");
-        /// The log is no longer archived.
+        /// The log is no longer archived, and no store holds it.
         ArchiveEnded "archive_ended" since 2, Carrier::Reserved(FrameKind::Retention, "`archived` with the position 2^64 - 1");
-        /// A restored cluster has replaced this one, which admits no more messages of clients.
+        /// A restored cluster has replaced this one, which admits no more messages, outputs or ticks.
         ClusterReplaced "cluster_replaced" since 2, Carrier::Reserved(FrameKind::Retention, "`pin` with the id 2^64 - 1");
         /// A replaced cluster admits messages again.
         ClusterReopened "cluster_reopened" since 2, Carrier::Reserved(FrameKind::Retention, "`unpin` with the id 2^64 - 1");
@@ -72,6 +74,14 @@ named! {
         Withdrawal(body: Withdrawal<'a>) "withdrawal" since 3, Carrier::Typed(8);
         /// The active version of a service runs in this image. A switch that begins an epoch replaces it with its own image.
         Image(body: ActiveImage<'a>) "image" since 3, Carrier::Typed(10);
+        /// A store holds the log from the trim floor on.
+        StoreAdded(body: StoreName<'a>) "store_added" since 4, Carrier::Typed(11);
+        /// A store has a part of the log, which was read back or confirmed by its checksum. The store holds the log behind that part.
+        Stored(body: Stored<'a>) "stored" since 4, Carrier::Typed(12);
+        /// A store no longer holds the log.
+        StoreReleased(body: StoreName<'a>) "store_released" since 4, Carrier::Typed(13);
+        /// This log continues that of another cluster. It is the first record of a restored cluster, and only its leader writes it.
+        Restored(body: RestoreRecord<'a>) "restored" since 4, Carrier::Typed(14);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

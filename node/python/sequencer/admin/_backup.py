@@ -44,14 +44,32 @@ class BackupAdmin:
 
         return BackupStores(self._admin.connection.stores, self._admin.environment)
 
-    def release_hold(self) -> Appended:
-        """Let the nodes trim log that is not stored. Stop the archiver first, because it sets its hold again.
+    def release_hold(self, store: str | None = None) -> Appended:
+        """Let the nodes trim log that a store lacks. An archiver that can write to the store sets its hold again.
 
-        Each service then holds the log from its registration on, even if it has a stored snapshot.
+        Once no store holds the log, each service holds it from its base or its registration on.
+
+        Args:
+            store: URL of the store; None for all stores.
+
+        Raises:
+            ConfigError: That store has no hold of its own. Nothing was changed.
         """
-        from sequencer._bodies import archived_body
+        from sequencer._bodies import archived_body, store_body
+        from sequencer.backup import store_name
 
-        return self._admin.log.send(FrameKind.RETENTION, archived_body(None))
+        if store is None:
+            return self._admin.log.send(FrameKind.RETENTION, archived_body(None))
+        name, retention = store_name(store), self._admin.leader().retention
+        if name not in (held := [one.store for one in retention.stores]):
+            if held:
+                others = f"These stores hold it: {', '.join(held)}."
+            elif retention.archived is None:
+                others = "No store does."
+            else:
+                others = "The stores share one hold: release it without a URL."
+            raise ConfigError(f"{name} has no hold of its own on the log. {others}", path="store")
+        return self._admin.log.send(FrameKind.CLUSTER_VERSION, store_body("store_released", name))
 
     def activate(self) -> Activation:
         """Let the gateways of a restored copy become active, or open a replaced cluster again.

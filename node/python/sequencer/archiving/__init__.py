@@ -7,6 +7,7 @@ stored, and under which names.
 from sequencer._bodies import activating_bodies, archived_body
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import CommitWatch
+from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._process import ArchiverProcess, ArchiverSettings, run_archiver
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
 
@@ -17,6 +18,7 @@ __all__ = [
     "ArchiverProcess",
     "ArchiverSettings",
     "CommitWatch",
+    "NodeLog",
     "activating_bodies",
     "archived_body",
     "run_archiver",

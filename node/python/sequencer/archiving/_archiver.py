@@ -1,49 +1,51 @@
 """Copies the committed log of a cluster to an object store, continuously.
 
 The archiver reads the log like any other client, so it may run anywhere, and costs the leader nothing but a reader. It
-stores a part when enough bytes have arrived, or when the oldest of them has waited long enough, and reads the next part
-meanwhile. While the store does not answer, the archiver reads no further: the nodes keep the log.
+stores a part when enough bytes have arrived, or when they have waited long enough, and reads the next part meanwhile.
+While the store does not answer, the archiver reads no further: the nodes keep the log.
 
-It also applies the stored frames to the state of the core, and stores snapshots of that. A restored cluster begins with
-such a state.
-
-Invariant: the executor has at most one task of an archiver, and only that task writes `position` and the state of the
-core while it runs. A task is one attempt; `turn` repeats it after a pause.
+Invariants:
+1. The archiver continues a log only after a node has sent its last frame again, byte for byte: at the start, and on
+   each new connection. So one folder never joins two histories. Only a trim can take this frame away.
+2. The executor has at most one task of an archiver, and only that task writes `position` and the state of the core
+   while it runs. A task is one attempt; `turn` repeats it after a pause.
 """
 
 import contextlib
 import logging
+import math
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final
 
 from sequencer import _native
+from sequencer.archiving._followed_state import FollowedState
+from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._restore_check import RestoreCheck
-from sequencer.backup import CoreStates, LogArchive, LogPoint, core_state_at
+from sequencer.archiving._unstored import Unstored
+from sequencer.backup import LogArchive, Span, branch_off, newest_parts, store_name
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.environment import SYSTEM, Environment
-from sequencer.errors import CorruptionError, RetryableError, StorageError, SubscriptionEndedError
+from sequencer.errors import (
+    ConfigError,
+    CorruptionError,
+    NotAuthorizedError,
+    SequencerError,
+    StorageError,
+)
 from sequencer.types import Position, Term
 
 _LOG = logging.getLogger(__name__)
 PART_BYTES: Final = 8 << 20
 DELAY_S: Final = 2.0
 CORE_BYTES: Final = 256 << 20
-"""Size of the log between two snapshots of the core. A restore replays about this much."""
+"""Size of the log between two snapshots of the core. A restore replays at most this much."""
 _SEEK_EVERY_S: Final = 10.0
 _WAIT_S: Final = 0.1
 _RETRY_S_MIN: Final = 1.0
 _RETRY_S_MAX: Final = 30.0
-
-
-class _Part(NamedTuple):
-    """Frames that are being stored."""
-
-    frames: list[bytes]
-    at: Position
-    term_before: Term
-    began_s: float
 
 
 class Archiver:
@@ -53,17 +55,21 @@ class Archiver:
         client: Client that has not subscribed yet.
         addresses: Addresses of the nodes, for error messages.
         part_bytes: A part of this size is stored immediately.
-        delay_s: Longest time for which committed frames wait.
+        delay_s: Longest time for which committed frames wait. Ticks, progress and reports of stores wait 30 times as
+            long, but at most a minute.
         core_bytes: Size of the log between two snapshots of the core.
         saved_state: Returns a snapshot of the core that a node has saved; None if no node returns one. It is needed if
             the nodes had trimmed the log before the copy began.
+        may_read: Returns whether the copy may begin: the store should have its hold first.
         clock: Monotonic clock in seconds, instead of that of the environment.
         environment: Clock, and executor for the requests to the store.
 
     Attributes:
+        archive: The log in the store.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
-        trouble: Why the store takes nothing at the moment; otherwise empty.
+        suspects: Spans of the stored log in which the archiver has noticed a gap or damage, for somebody to repair.
+        refusal: The store's last answer, if it was a refusal that lasts until somebody changes a setting.
     """
 
     def __init__(
@@ -76,44 +82,73 @@ class Archiver:
         delay_s: float = DELAY_S,
         core_bytes: int = CORE_BYTES,
         saved_state: Callable[[], bytes | None] = lambda: None,
+        may_read: Callable[[], bool] = lambda: True,
         clock: Callable[[], float] | None = None,
         environment: Environment = SYSTEM,
     ) -> None:
         self._client = client
+        self._nodes = NodeLog(client, addresses, environment=environment)
         self._connection_errors = ConnectionErrors(addresses)
-        self._archive = archive
         self._part_bytes = part_bytes
         self._delay_s = delay_s
-        self._core_bytes = core_bytes
-        self._saved_state = saved_state
-        self._sought_s = -_SEEK_EVERY_S
+        self._may_read = may_read
         self._clock = clock or environment.clock.monotonic
         self._sleep = environment.clock.sleep
-        self._states = CoreStates(archive.store, cluster=archive.cluster)
-        self._state: _native.CoreState | None = None
-        self._state_saved = Position(0)
-        self._check = RestoreCheck(archive, lambda: self._state, environment)
+        self.suspects = deque[Span](maxlen=64)
+        self._core = FollowedState(archive, core_bytes, saved_state, self.suspects.append)
+        self._sought_s = -math.inf
+        self._check = RestoreCheck(archive, lambda: self._core.state, environment)
         self._worker = environment.executor("store", 1)
-        self._pending: _Part | None = None
         self._task: Future[None] | None = None
-        self._retry_at_s: float | None = None
+        self._retry_at_s = -math.inf
         self._pause_s = _RETRY_S_MIN
+        self._has_end = False
+        """Whether the end of the stored log is known."""
+        self._is_reading = False
         self._ended: tuple[str, Position] | None = None
-        """Reason and position with which a node has ended the subscription."""
-        self._first = Position(0)
-        self._frames: list[bytes] = []
-        self._bytes = 0
-        self._term_before = Term(0)
-        self._began_s = self._clock()
-        self._has_begun = False
+        """Reason and position with which the subscription has ended."""
+        self._last_frame = b""
+        self._is_comparing = False
+        """Whether the subscription begins with `_last_frame`."""
+        self._first: Position | None = None
+        self._unstored = Unstored(Position(0), delay_s)
+        self._pending: Unstored | None = None
+        self._failure = self._doubt = ""
+        self._healthy_s = self._clock()
+        self.archive = archive
         self.position = Position(0)
         self.commit = Position(0)
-        self.trouble = ""
+        self.refusal: SequencerError | None = None
 
     @property
     def store(self) -> str:
-        """URL of the store."""
-        return str(self._archive.store.location)
+        """URL of the store, as the log names it."""
+        return store_name(self.archive.store)
+
+    @property
+    def trouble(self) -> str:
+        """Why the store takes nothing at the moment; otherwise empty."""
+        return self._failure or self._doubt
+
+    @property
+    def copied(self) -> Span | None:
+        """Log that this archiver has stored without a gap; None until the nodes have confirmed the stored history."""
+        return None if (first := self._first) is None else Span(first, self.position)
+
+    @property
+    def settled(self) -> Position:
+        """Position before which the store lacks only frames that may wait, such as ticks."""
+        unstored = self._unstored
+        is_idle = unstored.news_s is None and unstored.at == self.position and not self.trouble
+        return unstored.end if is_idle else self.position
+
+    @property
+    def unproven(self) -> Span | None:
+        """After a failed check, the stored log that the nodes still have; otherwise None."""
+        state = self._core.state
+        if state is not None and self.checked_at is not None and self.obstacle:
+            return Span(state.floor, state.position)
+        return None
 
     @property
     def is_restorable(self) -> bool:
@@ -123,7 +158,7 @@ class Archiver:
     @property
     def obstacle(self) -> str:
         """Why no cluster can be restored from the end of the copy; empty if one can."""
-        return self._check.obstacle if self._has_begun else "The store has not been read yet."
+        return self._check.obstacle if self._has_end else "The store has not been read yet."
 
     @property
     def checked_at(self) -> datetime | None:
@@ -132,37 +167,43 @@ class Archiver:
 
     @property
     def waiting_s(self) -> float:
-        """Time for which the oldest log that was read has been waiting for the store."""
-        pending = self._pending
-        if pending is not None:
-            return self._clock() - pending.began_s
-        return self._clock() - self._began_s if self._frames or self.trouble else 0.0
+        """Time for which the oldest news that was read has been waiting for the store, or the store has failed."""
+        parts = (self._pending, self._unstored)
+        since = [part.news_s for part in parts if part is not None and part.news_s is not None]
+        now_s = self._clock()
+        return now_s - min([*since, self._healthy_s if self.trouble else now_s])
+
+    def note_repair(self) -> None:
+        """Judge the store again, because its log was repaired. Any thread may call this."""
+        self._sought_s = -math.inf
+        self._check.wake()
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Continue the copy until asked to stop, and then store the rest that was read.
 
         Raises:
-            SubscriptionEndedError: The log does not continue the copy: the cluster has lost a part of it.
             RejectedError, NotAuthorizedError, ConfigError: The nodes or the store refuse the access.
         """
         while not is_stopping():
             self.turn()
+            if self.refusal is not None:
+                raise self.refusal
         self.finish()
 
     def turn(self, is_stopping: Callable[[], bool] = lambda: False) -> None:
         """Read the log or wait for the store, for at most a tenth of a second, and start the work that is due.
 
-        The first turns find the end of the copy, and subscribe to the log there.
+        The first turns find the end of the copy, and subscribe to the log there. Failures of the store are repeated.
 
         Args:
             is_stopping: If it returns True, the turn only takes the result of finished work.
 
         Raises:
-            As for `run`.
+            RejectedError, NotAuthorizedError: The nodes refuse the access.
         """
         if not is_stopping():
             self._start_task()
-            if self._has_begun and self._ended is None and not self._is_part_due:
+            if self._is_reading and not self._is_part_due:
                 self._read()
             elif self._task is None:
                 self._sleep(_WAIT_S)
@@ -172,13 +213,15 @@ class Archiver:
                     self._task.result(_WAIT_S)
         if self._task is not None and self._task.done():
             self._end_task()
-        if self._has_begun:
+        if not self.trouble:
+            self._healthy_s = self._clock()
+        if self._has_end:
             self._check.turn()
 
     def finish(self) -> None:
         """Store everything that was read. If the store is down, try once more, and leave the rest to the next start."""
         self._end_task()
-        while self._pending is not None or self._frames:
+        while self._pending is not None or self._unstored.pieces:
             self._start_storing()
             if not self._end_task():
                 break
@@ -187,14 +230,25 @@ class Archiver:
 
     @property
     def _is_part_due(self) -> bool:
-        return self._bytes >= self._part_bytes or (
-            bool(self._frames) and self._clock() - self._began_s >= self._delay_s
-        )
+        unstored = self._unstored
+        return unstored.end - unstored.at >= self._part_bytes or self._clock() >= unstored.due_s
+
+    def _subscribe(self) -> None:
+        self._is_reading, self._is_comparing = True, bool(self._last_frame)
+        self._client.subscribe(Position(self._unstored.end - len(self._last_frame)))
+        if not self._is_comparing:
+            self._confirm()
+
+    def _confirm(self) -> None:
+        self._is_comparing, self._doubt = False, ""
+        if self._first is None:
+            self._first = self.position
+            _LOG.info("copying the log", extra={"facts": {"store": self.store, "position": self.position}})
 
     def _read(self) -> None:
         for event in self._client.poll(_WAIT_S):
             match event:
-                case ("frames", at, term, commit, frames):
+                case ("frames", at, term, commit, frames) if self._is_reading:
                     self.commit = max(self.commit, commit)
                     self._take(at, term, frames)
                 case ("connected", _, _, address):
@@ -203,54 +257,74 @@ class Archiver:
                     self._connection_errors.note(address, kind, message)
                     if (lasting := self._connection_errors.lasting()) is not None:
                         raise lasting
-                case ("subscription_ended", reason, position):
-                    self._ended = reason, position
+                    if self._is_reading and self._last_frame and not self._is_comparing:
+                        self._subscribe()
+                case ("subscription_ended", "not_permitted", _):
+                    text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
+                    raise NotAuthorizedError(text, kind="not_permitted")
+                case ("subscription_ended", reason, position) if self._is_reading:
+                    self._is_reading, self._ended = False, (reason, position)
                 case _:
                     pass
 
     def _take(self, at: Position, term: Term, frames: bytes) -> None:
-        if not frames or at != self._first + self._bytes:
+        unstored, repeated = self._unstored, self._last_frame if self._is_comparing else b""
+        if not frames or at != unstored.end - len(repeated):
             # Frames that were under way when the subscription was renewed.
             return
-        if not self._frames:
-            self._term_before, self._began_s = term, self._clock()
-        self._frames.append(frames)
-        self._bytes += len(frames)
-
-    def _continue(self, reason: str, start: Position) -> None:
-        """Continue behind a part that the nodes have trimmed before it was copied; all that was read is stored."""
-        if reason != "trimmed":
-            raise SubscriptionEndedError(
-                f"The copy in {self.store} ends at {self.position}, where no frame of the log begins "
-                f"({reason}). The cluster has lost a part of its log: choose another folder for the new copy.",
-                reason=reason,
-                position=start,
+        if repeated:
+            if not frames.startswith(repeated):
+                self._is_reading, self._ended = False, ("differs", at)
+                return
+            self._confirm()
+            term, frames = (
+                _native.decode_frames(repeated, at=at, previous_term=term)[0].term,
+                frames[len(repeated) :],
             )
-        facts = {"start": self.position, "end": start}
-        _LOG.error("a part of the log was trimmed before it was copied", extra={"facts": facts})
-        self.position, self._first, self._state, self._ended = start, start, None, None
-        self._client.subscribe(start)
+        if frames:
+            kinds, last = _native.survey_frames(frames)
+            self._last_frame = frames[last:]
+            unstored.add(frames, term, kinds, self._clock())
+            if self._core.state is None:
+                # The state of a node serves only once the store has the log up to it.
+                unstored.hurry(self._clock())
+
+    def _pass_trim(self, start: Position) -> None:
+        """Continue at the first position that the nodes have; all that was read is stored."""
+        if start > self.position:
+            facts = {"store": self.store, "start": self.position, "end": start}
+            _LOG.error("a part of the log was trimmed before it was copied", extra={"facts": facts})
+            self.suspects.append(Span(self.position, start))
+            self._first, self._core.state, self._sought_s = None, None, -math.inf
+            self.position, self._unstored = start, Unstored(start, self._delay_s)
+        self._last_frame, self._ended = b"", None
+        self._subscribe()
 
     # Choosing the work of the executor.
 
     def _start_task(self) -> None:
-        if self._task is not None or (self._retry_at_s is not None and self._clock() < self._retry_at_s):
+        if self._task is not None or self._clock() < self._retry_at_s:
             return
-        if not self._has_begun:
-            self._task = self._worker.submit(self._find_end)
-        elif self._pending is not None or self._is_part_due or (self._frames and self._ended is not None):
+        ended = self._ended
+        if self._pending is not None or self._is_part_due or (self._unstored.pieces and ended is not None):
             self._start_storing()
-        elif self._ended is not None:
-            self._continue(*self._ended)
-        elif self._lacks_state and not self._frames:
+        elif not self._has_end:
+            self._task = self._worker.submit(self._find_end)
+        elif ended is not None and ended[0] == "trimmed":
+            self._pass_trim(ended[1])
+        elif ended is not None:
+            self._first = None
+            self._task = self._worker.submit(self._leave_lost_log)
+        elif not self._is_reading:
+            if self._may_read():
+                self._subscribe()
+        elif self._lacks_state:
             self._task = self._worker.submit(self._seek_state)
 
     def _start_storing(self) -> None:
         """Repeat the part that has failed, or else begin to store what was read."""
         if self._pending is None:
-            self._pending = _Part(self._frames, self._first, self._term_before, self._began_s)
-            self._first = Position(self._first + self._bytes)
-            self._frames, self._bytes = [], 0
+            self._pending = self._unstored.take(self._part_bytes)
         self._task = self._worker.submit(self._store, self._pending)
 
     def _end_task(self) -> bool:
@@ -260,85 +334,81 @@ class Archiver:
             return True
         try:
             task.result()
-        except (RetryableError, StorageError) as error:
-            self.trouble = str(error)
-            text = "a part of the log could not be stored" if self._has_begun else "a store cannot be read"
-            _LOG.warning(text, extra={"facts": {"store": self.store, "why": self.trouble}})
+        except SequencerError as error:
+            self._failure = str(error)
+            self.refusal = error if isinstance(error, (NotAuthorizedError, ConfigError)) else None
+            text = (
+                "a store cannot be read" if self._pending is None else "a part of the log could not be stored"
+            )
+            _LOG.warning(text, extra={"facts": {"store": self.store, "why": self._failure}})
             self._retry_at_s = self._clock() + self._pause_s
             self._pause_s = min(_RETRY_S_MAX, 2 * self._pause_s)
             return False
-        self._pending, self._retry_at_s, self._pause_s, self.trouble = None, None, _RETRY_S_MIN, ""
-        if not self._has_begun:
-            self._first, self._has_begun = self.position, True
-            self._client.subscribe(self.position)
-            _LOG.info("copying the log", extra={"facts": {"store": self.store, "position": self.position}})
+        self._pending, self._pause_s, self._failure, self.refusal = None, _RETRY_S_MIN, "", None
         return True
 
     # Tasks of the executor.
 
     def _find_end(self) -> None:
-        """Find the end of the copy, and compute the state of the core there."""
-        if empty := self._archive.empty_objects():
+        """Find the last intact frame of the copy, and compute the state of the core behind it."""
+        archive = self.archive
+        end = archive.end()
+        if empty := archive.empty_objects():
             # Readers of earlier releases would fail at them.
-            self._archive.store.delete(empty)
+            archive.store.delete(empty)
             _LOG.warning("empty parts of the log are stored again", extra={"facts": {"objects": empty}})
-        self.position = max((part.end for part in self._archive.parts()), default=Position(0))
-        self._compute_state()
+        position, self._last_frame = end, b""
+        for part in newest_parts(archive, end):
+            try:
+                frames = archive.fetch(part)
+            except (CorruptionError, StorageError):
+                position = part.first
+                self.suspects.append(Span(part.first, part.end))
+            else:
+                position, self._last_frame = part.end, frames[_native.survey_frames(frames)[1] :]
+                break
+        self.position, self._unstored = position, Unstored(position, self._delay_s)
+        self._core.compute(position)
+        self._check.wake()
+        self._has_end = True
 
-    def _compute_state(self) -> None:
-        self._state_saved = max((state.position for state in self._states.all()), default=Position(0))
+    def _leave_lost_log(self) -> None:
+        """The nodes lack the last stored frame: move what they have lost to a branch, and begin again."""
+        commit = self._nodes.commit()
         try:
-            state = core_state_at(
-                [self._archive.store], self._archive.cluster, LogPoint(position=self.position)
+            branch = branch_off(self.archive, self.position, self._nodes.read, commit)
+        except NotAuthorizedError as error:
+            raise StorageError(
+                f"{error} The cluster has lost log that this store has, which must be moved to a branch. Allow "
+                "deletions, or give the archiver another folder."
+            ) from error
+        if branch is None:
+            self._doubt = (
+                f"the store has the log up to {self.position}, but the nodes do not have its last frame"
             )
-        except (CorruptionError, StorageError) as error:
-            # A damaged part is like a gap: it must not keep newer log from being stored.
-            _LOG.error("the stored log is damaged", extra={"facts": {"store": self.store, "why": str(error)}})
-            return
-        if state.position == self.position:
-            self._state = state
-            self._check.wake()
+            self._retry_at_s = self._clock() + _RETRY_S_MIN
+        else:
+            self._has_end, self.commit = False, commit
+        self._ended = None
 
     @property
     def _lacks_state(self) -> bool:
-        """Whether the state of the core is unknown, and it is time to ask the nodes for one."""
-        return self._state is None and self._clock() - self._sought_s >= _SEEK_EVERY_S
+        """Whether the state of the core is unknown, and it is time to look for one."""
+        is_due = self._clock() - self._sought_s >= _SEEK_EVERY_S
+        is_due = is_due or self.position >= (self._core.awaited or math.inf)
+        return self._core.state is None and self._first is not None and is_due
 
     def _seek_state(self) -> None:
-        """Take the state of the core from a node, because the copy lacks an earlier part of the log."""
-        try:
-            snapshot = self._saved_state()
-            if snapshot is not None:
-                # It may lie ahead of the copy, and serves a later attempt then.
-                self._states.save(snapshot, _native.CoreState(snapshot).position)
-                self._compute_state()
-        except (RetryableError, StorageError, CorruptionError) as error:
-            _LOG.warning("no state of the core was found", extra={"facts": {"why": str(error)}})
-        self._sought_s = self._clock()
-        if self._state is None:
-            facts = {"store": self.store, "position": self.position}
-            _LOG.warning("the copy has a gap, so no cluster can be restored yet", extra={"facts": facts})
+        self._sought_s = math.inf
+        self._core.seek(self.position)
+        # A repair may have ended meanwhile, and asked for another attempt.
+        self._sought_s = min(self._sought_s, self._clock())
+        self._check.wake()
 
-    def _store(self, part: _Part) -> None:
-        frames = b"".join(part.frames)
-        self.position = self._archive.save(frames, part.at, part.term_before).end
-        self._follow(frames)
+    def _store(self, part: Unstored) -> None:
+        frames = b"".join(piece.frames for piece in part.pieces)
+        self.position = self.archive.save(frames, part.at, part.pieces[0].term_before).end
+        self._core.follow(frames, has_news=part.news_s is not None)
         # Under constant load, the executor is never idle.
         if self._lacks_state:
             self._seek_state()
-
-    def _follow(self, frames: bytes) -> None:
-        """Apply stored frames to the state of the core, and store a snapshot of it if one is due."""
-        if self._state is None:
-            return
-        self._state.follow(frames)
-        if self.position - self._state_saved < self._core_bytes:
-            return
-        try:
-            self._states.save(self._state.encode(), self.position)
-        except (RetryableError, StorageError) as error:
-            # The next part causes another attempt.
-            facts = {"position": self.position, "why": str(error)}
-            _LOG.warning("a snapshot of the core could not be stored", extra={"facts": facts})
-        else:
-            self._state_saved = self.position

@@ -10,12 +10,15 @@ from typing import Any, Final
 from sequencer.admin import Admin, Connection
 from sequencer.archiving._archiver import DELAY_S, Archiver
 from sequencer.archiving._commit_watch import CommitWatch
+from sequencer.archiving._mender import Mender
+from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
 from sequencer.archiving.monitoring import BackupMonitor, serve_backup
-from sequencer.backup import LogArchive
+from sequencer.backup import LogArchive, store_name
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import ConfigError, SequencerError
 from sequencer.object_store import ObjectStore
+from sequencer.types import Position
 
 _TURN_S: Final = 0.1
 
@@ -58,7 +61,9 @@ class ArchiverProcess:
             raise ConfigError("No object store is given: use --store.", path="store")
         settings, admin = settings or ArchiverSettings(), Admin(connection, environment)
         cluster, addresses = admin.resolved().cluster, list(admin.resolved().addresses)
-        stores = [ObjectStore(url, environment=environment) for url in connection.stores]
+        urls = {store_name(url): url for url in connection.stores}
+        stores = [ObjectStore(url, environment=environment) for url in urls.values()]
+        self._reports = ArchiveReports(admin.log_client(role="operator"), report_bytes=settings.report_bytes)
         self.archivers = [
             Archiver(
                 admin.log_client(),
@@ -66,9 +71,19 @@ class ArchiverProcess:
                 LogArchive(store, cluster=cluster),
                 delay_s=settings.delay_s,
                 saved_state=partial(_saved_state, admin),
+                may_read=partial(self._reports.has_asked, store_name(store)),
                 environment=environment,
             )
             for store in stores
+        ]
+        self._menders = [
+            Mender(
+                archiver,
+                NodeLog(admin.log_client(), addresses, environment=environment),
+                [other.archive for other in self.archivers if other is not archiver],
+                environment,
+            )
+            for archiver in self.archivers
         ]
         self.monitor = BackupMonitor(
             self.archivers,
@@ -78,7 +93,6 @@ class ArchiverProcess:
             keep=settings.keep_snapshots,
             environment=environment,
         )
-        self._reports = ArchiveReports(admin.log_client(role="operator"), report_bytes=settings.report_bytes)
 
     def turn(self) -> None:
         """Run one turn of every part, in the calling thread. Each waits for at most a tenth of a second."""
@@ -87,10 +101,20 @@ class ArchiverProcess:
         self.report()
 
     def report(self) -> None:
-        """Keep the status current, and tell the cluster how much of its log all stores have."""
+        """Keep the status current, start repairs, and tell the cluster how much of its log each store has.
+
+        Raises:
+            NotAuthorizedError, ConfigError: Every store refuses the access.
+        """
+        refusals = [one for archiver in self.archivers if (one := archiver.refusal) is not None]
+        if len(refusals) == len(self.archivers):
+            raise refusals[0]
         self.monitor.turn()
-        position = min(archiver.position for archiver in self.archivers)
-        self._reports.turn(position, _TURN_S, replaced_by=self.monitor.replaced_by)
+        for mender in self._menders:
+            mender.turn()
+        copies = (archiver.copied for archiver in self.archivers)
+        position = min(Position(0) if copied is None else copied.end for copied in copies)
+        self._reports.turn(position, _TURN_S, replaced_by=self.monitor.replaced_by, stores=self._menders)
 
 
 def run_archiver(
@@ -109,16 +133,22 @@ def run_archiver(
 
     Raises:
         ConfigError: The connection names no store.
-        SequencerError: The nodes or a store refuse the access, or the log does not continue the stored one.
+        SequencerError: The nodes refuse the access, or all stores do.
     """
     process = ArchiverProcess(connection, settings, environment=environment)
     archivers, server = process.archivers, None
     if settings is not None and settings.metrics is not None:
         server = serve_backup(process.monitor, settings.metrics, tls=connection.tls)
     has_ended = False
+
+    def copy(archiver: Archiver) -> None:
+        while not has_ended:
+            archiver.turn()
+        archiver.finish()
+
     # Each store has a worker of its own, so that a slow one delays no other.
     with environment.executor("archiver", len(archivers)) as workers:
-        running = [workers.submit(archiver.run, lambda: has_ended) for archiver in archivers]
+        running = [workers.submit(copy, archiver) for archiver in archivers]
         try:
             while not is_stopping() and not any(one.done() for one in running):
                 process.report()

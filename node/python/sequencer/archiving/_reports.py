@@ -1,15 +1,21 @@
-"""Tells the cluster how much of its log is archived, so that the nodes can trim it.
+"""Tells the cluster how much of its log each store has, so that the nodes can trim it.
 
-Invariant: every store contains the log up to each reported position.
+Below cluster version 4, the stores share one hold, and a report names the log that all of them have. The refusals of
+the leader show which kind of report it takes.
 """
 
 import logging
-from typing import Any, Final
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, Protocol
 
 import msgspec
 
 from sequencer import _native
-from sequencer._bodies import archived_body, replaced_body
+from sequencer._bodies import archived_body, replaced_body, store_body, stored_body
+from sequencer.backup import Span
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -17,80 +23,180 @@ REPORT_BYTES: Final = 16 << 20
 """Amount of log between two reports. Each report is a frame of the log, which is copied, too."""
 _RETRY_TURNS: Final = 50
 _REPEAT_TURNS: Final = 30
-"""Turns after which the last report is repeated. That adds no frame, and tells a new leader the archiver's release."""
+"""Turns after which a hold is taken again. That adds no frame, and tells a new leader the archiver's release."""
+_BELOW_VERSION_4: Final = frozenset({"not_finalized", "reserved_kind"})
+_Reply = dict[str, Any]
+
+
+class HeldStore(Protocol):
+    """A store, as its reports see it."""
+
+    @property
+    def name(self) -> str:
+        """Name of the store in the log."""
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the store takes nothing at the moment."""
+
+    def stored_from(self, needed: Position) -> Span | None:
+        """Return log that the store has, and that begins at or before a position; None if that is unknown."""
+
+
+@dataclass
+class _Topic:
+    """A kind of request, of which one at a time is under way."""
+
+    is_asked: bool = False
+    pause_until: int = 0
+
+
+@dataclass
+class _Hold(_Topic):
+    needed: Position | None = None
+    """Position from which the store holds the log; None until the leader has named it."""
+    reported_first: Position | None = None
+    repeat_at: int = 0
+    is_answered: bool = False
 
 
 class ArchiveReports:
-    """Reports of one copy of the log.
+    """Reports of one archiver.
 
     Args:
         client: Client with the role `operator` that is used for nothing else.
-        report_bytes: Amount of log between two reports.
+        report_bytes: Amount of log between two reports of a store.
     """
 
     def __init__(self, client: _native.Client, *, report_bytes: int = REPORT_BYTES) -> None:
         self._client = client
         self._report_bytes = report_bytes
-        self._due = Position(0)
-        self._asked: tuple[int, Position | None] | None = None
-        self._closing_for = ""
+        self._turns = 0
+        self._asked: dict[int, tuple[_Topic, Callable[[_Reply], None]]] = {}
+        self._has_names = True
+        self._holds = defaultdict[str, _Hold](_Hold)
+        self._shared = _Hold()
+        self._is_shared_released = False
+        self._closing = _Topic()
         self._closed_for = set[str]()
         """Replacements for which the cluster was closed. It may have been opened since, and replaced by another."""
-        self._reported: Position | None = None
-        self._idle_turns = 0
-        self._pause = 0
         self._has_warned = False
 
-    def turn(self, position: Position, wait_s: float, *, replaced_by: str | None = None) -> None:
-        """Report a position if that is due, and process answers for at most `wait_s`.
+    def has_asked(self, store: str) -> bool:
+        """Return whether a store has its hold, or cannot get one."""
+        return self._has_warned or (self._holds[store] if self._has_names else self._shared).is_answered
+
+    def turn(
+        self,
+        position: Position,
+        wait_s: float,
+        *,
+        replaced_by: str | None = None,
+        stores: Sequence[HeldStore] = (),
+    ) -> None:
+        """Send the reports that are due, and process answers for at most `wait_s`.
 
         Args:
             position: All stores have the log up to here.
             wait_s: Longest time.
-            replaced_by: Cluster that replaces this one, so that this one must refuse all messages.
+            replaced_by: Cluster that replaces this one, so that this one must be closed.
+            stores: From cluster version 4 on, these report instead of `position`.
         """
+        self._turns += 1
         if replaced_by is None:
             self._closed_for.clear()
-        if self._pause > 0:
-            self._pause -= 1
-        elif self._asked is None and replaced_by is not None and replaced_by not in self._closed_for:
-            self._closing_for = replaced_by
-            self._asked = (self._client.command(FrameKind.RETENTION, replaced_body()), None)
-        elif self._asked is None and position >= self._due:
-            self._report(position)
-        elif self._asked is None and self._reported is not None:
-            self._idle_turns += 1
-            if self._idle_turns >= _REPEAT_TURNS:
-                self._report(self._reported)
+        elif replaced_by not in self._closed_for:
+            self._ask(
+                self._closing, FrameKind.RETENTION, replaced_body(), partial(self._on_closed, replaced_by)
+            )
+        if stores and self._has_names:
+            self._report_stores(stores)
+        else:
+            self._report_shared(position)
         for event in self._client.poll(wait_s):
             match event:
-                case ("answer", tag, answer) if self._asked is not None and tag == self._asked[0]:
-                    self._note(msgspec.json.decode(answer, type=dict[str, Any]), self._asked[1])
-                case ("answer_lost", tag) if self._asked is not None and tag == self._asked[0]:
-                    self._asked = None
+                case ("answer", tag, answer) if tag in self._asked:
+                    self._note(*self._asked.pop(tag), msgspec.json.decode(answer, type=_Reply))
+                case ("answer_lost", tag) if tag in self._asked:
+                    self._asked.pop(tag)[0].is_asked = False
                 case ("disconnected", _, _, "not_authorized" as kind, message):
                     self._warn(f"{message} ({kind})")
+                case ("disconnected", _, _, "wrong_cluster" | "restored" | "unsupported_version", _):
+                    # The readers of the log get the same refusal, and end the process.
+                    self._has_warned = True
                 case _:
                     pass
 
-    def _report(self, position: Position) -> None:
-        self._idle_turns = 0
-        self._asked = (self._client.command(FrameKind.RETENTION, archived_body(position)), position)
+    def _report_stores(self, stores: Sequence[HeldStore]) -> None:
+        kind = FrameKind.CLUSTER_VERSION
+        for store in stores:
+            hold = self._holds[store.name]
+            # A store that fails does not take its hold again, so that an administrator can release it.
+            if hold.needed is None or (self._turns >= hold.repeat_at and not store.is_failing):
+                self._ask(hold, kind, store_body("store_added", store.name), partial(self._on_added, hold))
+            elif (span := store.stored_from(hold.needed)) is not None and not store.is_failing:
+                is_new = span.first != hold.reported_first and span.end != hold.needed
+                if is_new or span.end - hold.needed >= self._report_bytes:
+                    self._ask(
+                        hold, kind, stored_body(store.name, *span), partial(self._on_stored, hold, span)
+                    )
+        if not self._is_shared_released and all(self._holds[one.name].needed is not None for one in stores):
+            self._ask(self._shared, kind, store_body("store_released", ""), self._on_shared_released)
 
-    def _note(self, reply: dict[str, Any], position: Position | None) -> None:
-        self._asked = None
-        if "refusal" in reply:
-            self._pause = _RETRY_TURNS
-            if not reply.get("is_retryable"):
-                self._warn(str(reply.get("message")))
-        elif position is None:
-            self._closed_for.add(self._closing_for)
-            _LOG.error("another cluster replaces this one, which refuses all messages from now on")
+    def _report_shared(self, position: Position) -> None:
+        hold = self._shared
+        if hold.needed is not None and position < hold.needed + self._report_bytes:
+            if self._turns < hold.repeat_at:
+                return
+            position = hold.needed
+        self._ask(hold, FrameKind.RETENTION, archived_body(position), partial(self._on_archived, position))
+
+    def _ask(self, topic: _Topic, kind: FrameKind, body: bytes, on_done: Callable[[_Reply], None]) -> None:
+        if not topic.is_asked and self._turns >= topic.pause_until:
+            topic.is_asked = True
+            self._asked[self._client.command(kind, body)] = topic, on_done
+
+    def _note(self, topic: _Topic, on_done: Callable[[_Reply], None], reply: _Reply) -> None:
+        topic.is_asked, refusal = False, reply.get("refusal")
+        if refusal is None:
+            on_done(reply)
+        elif refusal in _BELOW_VERSION_4 and topic is not self._shared and isinstance(topic, _Hold):
+            self._has_names = False
+        elif refusal == "store_gap" and isinstance(topic, _Hold):
+            topic.needed = Position(reply["facts"]["needed"])
         else:
-            self._reported, self._due = position, Position(position + self._report_bytes)
+            self._has_names = self._has_names or refusal == "store_unnamed"
+            topic.pause_until = self._turns + (
+                1 if refusal in {"not_leader", "store_unnamed"} else _RETRY_TURNS
+            )
+            if not reply.get("is_retryable") and refusal != "store_unnamed":
+                self._warn(str(reply.get("message")))
+
+    def _on_closed(self, replaced_by: str, _reply: _Reply) -> None:
+        self._closed_for.add(replaced_by)
+        _LOG.error("another cluster replaces this one, which refuses all messages from now on")
+
+    def _on_added(self, hold: _Hold, reply: _Reply) -> None:
+        # For a new hold, only the answer to a repeat names the position.
+        hold.is_answered, hold.needed = True, reply.get("last")
+        hold.repeat_at = self._turns + _REPEAT_TURNS
+        if reply["outcome"] == "admitted":
+            hold.reported_first = None
+
+    def _on_stored(self, hold: _Hold, span: Span, _reply: _Reply) -> None:
+        # A hold that moves back stops at the trim floor, which only the leader knows.
+        is_forward = hold.needed is not None and hold.needed <= span.end
+        hold.reported_first, hold.needed = span.first, span.end if is_forward else None
+
+    def _on_shared_released(self, _reply: _Reply) -> None:
+        self._is_shared_released = True
+
+    def _on_archived(self, position: Position, _reply: _Reply) -> None:
+        hold = self._shared
+        hold.is_answered, hold.needed, hold.repeat_at = True, position, self._turns + _REPEAT_TURNS
 
     def _warn(self, why: str) -> None:
         if not self._has_warned:
             self._has_warned = True
             facts = {"why": why, "next": "use credentials with the role operator"}
-            _LOG.warning("the nodes keep the log, although it is copied", extra={"facts": facts})
+            _LOG.warning("the nodes are not told what is stored", extra={"facts": facts})

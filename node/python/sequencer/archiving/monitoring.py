@@ -45,7 +45,7 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     position: int
     """The store has the log up to here."""
     waiting_s: float
-    """Time for which the oldest missing log has been waiting, or for which no leader has answered."""
+    """Time for which the oldest missing log has been waiting, or no leader has answered. Idle log does not count."""
     is_restorable: bool
     """Whether the last check found that the core, the services and the gateways can be restored to `position`."""
     obstacle: str
@@ -135,7 +135,7 @@ class BackupMonitor(Collector):
 
     def _store_status(self, archiver: Archiver) -> StoreStatus:
         position, waiting_s, trouble = archiver.position, archiver.waiting_s, archiver.trouble
-        if (awaited := self._awaited.get(archiver)) is not None and position < awaited.position:
+        if (awaited := self._awaited.get(archiver)) is not None and archiver.settled < awaited.position:
             waiting_s = max(waiting_s, self._watch.clock() - awaited.asked_s)
         if (silent_s := self._watch.silent_s) > SILENT_S:
             waiting_s = max(waiting_s, silent_s)
@@ -158,7 +158,7 @@ class BackupMonitor(Collector):
         self._watch.ask()
         if (newest := self._watch.newest) is not None:
             for archiver in self._archivers:
-                if archiver.position >= self._awaited.setdefault(archiver, newest).position:
+                if archiver.settled >= self._awaited.setdefault(archiver, newest).position:
                     self._awaited[archiver] = newest
 
     def list_snapshots(self) -> None:

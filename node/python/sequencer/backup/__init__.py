@@ -5,7 +5,8 @@ Administrators use `BackupStores`. `sequencer.service` stores snapshots here and
 """
 
 from sequencer.backup._archived_log import ArchivedLog
-from sequencer.backup._core_log import core_state_at
+from sequencer.backup._branches import branch_off, newest_parts
+from sequencer.backup._core_log import core_state_at, newest_state
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._exports import export_name, hash_of
 from sequencer.backup._fetching import (
@@ -20,10 +21,12 @@ from sequencer.backup._log_parts import LogPart, LogPiece, chain_from, unbroken_
 from sequencer.backup._notes import Cut, read_cut
 from sequencer.backup._origin import Origin, line_of, read_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
+from sequencer.backup._repair import Repair, Span, repair_log
 from sequencer.backup._replacement import forget_replacement, replacement_of
 from sequencer.backup._restorable import RestorableRange, StoredCluster
 from sequencer.backup._restoring import Restored, only_cluster, restore_cluster
 from sequencer.backup._snapshots import SnapshotFacts, SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.backup._store_names import store_name
 from sequencer.backup._stores import BackupStores, DeletedSnapshot, FetchedBackup, StoredRange
 from sequencer.backup._summary import Summary, summarize
 from sequencer.backup._verification import LogCheck, SnapshotCopy, Verification
@@ -42,16 +45,19 @@ __all__ = [
     "LogPiece",
     "LogPoint",
     "Origin",
+    "Repair",
     "RestorableRange",
     "Restored",
     "SnapshotCopy",
     "SnapshotFacts",
     "SnapshotStore",
+    "Span",
     "StoredCluster",
     "StoredRange",
     "StoredSnapshot",
     "Summary",
     "Verification",
+    "branch_off",
     "chain_from",
     "core_state_at",
     "export_name",
@@ -62,13 +68,17 @@ __all__ = [
     "hash_of",
     "line_of",
     "log_archives",
+    "newest_parts",
+    "newest_state",
     "only_cluster",
     "read_cut",
     "read_origin",
+    "repair_log",
     "replacement_of",
     "restore_cluster",
     "snapshot_folder",
     "snapshot_stores",
+    "store_name",
     "summarize",
     "time_of",
     "unbroken_runs",

@@ -117,12 +117,7 @@ def headlines(cluster: ClusterStatus) -> list[str]:
 
 def describe_holder(holder: Holder) -> str:
     """Return a sentence that names the holder of the log, its position, and the size of the held log."""
-    who = (
-        "The archive"
-        if holder.kind == "archive"
-        else f"{holder.kind.capitalize()} {holder.name or holder.id}"
-    )
-    return f"{who} holds the log from position {holder.position} on: {holder.held_bytes / MIB:,.1f} MiB."
+    return f"{holder.title} holds the log from position {holder.position} on: {holder.held_bytes / MIB:,.1f} MiB."
 
 
 def rows(cluster: ClusterStatus) -> list[tuple[object, ...]]:

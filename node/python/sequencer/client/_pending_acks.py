@@ -66,6 +66,11 @@ class Pending:
     def __len__(self) -> int:
         return self._end - self._next
 
+    @property
+    def first(self) -> int:
+        """Number of the oldest message that is not acknowledged."""
+        return self._next
+
     def expect(self, number: int, future: "asyncio.Future[Position]") -> None:
         """Register a caller that waits for one message."""
         self._queue.append((number, future))

@@ -11,7 +11,7 @@ from sequencer._native import Client as NativeClient
 from sequencer.client._driver import Driver
 from sequencer.client._pending_acks import Flow, Pending
 from sequencer.client._window_queue import WindowQueue
-from sequencer.client.refusals import ConnectionErrors, refusal_error
+from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, refusal_error
 from sequencer.errors import (
     FencedError,
     NotActiveError,
@@ -211,10 +211,21 @@ class SessionState:
     def _on_disconnected(self, address: str, kind: str, message: str) -> None:
         self._troubles.note(address, kind, message)
         lasting = self._troubles.lasting()
+        if lasting is None:
+            return
         # If the session was open before, the credentials may be in the middle of a change, so the client keeps
         # retrying.
-        if lasting is not None and not self._opened.done():
+        if self._identity is None:
             self.give_up_all(lambda: lasting)
+        elif (kind := lasting.kind) in CLUSTER_GONE:
+            session, first, count = self._identity[0], self.pending.first, len(self.pending)
+            text = (
+                f"Session {self.name!r} has ended. {lasting} A restored cluster may lack even acknowledged messages. "
+                f"Unacknowledged messages: {count}."
+            )
+            self.give_up_all(
+                lambda: SessionLostError(text, session=session, first=first, count=count, kind=kind)
+            )
 
     def _refuse(self, count: int, why: "Why") -> None:
         refusal = refusal_error(why)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from sequencer._native import Client as NativeClient
 from sequencer.client._batch import Batch
 from sequencer.client._driver import Driver
-from sequencer.client.refusals import ConnectionErrors
+from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors
 from sequencer.errors import NotAuthorizedError, SequencerError, SubscriptionEndedError
 from sequencer.types import Position
 
@@ -92,6 +92,12 @@ class Feed:
             case ("subscription_ended", "not_permitted", _):
                 text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
                 self._fail(NotAuthorizedError(text, kind="not_permitted"))
+            case ("subscription_ended", "restored", position):
+                text = (
+                    f"The cluster was restored from a backup whose log ends at {position}. So what was read from there "
+                    f"to {self._position} does not count."
+                )
+                self._fail(SubscriptionEndedError(text, reason="restored", position=position))
             case ("subscription_ended", reason, position):
                 where = "the log begins at" if reason == "trimmed" else "the committed log ends at"
                 text = f"The log cannot be read from position {self._position} on ({reason}): {where} {position}."
@@ -125,7 +131,7 @@ class Feed:
         lasting = self._troubles.lasting()
         # If the subscription has received frames, the credentials may be in the middle of a change, so the client keeps
         # retrying.
-        if lasting is not None and not self._has_read:
+        if lasting is not None and (not self._has_read or lasting.kind in CLUSTER_GONE):
             self._fail(lasting)
 
     def _fail(self, error: SequencerError) -> None:

@@ -25,6 +25,8 @@ _LOG = logging.getLogger("sequencer.client")
 _RETRY_AFTER_S = 1.0
 # Refusals that last until the client or the configuration changes. All nodes give the same one.
 _LASTING = frozenset({"not_authorized", "wrong_cluster", "unsupported_version"})
+CLUSTER_GONE = frozenset({"wrong_cluster", "restored"})
+"""Kinds of a lasting error that no change of the credentials ends."""
 # Normal reasons for the end of a connection.
 _USUAL = frozenset({"redirected", "unneeded", "stopping"})
 
@@ -89,6 +91,11 @@ class ConnectionErrors:
 
     def lasting(self) -> RejectedError | None:
         """Return an error if every node refuses the client for a permanent reason; otherwise None."""
+        if all(address in self._last for address in self._addresses):
+            # The other nodes of a restored cluster may not be running yet.
+            for kind, message in self._last.values():
+                if kind == "restored":
+                    return RejectedError(f"The cluster is gone: {message} ({kind}).", kind=kind)
         if any(self._last.get(address, ("", ""))[0] not in _LASTING for address in self._addresses):
             return None
         kind, message = self._last[self._addresses[0]]

@@ -94,6 +94,16 @@ class Trim(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     lease: Lease | None = None
 
 
+class StoreRelease(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """End the hold of a store. The nodes may then trim log that the store lacks."""
+
+    store: Annotated[
+        str | None,
+        Meta(description="Its name in `retention.stores` of the status; null ends the holds of all stores."),
+    ]
+    lease: Lease | None = None
+
+
 class Finalize(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Finalize an upgrade. Afterwards, releases that do not support the version cannot run as members."""
 

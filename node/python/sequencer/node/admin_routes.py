@@ -26,6 +26,7 @@ from sequencer.node.admin_bodies import (
     Readiness,
     SavedState,
     ServicePromote,
+    StoreRelease,
     Transfer,
     Trim,
 )
@@ -119,6 +120,11 @@ def remove_member(surface: Surface, member_id: MemberId, lease: Lease | None) ->
 def trim_log(surface: Surface, data: Trim) -> Done:
     """Move the trim floor; returns when the change is committed."""
     return _command(surface, "trim", data)
+
+
+def release_store(surface: Surface, data: StoreRelease) -> Done:
+    """End the hold of one store or of all; returns when the change is committed."""
+    return _command(surface, "store_release", data)
 
 
 def finalize_upgrade(surface: Surface, data: Finalize) -> Done:
@@ -218,6 +224,7 @@ ROUTES: Final = (
     change_route("POST", "/v1/members/{member_id}/promote", "Make a learner a voter.", promote_member),
     change_route("DELETE", "/v1/members/{member_id}", "Remove a member.", remove_member),
     change_route("POST", "/v1/trim", "Trim the log below a position.", trim_log),
+    change_route("POST", "/v1/backup/release", "End the hold of a store on the log.", release_store),
     change_route("POST", "/v1/finalize", "Finalize an upgrade.", finalize_upgrade),
     change_route(
         "POST", "/v1/checkpoint", "Compute the digests of all members at one position.", take_checkpoint

@@ -198,6 +198,14 @@ def _retention_metrics(status: NodeStatus) -> Iterator[Metric]:
     if (holder := status.retention.holder) is not None:
         held.add_metric([holder.kind, holder.name or str(holder.id)], holder.held_bytes)
     yield held
+    stores = GaugeMetricFamily(
+        "sequencer_store_held_bytes",
+        "Committed log that a store with a hold has not reported yet.",
+        labels=["store"],
+    )
+    for one in status.retention.stores:
+        stores.add_metric([one.store], max(0, status.positions.commit - max(one.end, status.retention.floor)))
+    yield stores
 
 
 def _member_metrics(status: NodeStatus) -> Iterator[Metric]:

@@ -160,9 +160,33 @@ class Holder(Struct, frozen=True, kw_only=True):
         ),
     ]
     id: Annotated[int, Meta(description="Id of the service or pin; 0 for the archive.")] = 0
-    name: Annotated[str | None, Meta(description="Name of the service.")] = None
+    name: Annotated[str | None, Meta(description="Name of the service, or URL of the store.")] = None
     position: Annotated[int, Meta(description="First position that it needs.")]
     held_bytes: Annotated[int, Meta(description="Size of the stored log from there to the commit position.")]
+
+    @property
+    def title(self) -> str:
+        """The holder as the subject of a sentence."""
+        if self.kind != "archive":
+            return f"{self.kind.capitalize()} {self.name or self.id}"
+        return "The archive" if self.name is None else f"The store {self.name}"
+
+
+class StoreHold(Struct, frozen=True, kw_only=True):
+    """An object store that holds the part of the log that it lacks."""
+
+    store: Annotated[str, Meta(description="Its URL, as `sequencer backup release-hold` takes it.")]
+    first: Annotated[int, Meta(description="The store has reported the log from here to `end`.")]
+    end: Annotated[int, Meta(description="The store holds the log from here on.")]
+
+
+class Restore(Struct, frozen=True, kw_only=True):
+    """A restore from which the log descends."""
+
+    ancestor: Annotated[str, Meta(description="UUID of the cluster that was restored.")]
+    position: Annotated[int, Meta(description="End of the log that was restored.")]
+    start: Annotated[int, Meta(description="First position of the new log.")]
+    mode: Annotated[str, Meta(description="`copy`, `replacement`, or `drill`.")]
 
 
 class Retention(Struct, frozen=True, kw_only=True):
@@ -171,8 +195,14 @@ class Retention(Struct, frozen=True, kw_only=True):
     floor: Annotated[int, Meta(description="Trim floor: the log before this position may be deleted.")] = 0
     archived: Annotated[
         int | None,
-        Meta(description="End of the part that object stores contain; null if the log is not copied."),
+        Meta(description="End of the part that all object stores contain; null if the log is not copied."),
     ] = None
+    stores: Annotated[
+        tuple[StoreHold, ...], Meta(description="Stores with a hold of their own, since cluster version 4.")
+    ] = ()
+    restores: Annotated[
+        tuple[Restore, ...], Meta(description="The last 64 restores since cluster version 4, oldest first.")
+    ] = ()
     is_replaced: Annotated[
         bool,
         Meta(

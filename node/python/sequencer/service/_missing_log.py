@@ -45,6 +45,11 @@ def ended_error(
             f"The log begins at {position}, but this replica has applied it only up to {at}. Copy a newer snapshot "
             f"of another replica into {state}, and restart."
         )
+    elif reason == "restored":
+        text = (
+            f"The cluster was restored from a backup whose log ends at {position}, but this replica has applied the "
+            f"lost log up to {at}. Empty {state}, and restart with --store."
+        )
     else:
         text = (
             f"No frame of the log begins at {at}, where this replica continues; the node reported position "

@@ -38,6 +38,7 @@ impl Core {
         let is_early = output.k > state.last_k + 1;
         self.check_schema(output.schema_id, output.schema_version, SchemaOwner::Service(service))?;
         self.check_room(output.payload.len(), true)?;
+        self.check_open()?;
         let head = Head {
             kind: FrameKind::Output,
             source_id: service,
@@ -108,6 +109,7 @@ impl Core {
         let is_early = k > state.last_k + 1;
         let head = Head { sequence: k, epoch, cause: at, ..Head::of(FrameKind::OutputEnd, service) };
         self.check_room(0, true)?;
+        self.check_open()?;
         if needed > 1 {
             let claimed = Claimed { service, epoch, k, replica, head: &head, payload: &[] };
             let votes = self.count_votes(&claimed, is_early);
@@ -152,6 +154,7 @@ impl Core {
             });
         }
         check_committed(Position(applied.0.saturating_sub(1)), self.commit)?;
+        self.check_open()?;
         let head = Head { sequence: k, epoch, cause: applied, ..Head::of(FrameKind::Progress, service) };
         self.append_control(&head, &Body::Progress(sequencer_wire::Progress { digest }), true, now)
     }

@@ -1,4 +1,4 @@
-//! Admission rules for typed records: those that all have in common, and the rules of objections, withdrawals and images. `conversion` and `exports` have the others.
+//! Admission rules for typed records: those that all have in common, and the rules of objections, withdrawals and images. `conversion`, `exports` and `stores` have the others.
 //!
 //! Invariant: the log contains a record only behind the finalization of the version that the record needs. So every member that stores the record knows its
 //! type. Other readers may be older, and skip it.
@@ -33,6 +33,10 @@ impl Core {
             Record::Objection(objection) => self.admit_objection(service, &objection, now),
             Record::Withdrawal(withdrawal) => self.admit_withdrawal(service, &withdrawal, now),
             Record::Image(image) => self.admit_image(service, &image, now),
+            Record::StoreAdded(name) => self.admit_store(name, now),
+            Record::Stored(stored) => self.admit_stored(stored, now),
+            Record::StoreReleased(name) => self.admit_store_release(name, now),
+            Record::Restored(_) => Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion }),
             _ => unreachable!("an envelope contains only typed records"),
         }
     }

@@ -7,8 +7,8 @@
 //! 2. Deleting a service releases its hold. The leader appends the registration again, with a hold of 0 and a [`TickInterval`] that says so.
 //!    Members of every release understand that frame.
 //! 3. A deleted service that reports progress is running again, and holds the log again.
-//! 4. The archive holds the part of the log that it has not stored. While there is an archive, it holds the log also for those services whose replicas read
-//!    archived log: they find everything else there. A replica declares this with a request that changes nothing else.
+//! 4. Each store holds the part of the log that it lacks (`stores`). Below cluster version 4, all stores share one hold. Stores hold the log also for
+//!    those services whose replicas read archived log: they find everything else there. A replica declares this with a request that changes nothing else.
 //! 5. A pin holds the log from its position on, up to its limit in bytes. Two reserved pins hold nothing: see [`PinId`].
 //!
 //! Invariant: the trim floor never rises above a position that a hold needs. Only the leader enforces this rule. Followers apply every floor in the log,
@@ -16,8 +16,8 @@
 
 use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
-    Body, FrameKind, PinId, Position, Retention, Service, ServiceHold, SnapshotMarker, SnapshotStep,
-    TickInterval, TrimFloor,
+    Body, ClusterVersion, FrameKind, PinId, Position, Retention, Service, ServiceHold, SnapshotMarker,
+    SnapshotStep, TickInterval, TrimFloor,
 };
 
 use super::{Head, Ruling};
@@ -87,12 +87,15 @@ impl Core {
     }
 
     pub(super) fn admit_retention(&mut self, retention: &Retention, now: Now) -> Ruling {
-        let kept = &self.ledger.retention;
-        match *retention {
+        let (kept, mut retention) = (&self.ledger.retention, *retention);
+        match retention {
             Retention::ARCHIVE_ENDED => {
-                if kept.archived.is_none() {
+                if kept.archive_end().is_none() {
                     return Ok(Outcome::AlreadyAdmitted { last: 0 });
                 }
+            }
+            Retention::Archived { .. } if self.ledger.version() >= ClusterVersion::STORES => {
+                return Err(Refusal::StoreUnnamed);
             }
             Retention::Archived { to } => {
                 if kept.archived.is_some_and(|archived| to <= archived) {
@@ -110,14 +113,21 @@ impl Core {
                 if kept.pins.len() >= PINS_MAX && !is_known {
                     return Err(Refusal::TooManyPins { limit: PINS_MAX });
                 }
+                if PinId::read(id) == PinId::Replaced {
+                    // The pin holds nothing, so it can keep the position of the closing frame, in every version of the ledger.
+                    retention = Retention::Pin { id, position: self.log.end(), bytes_max: 0 };
+                }
             }
             Retention::Unpin { id } => {
+                if PinId::read(id) == PinId::GatewaysOff && kept.is_drill() {
+                    return Err(Refusal::Drill);
+                }
                 if !kept.pins.iter().any(|pin| pin.id == id) {
                     return Ok(Outcome::AlreadyAdmitted { last: id });
                 }
             }
         }
-        self.append_control(&Head::of(FrameKind::Retention, 0), &Body::Retention(*retention), false, now)
+        self.append_control(&Head::of(FrameKind::Retention, 0), &Body::Retention(retention), false, now)
     }
 
     pub(super) fn admit_trim(&mut self, floor: Position, now: Now) -> Ruling {
@@ -159,6 +169,12 @@ impl Core {
         let end = self.log.end();
         let retention = &self.ledger.retention;
         let archive = retention.archived.map(|to| (to, Holder::Archive));
+        let stores = (0..).zip(&retention.stores);
+        let stores = stores.map(|(index, it)| (it.end.max(retention.floor), Holder::Store(index)));
+        let store = match mutations::is_active(Bug::TrustFastestStore) {
+            true => stores.max_by_key(|(position, _)| *position),
+            false => stores.min_by_key(|(position, _)| *position),
+        };
         let services = self
             .ledger
             .services
@@ -166,6 +182,6 @@ impl Core {
             .filter_map(|(id, service)| Some((retention.held_by(service)?, Holder::Service(*id))));
         let pins = retention.pins.iter().filter(|_| !mutations::is_active(Bug::TrimAbovePin));
         let pins = pins.map(|pin| (bounded(pin.position, pin.bytes_max, end), Holder::Pin(pin.id)));
-        archive.into_iter().chain(services).chain(pins).min_by_key(|(position, _)| *position)
+        store.into_iter().chain(archive).chain(services).chain(pins).min_by_key(|(position, _)| *position)
     }
 }

@@ -8,8 +8,9 @@
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
-//! its `versions`.
+//! its `versions`. Since version 4, `stores` follow the retention.
 
+mod stores;
 mod versions;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use sequencer_wire::{
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::stores::{put_stores, take_stores};
 use self::versions::{put_versions, take_versions};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
 use super::retention::{PINS_MAX, Pin};
@@ -117,6 +119,9 @@ impl Ledger {
 fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
     put_members(writer, ledger);
     put_retention(writer, ledger);
+    if ledger.version >= ClusterVersion::STORES {
+        put_stores(writer, &ledger.retention);
+    }
     let schemas: Vec<_> = ledger.schemas.iter().collect();
     writer.varint(schemas.len() as u64);
     for (id, owner, version) in schemas {
@@ -163,6 +168,9 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
     let mut ledger = Ledger { version, ..Ledger::new() };
     take_members(reader, &mut ledger, end.position)?;
     take_retention(reader, &mut ledger)?;
+    if version >= ClusterVersion::STORES {
+        take_stores(reader, &mut ledger.retention)?;
+    }
     for _ in 0..reader.count(9)? {
         let (id, version) = (reader.u16()?, reader.u16()?);
         let (kind, owner) = (reader.u8()?, reader.u32()?);

@@ -33,7 +33,7 @@ pub(crate) enum Before {
     Schema { id: u16, entry: SchemaEntry },
     /// The member list, and the end of the frame that held it.
     Members { members: Option<Box<Membership>>, members_end: Position },
-    /// Trim floor, archive and pins.
+    /// Trim floor, stores, pins and restores.
     Retention(Box<Retention>),
     /// Version of the cluster.
     Version(ClusterVersion),

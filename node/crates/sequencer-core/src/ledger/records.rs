@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sequencer_wire::{
-    Body, ClusterVersion, Converted, ExportPurpose, Exported, FrameFields, LogVersion, Position, Record,
-    SchemaLimit, StartState, SwitchKind, SwitchMethod, SwitchRecord, VoidReason,
+    Body, ClusterVersion, Converted, ExportPurpose, Exported, FrameFields, LogVersion, Named, Position,
+    Record, SchemaLimit, StartState, SwitchKind, SwitchMethod, SwitchRecord, VoidReason,
 };
 
 use super::services::{ServiceState, Switch};
@@ -23,11 +23,15 @@ impl Ledger {
         fields: &FrameFields,
         body: &Body<'_>,
     ) {
-        let record = Record::of(body, 0, 0).filter(|_| self.version >= ClusterVersion::SWITCHES);
+        let record = Record::of(body, 0, 0).filter(|it| self.version >= it.variant().since);
         let Some(record) = record.filter(|it| !matches!(it, Record::Unknown(_) | Record::ExportPart(_)))
         else {
             return;
         };
+        if record.variant().since == ClusterVersion::STORES {
+            self.keep_retention(at);
+            return self.retention.apply_record(&record);
+        }
         self.keep_service(at, fields.source_id);
         let state = self.services.get_mut(&fields.source_id);
         if state.and_then(|state| state.apply_record(&record, at, end, fields.timestamp_ns)).is_none() {

@@ -6,6 +6,7 @@ use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{PinId, Position, ServiceHold, TickInterval};
 
 use super::services::ServiceState;
+use super::stores::{Restore, StoreHold};
 
 /// Largest number of pins.
 pub const PINS_MAX: usize = 64;
@@ -26,8 +27,12 @@ pub struct Pin {
 pub struct Retention {
     /// Trim floor: bytes below it may be removed.
     pub floor: Position,
-    /// End of the archived part, if there is an archive.
+    /// End of the archived part, according to reports that name no store. From cluster version 4 on, the archiver replaces this hold by `stores`.
     pub archived: Option<Position>,
+    /// Stores with a hold of their own, ordered by name.
+    pub stores: Vec<StoreHold>,
+    /// Restores from which the log descends, oldest first.
+    pub restores: Vec<Restore>,
     /// Pins, ordered by id.
     pub pins: Vec<Pin>,
 }
@@ -41,6 +46,16 @@ impl Retention {
         self.pins.last().is_some_and(|pin| PinId::read(pin.id) == PinId::Replaced)
     }
 
+    /// Position of the frame that has closed the cluster; 0 if a leader of 0.2.0 wrote it, and `None` if the cluster is open.
+    pub fn closed_at(&self) -> Option<Position> {
+        self.pins.last().filter(|_| self.is_replaced()).map(|pin| pin.position)
+    }
+
+    pub(super) fn set_pin(&mut self, pin: Pin) {
+        self.pins.retain(|known| known.id != pin.id);
+        self.pins.insert(self.pins.partition_point(|known| known.id < pin.id), pin);
+    }
+
     /// Whether no gateway may become active.
     pub fn are_gateways_off(&self) -> bool {
         self.pins
@@ -50,9 +65,9 @@ impl Retention {
 
     /// First position that a service needs on the members of the cluster; `None` if it needs nothing, or can read it elsewhere.
     ///
-    /// Invariant: the archive itself limits trims, so a service that reads archived log finds everything from its registration on.
+    /// Invariant: each store holds the log that it lacks. So while one has a hold, a service that reads archived log finds there whatever is trimmed.
     pub fn held_by(&self, service: &ServiceState) -> Option<Position> {
-        let is_archived = self.archived.is_some() || mutations::is_active(Bug::TrustMissingArchive);
+        let is_archived = self.archive_end().is_some() || mutations::is_active(Bug::TrustMissingArchive);
         service.held_from().filter(|_| !(is_archived && service.reads_archive()))
     }
 }
@@ -63,8 +78,10 @@ impl Retention {
 pub enum Holder {
     /// The core's own snapshot on the leader.
     Snapshot,
-    /// The archive.
+    /// The archive, as long as its stores have no names.
     Archive,
+    /// A store, by its index in [`Retention::stores`].
+    Store(u32),
     /// A service, whose state can be recomputed only from that position on.
     Service(u32),
     /// A pin.
@@ -76,6 +93,7 @@ impl fmt::Display for Holder {
         match self {
             Self::Snapshot => formatter.write_str("the newest snapshot of the leader"),
             Self::Archive => formatter.write_str("the archive"),
+            Self::Store(_) => formatter.write_str("a store"),
             Self::Service(id) => write!(formatter, "service {id}"),
             Self::Pin(id) => write!(formatter, "pin {id}"),
         }

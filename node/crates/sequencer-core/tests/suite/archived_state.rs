@@ -5,7 +5,7 @@
 
 use crate::kit::desk::LeaderRequests;
 use sequencer_core::{Request, Snapshot};
-use sequencer_wire::{Position, Retention};
+use sequencer_wire::{Position, RestoreMode, Retention};
 
 /// A leader with some messages, a service and a pin.
 fn busy() -> LeaderRequests {
@@ -67,7 +67,8 @@ fn a_restored_cluster_has_new_positions_and_members_and_all_else_continues() {
     let start = Snapshot::restored_start(old_end);
     assert!(start.0 - old_end.0 > 1 << 40, "{start} is too close to {old_end}");
     let restored =
-        Snapshot::decode(&state.clone().restored_at(start, false).encode()).expect("it was just encoded");
+        Snapshot::decode(&state.clone().restored_at(start, RestoreMode::Replacement, None).encode())
+            .expect("it was just encoded");
     assert_eq!(restored.end.position, start);
     let ledger = restored.ledger;
     assert_eq!(ledger.members(), None, "the founders of the new cluster have a vote");
@@ -81,10 +82,13 @@ fn a_restored_cluster_has_new_positions_and_members_and_all_else_continues() {
 fn gateways_of_a_copy_stay_off_until_somebody_turns_them_on() {
     let state = followed(&busy(), 1000);
     let start = Snapshot::restored_start(state.end.position);
-    for is_copy in [false, true] {
-        let restored = state.clone().restored_at(start, is_copy);
+    for (mode, is_copy) in
+        [(RestoreMode::Replacement, false), (RestoreMode::Copy, true), (RestoreMode::Drill, true)]
+    {
+        let restored = state.clone().restored_at(start, mode, Some("ancestor"));
         let restored = Snapshot::decode(&restored.encode()).expect("it was just encoded");
         assert_eq!(restored.ledger.retention().are_gateways_off(), is_copy);
         assert!(!restored.ledger.retention().is_replaced());
+        assert_eq!(restored.ledger.retention().restores, [], "version 1 has no place for the restore");
     }
 }

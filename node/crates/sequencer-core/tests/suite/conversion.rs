@@ -635,7 +635,9 @@ fn a_cluster_that_is_restored_to_a_point_inside_a_switch_makes_it_void() {
     // The new log begins without the usual distance, because the disks of this kit store every byte from position 0 on.
     let (start, image) = (state.end.position, Image::parse(&bank.desk.node.stored));
     let ledger =
-        Snapshot::decode(&state.restored_at(start, false).encode()).expect("it was just encoded").ledger;
+        Snapshot::decode(&state.restored_at(start, sequencer_wire::RestoreMode::Replacement, None).encode())
+            .expect("it was just encoded")
+            .ledger;
     let hard_state = HardState { term: image.end().term, ..HardState::default() };
     let mut node = Node::with(config(1, 1), &image, hard_state, at(700));
     node.core = Core::new(config(1, 1), Restored { ledger, hard_state, ..image.restored() }, at(700))

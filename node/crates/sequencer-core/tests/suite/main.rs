@@ -24,5 +24,6 @@ mod replication;
 mod retention;
 mod sessions;
 mod storage_failure;
+mod stores;
 mod transfer;
 mod versions;

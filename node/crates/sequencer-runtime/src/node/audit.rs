@@ -26,7 +26,12 @@ impl Audit {
         let is_typed = kind == FrameKind::ClusterVersion;
         let record = Record::of(&Body::ClusterVersion(command.body), command.epoch, 0).filter(|_| is_typed);
         let is_routine = kind == FrameKind::Progress
-            || matches!(record, Some(Record::ExportWanted(_) | Record::ExportPart(_) | Record::Exported(_)));
+            || matches!(
+                record,
+                Some(
+                    Record::ExportWanted(_) | Record::ExportPart(_) | Record::Exported(_) | Record::Stored(_)
+                )
+            );
         let (outcome, position, limit) = match result {
             Ok(Outcome::Admitted { at, .. }) if !is_routine => ("admitted", Some(at), ENTRIES_MAX),
             Err(refusal @ (Refusal::NotPermitted { .. } | Refusal::ReservedKind { .. })) => {

@@ -7,7 +7,10 @@ use sequencer_core::{
 };
 use sequencer_sockets::Listener;
 use sequencer_storage::Disk;
-use sequencer_wire::{ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, SessionOpen, Term};
+use sequencer_wire::{
+    ClusterVersion, LogEnd, LogVersion, MemberRole, NodeId, Position, Record, Retention, SessionOpen,
+    StoreName, TEXT_BYTES_MAX, Term, Text,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -58,6 +61,7 @@ enum Do {
     MemberPromote { id: u32 },
     MemberRemove { id: u32 },
     Trim { floor: u64 },
+    StoreRelease { store: Option<String> },
     Finalize { version: Option<u8> },
     Checkpoint {},
     ServiceDelete { id: u32 },
@@ -171,6 +175,15 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
         }
         Do::Checkpoint {} => replica.request(&Request::Checkpoint, now),
         Do::Trim { floor } => replica.request(&Request::Trim { floor: Position(*floor) }, now),
+        Do::StoreRelease { store: None } => replica.request(&Request::Retain(Retention::ARCHIVE_ENDED), now),
+        Do::StoreRelease { store: Some(store) } if store.len() > TEXT_BYTES_MAX => {
+            tell(refused("malformed", "the name of the store is too long"));
+            return Ok(());
+        }
+        Do::StoreRelease { store: Some(store) } => {
+            let envelope = Record::StoreReleased(StoreName { store: Text(store) }).encode().body;
+            replica.request(&Request::Record { service: 0, replica: 0, envelope: &envelope }, now)
+        }
         Do::LeaseTake { name, timeout_ms } => {
             let open = Open {
                 name,

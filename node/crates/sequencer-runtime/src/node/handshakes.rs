@@ -10,7 +10,7 @@ use sequencer_core::Now;
 use sequencer_protocol::{Acceptor, Introduced, Keys, RefusalCode, Refused, Role as LinkRole, peek_message};
 use sequencer_sockets::{Listener, Transport};
 use sequencer_storage::Disk;
-use sequencer_wire::{ClusterVersion, MEMBERS_MAX, NodeId};
+use sequencer_wire::{ClusterVersion, MEMBERS_MAX, NodeId, RestoreMode};
 
 use crate::error::ReplicaError;
 use crate::node::connections::{ClientLink, Stage};
@@ -42,7 +42,11 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     self.links.counts.accepted += 1;
                     let core = self.replica.core();
                     let (cluster, node, data) = (core.config().cluster, core.config().id, core.config().data);
-                    let acceptor = Box::new(Acceptor::new(cluster, node, data, self.payload_bytes_max));
+                    let restores = core.ledger().retention().restores.iter();
+                    let restores = restores.filter(|restore| restore.mode != RestoreMode::Drill);
+                    let ancestors = restores.map(|it| (it.ancestor.to_string(), it.position)).collect();
+                    let acceptor = Acceptor::new(cluster, node, data, self.payload_bytes_max);
+                    let acceptor = Box::new(acceptor.with_ancestors(ancestors));
                     let deadline_ns = now.monotonic_ns + GREETING_NS_MAX;
                     // A flood of connections evicts silent ones, but never a member that starts its handshake at once.
                     if let (GREETING_MAX.., Some(oldest)) = self.links.greeting() {

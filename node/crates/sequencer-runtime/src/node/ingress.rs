@@ -14,7 +14,9 @@ use sequencer_protocol::{
 };
 use sequencer_sockets::Stream;
 use sequencer_storage::Disk;
-use sequencer_wire::{Body, ExportPurpose, FrameKind, NamedRequest, Position, Record, Retention, Term};
+use sequencer_wire::{
+    Body, ClusterVersion, ExportPurpose, FrameKind, NamedRequest, Position, Record, Retention, Term,
+};
 
 use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
@@ -210,13 +212,18 @@ fn check_releases<'a, D: Disk>(
                 desk.replica.note_archiver(client.supported);
             }
         }
-        // Such a replica cannot start from a base, so the log that it needs must stay.
         Request::Record { service, envelope, .. } => {
-            if let Some(Record::ExportWanted(wanted)) = Record::of(&Body::ClusterVersion(envelope), 0, 0)
-                && wanted.purpose == ExportPurpose::Base
-                && let Some(replica) = desk.queries.outdated_replica(service)
-            {
-                return Err(Refusal::ReplicaOutdated { service, replica });
+            match Record::of(&Body::ClusterVersion(envelope), 0, 0) {
+                Some(Record::StoreAdded(_) | Record::Stored(_)) => {
+                    desk.replica.note_archiver(client.supported)
+                }
+                // Such a replica cannot start from a base, so the log that it needs must stay.
+                Some(Record::ExportWanted(wanted)) if wanted.purpose == ExportPurpose::Base => {
+                    if let Some(replica) = desk.queries.outdated_replica(service) {
+                        return Err(Refusal::ReplicaOutdated { service, replica });
+                    }
+                }
+                _ => {}
             }
         }
         _ => {}
@@ -358,8 +365,14 @@ fn subscribe<D: Disk>(
             &Tell::Ended { reason: EndReason::NotPermitted, position: Position::START },
         );
     } else if from < start || from > readable {
-        let reason = if from < start { EndReason::Trimmed } else { EndReason::NoSuchPosition };
-        let position = if from < start { start } else { readable };
+        let (reason, position) = match replica.core().ledger().retention().restore_across(from) {
+            Some(restore) if client.supported >= ClusterVersion::STORES => {
+                (EndReason::Restored, restore.position)
+            }
+            None if from < start => (EndReason::Trimmed, start),
+            // After `trimmed`, an older reader would continue at the start, and never learn that it has read lost frames.
+            _ => (EndReason::NoSuchPosition, readable.max(start)),
+        };
         encode_tell(link.tail(), tag, &Tell::Ended { reason, position });
         client.subscription = None;
     } else {

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;
 
-use sequencer_core::{Answer, Core, Outcome, Refusal, Telling};
+use sequencer_core::{Answer, Core, Holder, Outcome, Refusal, Telling};
 use sequencer_protocol::{Done, Positions, Reply, Tell, encode_tell};
 use sequencer_sockets::Network;
 use sequencer_wire::{Position, Term};
 use serde_json::{Map, Value};
 
 use crate::node::connections::Links;
+use crate::node::retention::holding_store;
 
 /// Recipient of a reply.
 #[derive(Clone)]
@@ -132,7 +133,7 @@ impl Answers {
                 Telling::Wait => break,
                 telling => {
                     let waiting = self.commits.pop_front().expect("the queue is not empty");
-                    self.finish(waiting, telling, links);
+                    self.finish(waiting, telling, core, links);
                 }
             }
         }
@@ -140,12 +141,12 @@ impl Answers {
             let waiting = self.rounds.pop_front().expect("the queue has this length");
             match waiting.telling(core) {
                 Telling::Wait => self.rounds.push_back(waiting),
-                telling => self.finish(waiting, telling, links),
+                telling => self.finish(waiting, telling, core, links),
             }
         }
     }
 
-    fn finish(&mut self, waiting: Waiting, telling: Telling, links: &mut Links<impl Network>) {
+    fn finish(&mut self, waiting: Waiting, telling: Telling, core: &Core, links: &mut Links<impl Network>) {
         let is_void = telling == Telling::Void;
         if is_void {
             self.voided += 1;
@@ -173,7 +174,15 @@ impl Answers {
                 }
             }
             What::Reply { result, sequence } => {
-                send(waiting.asker, encode_reply(&result, sequence), is_void, links)
+                let mut reply = reply_to(&result, sequence);
+                if let Err(Refusal::LogFull | Refusal::TrimHeld { holder: Holder::Store(_), .. }) = result
+                    && let (Reply::Refused { message, facts, .. }, Some(store)) =
+                        (&mut reply, holding_store(core))
+                {
+                    *message = format!("{message}; the store {store} holds the log");
+                    facts.insert("store".into(), store.into());
+                }
+                send(waiting.asker, encode(&reply), is_void, links);
             }
             What::Read(json) => {
                 self.read_bytes -= json.len();
@@ -220,7 +229,15 @@ impl Waiting {
 
 /// Encodes the result of a request as the JSON of a [`Reply`].
 pub(crate) fn encode_reply(result: &Result<Outcome, Refusal>, sequence: Option<u64>) -> Vec<u8> {
-    let reply = match result {
+    encode(&reply_to(result, sequence))
+}
+
+fn encode(reply: &Reply) -> Vec<u8> {
+    serde_json::to_vec(reply).expect("a reply can always be encoded as JSON")
+}
+
+fn reply_to(result: &Result<Outcome, Refusal>, sequence: Option<u64>) -> Reply {
+    match result {
         Ok(outcome) => Reply::Done(match *outcome {
             Outcome::Admitted { at, timestamp_ns } => Done::Admitted { position: at.0, timestamp_ns },
             Outcome::Opened { session, epoch, last_sequence, is_resumed, at } => {
@@ -238,8 +255,7 @@ pub(crate) fn encode_reply(result: &Result<Outcome, Refusal>, sequence: Option<u
             sequence,
             facts: facts(refusal),
         },
-    };
-    serde_json::to_vec(&reply).expect("a reply can always be encoded as JSON")
+    }
 }
 
 /// Fields of a refusal by name.

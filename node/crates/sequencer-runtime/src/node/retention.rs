@@ -10,24 +10,36 @@ pub(crate) fn status(core: &Core) -> Value {
     let holder = core.oldest_hold().map(|(position, holder)| {
         let (kind, id) = match holder {
             Holder::Snapshot => ("snapshot", 0),
-            Holder::Archive => ("archive", 0),
+            Holder::Archive | Holder::Store(_) => ("archive", 0),
             Holder::Service(id) => ("service", u64::from(id)),
             Holder::Pin(id) => ("pin", id),
         };
         let name = match holder {
-            Holder::Service(id) => core.ledger().service(id).map(|service| service.name.clone()),
+            Holder::Service(id) => core.ledger().service(id).map(|service| &*service.name),
+            Holder::Store(_) => holding_store(core),
             _ => None,
         };
         json!({"kind": kind, "id": id, "name": name, "position": position, "held_bytes": held_bytes(core)})
     });
     let retention = core.ledger().retention();
+    let restores = retention.restores.iter().map(|it| {
+        json!({"ancestor": &*it.ancestor, "position": it.position, "start": it.start, "mode": it.mode.name()})
+    });
     json!({
         "floor": core.trim_floor(),
-        "archived": retention.archived,
+        "archived": retention.archive_end(),
+        "stores": retention.stores,
+        "restores": restores.collect::<Vec<_>>(),
         "holder": holder,
         "is_replaced": retention.is_replaced(),
         "are_gateways_off": retention.are_gateways_off(),
     })
+}
+
+/// Name of the store that has the oldest hold, if a store has it.
+pub(crate) fn holding_store(core: &Core) -> Option<&str> {
+    let (_, Holder::Store(index)) = core.oldest_hold()? else { return None };
+    Some(&core.ledger().retention().stores[index as usize].store)
 }
 
 /// Size of the stored log behind the oldest hold, in bytes.

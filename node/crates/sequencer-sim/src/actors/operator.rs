@@ -5,7 +5,10 @@
 
 use sequencer_core::Outcome;
 use sequencer_storage::SplitMix64;
-use sequencer_wire::{Agreement, FrameKind, PinId, Position, Retention, Schema, SchemaOwner, ServiceHold};
+use sequencer_wire::{
+    Agreement, FrameKind, PinId, Position, Record, Retention, Schema, SchemaOwner, ServiceHold, StoreName,
+    Stored, Text,
+};
 
 use super::service::{PINS_OF_SERVICES, is_poison, pin_of};
 use super::{Actor, Asked, Control, Reply, Told, View, client, member_changes::Fleet};
@@ -173,6 +176,9 @@ impl Operator {
     fn keep_and_trim(&self, view: &mut View<'_>) {
         let end = view.log.end();
         let somewhere = Position(view.rng.below(end.0 + 1) / 8 * 8);
+        if view.rules.has_named_stores() {
+            self.ask(report_store(somewhere, view), view);
+        }
         let id = view.rng.below(3);
         let control = match view.rng.below(10) {
             0 => {
@@ -243,6 +249,21 @@ impl Operator {
         };
         view.send(leader, PROBE, message);
     }
+}
+
+/// A record about one of two stores. Some reports have a gap before them, and some take earlier ones back.
+fn report_store(somewhere: Position, view: &mut View<'_>) -> Control {
+    let store = Text(if view.rng.coin() { "file:///one" } else { "file:///two" });
+    let (floor, end) = (view.rules.floor(), view.log.end());
+    let record = match view.rng.below(12) {
+        0 => Record::StoreReleased(StoreName { store }),
+        1 => Record::StoreReleased(StoreName { store: Text("") }),
+        2 => Record::StoreAdded(StoreName { store }),
+        3..5 => Record::Stored(Stored { first: floor.min(somewhere), end: somewhere, store }),
+        5..8 => Record::Stored(Stored { first: somewhere, end, store }),
+        _ => Record::Stored(Stored { first: floor, end, store }),
+    };
+    Control::Record { service: 0, replica: 0, envelope: record.encode().body }
 }
 
 impl Actor for Operator {

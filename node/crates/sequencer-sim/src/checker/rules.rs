@@ -52,6 +52,10 @@ impl Rules {
         self.services.at_frame(frame.at);
         let body =
             frame.body().map_err(|error| ("bodies can be decoded", format!("at {}: {error}", frame.at)))?;
+        if self.holds.is_replaced() && matches!(body, Body::Output(_) | Body::OutputEnd | Body::Tick) {
+            let details = format!("{} at {}", frame.fields.kind, frame.at);
+            return Err(("a replaced cluster has no outputs or ticks", details));
+        }
         match body {
             Body::NewTerm(new) => {
                 self.members.on_new_term(frame, new.leader)?;
@@ -96,7 +100,14 @@ impl Rules {
             }
             Body::Tick => Ok(()),
             Body::ClusterVersion(_) => match Record::of(&body, frame.fields.epoch, 0) {
-                None | Some(Record::Unknown(_)) => Ok(()),
+                None | Some(Record::Unknown(_)) => {
+                    self.holds.has_names |= frame.fields.epoch >= 4;
+                    Ok(())
+                }
+                Some(record @ (Record::StoreAdded(_) | Record::Stored(_) | Record::StoreReleased(_))) => {
+                    self.holds.on_store(&record);
+                    Ok(())
+                }
                 Some(record) => self.services.on_record(frame, &record),
             },
             other => self.services.on_frame(frame, &other),
@@ -152,6 +163,11 @@ impl Rules {
     /// End of the archived part of the log.
     pub(crate) fn archive_end(&self) -> Position {
         self.holds.archive_end()
+    }
+
+    /// Whether reports about the archive name their stores.
+    pub(crate) fn has_named_stores(&self) -> bool {
+        self.holds.has_names
     }
 
     /// Whether a pin with this id exists.

@@ -10,6 +10,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.status import describe_holder
 from sequencer.node.logs import LogLevel, start_logging
 
 
@@ -69,22 +70,36 @@ def archiver(
         run_archiver(connection, settings, is_stopping=stopping.is_set)
 
 
-def release_hold(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
-    """Let the nodes trim log that is not stored, after the archiver was stopped for good.
+def release_hold(
+    options: ConnectionOptions,
+    url: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[URL]", help="The store, as `sequencer status` names it. Default: all stores."
+        ),
+    ] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Let the nodes trim log that a store lacks, because the store is lost or no longer used.
 
-    This does not stop the archiver. Stop it first, because it sets its hold again. The stores keep what they have. Each
-    service then holds the log from its registration on, so this frees no space after the oldest registration.
+    The store keeps what it has. An archiver that can write to it sets its hold again, so remove the store there first.
+    Once no store holds the log, each service holds it from its base or its registration on.
 
-    Example: sequencer backup release-hold --node db1:7401
+    Example: sequencer backup release-hold s3://backups/old --node db1:7401
     """
-    done = options.admin(changes=True).backup.release_hold()
+    admin = options.admin(changes=True)
+    done = admin.backup.release_hold(url)
     if output is Output.JSON:
         print_json(done.as_json())
-    else:
-        print_text(
-            "Trims of the log no longer wait for a copy. But each service now holds the log from its registration on, "
-            "so this may free no space: `sequencer status` names the holder."
-        )
+        return
+    print_text(f"Trims of the log no longer wait for {url or 'any store'}.")
+    if admin.connection.admin_endpoints and (holder := admin.leader().retention.holder) is not None:
+        print_text(describe_holder(holder))
+        if holder.kind == "service":
+            print_text(
+                "To free that space, run `sequencer backup archiver --store URL` with a store that works, and give the "
+                "replicas that --store too. A directory on another disk is enough."
+            )
 
 
 def activate(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:

@@ -90,15 +90,15 @@ def _growth(seen: Observations, newest: NodeStatus) -> Iterator[Finding]:
 
 
 def _holds(holder: Holder) -> str:
-    who = (
-        "The archive"
-        if holder.kind == "archive"
-        else f"{holder.kind.capitalize()} {holder.name or holder.id}"
-    )
-    return f"{who} holds {size_text(holder.held_bytes)}, from position {holder.position} on."
+    return f"{holder.title} holds {size_text(holder.held_bytes)}, from position {holder.position} on."
 
 
 def _release_advice(seen: Observations, holder: Holder) -> str:
+    if holder.kind == "archive" and holder.name is not None:
+        return (
+            "Check that `sequencer backup archiver` runs, and reaches this store. If the store is lost or no longer "
+            f"used, run {seen.command(f'backup release-hold {shlex.quote(holder.name)}')}."
+        )
     if holder.kind == "archive":
         return (
             "Check that `sequencer backup archiver` runs. If you want no backup any more, run "

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sequencer_wire::{Frame, Position, Retention};
+use sequencer_wire::{Frame, Position, Record, Retention, Stored};
 
 use super::services::Need;
 use crate::checker::Verdict;
@@ -19,6 +19,10 @@ pub(super) struct Holds {
     archived: Option<Position>,
     /// End of what the archive has ever contained; it loses nothing.
     archive_end: Position,
+    /// Whether the cluster has version 4, so that reports name their stores.
+    pub(super) has_names: bool,
+    /// The ranges of the log that each store with a hold has.
+    stores: BTreeMap<String, Vec<(Position, Position)>>,
     /// Position and limit in bytes of each pin.
     pins: BTreeMap<u64, (Position, u64)>,
 }
@@ -48,7 +52,10 @@ impl Holds {
 
     pub(super) fn on_retention(&mut self, retention: &Retention) {
         match *retention {
-            Retention::Archived { to: Position(u64::MAX) } => self.archived = None,
+            Retention::Archived { to: Position(u64::MAX) } => {
+                self.archived = None;
+                self.stores.clear();
+            }
             Retention::Archived { to } => {
                 self.archived = Some(to);
                 self.archive_end = self.archive_end.max(to);
@@ -62,6 +69,27 @@ impl Holds {
         }
     }
 
+    pub(super) fn on_store(&mut self, record: &Record<'_>) {
+        match *record {
+            Record::StoreAdded(it) => {
+                self.stores.entry(it.store.0.into()).or_default();
+            }
+            Record::Stored(Stored { first, end, store }) => {
+                let ranges = self.stores.entry(store.0.into()).or_default();
+                // The store has lost whatever it had reported behind this end.
+                ranges.iter_mut().for_each(|range| range.1 = range.1.min(end));
+                ranges.push((first, end));
+                ranges.sort_unstable();
+                self.archive_end = self.archive_end.max(end);
+            }
+            Record::StoreReleased(it) if it.store.0.is_empty() => self.archived = None,
+            Record::StoreReleased(it) => {
+                self.stores.remove(it.store.0);
+            }
+            _ => unreachable!("the caller passes only records about stores"),
+        }
+    }
+
     /// Checks a new trim floor. The archive limits it, so services that read archived log need no further limit while there is an archive.
     pub(super) fn on_floor(&mut self, frame: &Frame<'_>, floor: Position, services: &[Need]) -> Verdict {
         if floor <= self.floor || floor > frame.at {
@@ -70,11 +98,24 @@ impl Holds {
                 format!("from {} to {floor} at {}", self.floor, frame.at),
             ));
         }
+        for (store, ranges) in &self.stores {
+            let reach = |has: Position, &(first, end): &(Position, Position)| {
+                if first <= has { has.max(end) } else { has }
+            };
+            let has = ranges.iter().fold(self.floor, reach);
+            if has < floor {
+                return Err((
+                    "log that a store lacks is never trimmed",
+                    format!("to {floor} at {}, {store} lacks the log at {has}", frame.at),
+                ));
+            }
+        }
+        let is_archived = self.archived.is_some() || !self.stores.is_empty();
         let archive = self.archived.map(|to| ("the archive".to_owned(), to));
         let pins = self.pins.iter().map(|(id, (position, bytes_max))| {
             (format!("pin {id}"), (*position).max(Position(frame.at.0.saturating_sub(*bytes_max))))
         });
-        let services = services.iter().filter(|need| !need.reads_archive || self.archived.is_none());
+        let services = services.iter().filter(|need| !need.reads_archive || !is_archived);
         let services = services.map(|need| (format!("service {}", need.service), need.from));
         let mut holds = archive.into_iter().chain(pins).chain(services);
         if let Some((holder, limit)) = holds.find(|(_, limit)| floor > *limit) {

@@ -3,8 +3,8 @@
 use sequencer_wire::{
     ActiveImage, Carrier, Continuation, Converted, Encoded, ExportPart, ExportPlace, ExportPurpose,
     ExportWanted, Exported, Lease, LogVersion, Named, NamedRequest, Objection, Position, Promote, Record,
-    RecordEnvelope, Return, Service, ServiceName, StartState, SwitchKind, SwitchMethod, SwitchRecord, Text,
-    Void, VoidReason, Withdrawal,
+    RecordEnvelope, RestoreMode, RestoreRecord, Return, Service, ServiceName, StartState, StoreName, Stored,
+    SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason, Withdrawal,
 };
 use serde_json::{Value, json};
 
@@ -16,6 +16,7 @@ pub(crate) fn records() -> Vec<Record<'static>> {
     let bank =
         Service { version: 1, hold_bytes_max: 1 << 30, tick_ns: 60_000_000_000, agree: 1, name: "bank" };
     let (at, request, code) = (Position::START, Position(4096), Text("5d41402a"));
+    let store = Text("s3://backups/bank");
     vec![
         Record::LeaseTaken(Lease { timeout_ns: 30_000_000_000, name: "operator" }),
         Record::ServiceDeleted(Service { hold_bytes_max: 0, ..bank }),
@@ -69,6 +70,15 @@ pub(crate) fn records() -> Vec<Record<'static>> {
         }),
         Record::Withdrawal(Withdrawal { version: 2, is_withdrawn: 1, image: Text("bank:2") }),
         Record::Image(ActiveImage { epoch: 1, image: Text("bank:1") }),
+        Record::StoreAdded(StoreName { store }),
+        Record::Stored(Stored { first: at, end: request, store }),
+        Record::StoreReleased(StoreName { store }),
+        Record::Restored(RestoreRecord {
+            position: request,
+            start: Position(1 << 42),
+            mode: RestoreMode::Replacement,
+            ancestor: Text("00112233-4455-6677-8899-aabbccddeeff"),
+        }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }

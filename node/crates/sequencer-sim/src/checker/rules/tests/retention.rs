@@ -1,6 +1,8 @@
 //! Tests of invariant 16, as far as the log shows it.
 
-use sequencer_wire::{Body, Position, Retention, SnapshotMarker, SnapshotStep, TrimFloor};
+use sequencer_wire::{
+    Body, Position, Record, Retention, SnapshotMarker, SnapshotStep, StoreName, Stored, Text, TrimFloor,
+};
 
 use super::Script;
 use super::script::{Header, granted, numbered, of, service};
@@ -39,6 +41,25 @@ fn the_archive_holds() {
     script.trim(at[4]);
     script.write(Header::default(), Body::Retention(Retention::Archived { to: at[6] }));
     script.trim(at[6]);
+}
+
+#[test]
+fn each_store_holds_what_it_lacks() {
+    const LACKS: &str = "log that a store lacks is never trimmed";
+    let (mut script, at) = with_frames();
+    let write = |script: &mut Script, record: Record<'_>| {
+        script.write(Header::default(), Body::ClusterVersion(&record.encode().body));
+    };
+    let (one, two) = (Text("one"), Text("two"));
+    write(&mut script, Record::Stored(Stored { first: Position(0), end: at[8], store: one }));
+    write(&mut script, Record::StoreAdded(StoreName { store: two }));
+    script.breaks(LACKS, Header::default(), trim(at[1]));
+    write(&mut script, Record::Stored(Stored { first: Position(0), end: at[2], store: two }));
+    write(&mut script, Record::Stored(Stored { first: at[3], end: at[8], store: two }));
+    script.trim(at[2]);
+    script.breaks(LACKS, Header::default(), trim(at[4]));
+    write(&mut script, Record::StoreReleased(StoreName { store: two }));
+    script.trim(at[8]);
 }
 
 #[test]
@@ -101,6 +122,7 @@ fn a_replaced_cluster_writes_nothing_for_clients() {
     script.write(Header::default(), reserved(u64::MAX));
     let payload = script.number().to_le_bytes();
     script.breaks("a replaced cluster admits no messages", numbered(1, 1, 1), Body::Message(&payload));
+    script.breaks("a replaced cluster has no outputs or ticks", Header::default(), Body::Tick);
     script.write(Header::default(), Body::Retention(Retention::Unpin { id: u64::MAX }));
     script.write(numbered(1, 1, 1), Body::Message(&payload));
     script.write(Header::default(), reserved(u64::MAX - 1));

@@ -1,0 +1,133 @@
+"""Checks and repairs the stored log that an archiver has not written itself, in the background."""
+
+import logging
+from collections.abc import Sequence
+from typing import Final
+
+from sequencer.archiving._archiver import Archiver
+from sequencer.archiving._node_log import NodeLog
+from sequencer.backup import LogArchive, Repair, Span, repair_log
+from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import SequencerError
+from sequencer.hosting.recurring import RecurringTask
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+_STEP_BYTES: Final = 256 << 20
+"""Log that is checked before the hold can move."""
+_PAUSE_S_MIN: Final = 2.0
+_PAUSE_S_MAX: Final = 300.0
+
+
+class Mender:
+    """Knows how far one store has the log without a gap, and repairs it from the nodes and the other stores.
+
+    Invariant: `stored_from` returns only log that this process has written and read back, or has read and verified.
+
+    Args:
+        nodes: Is used for nothing else.
+        others: The log in the other stores.
+    """
+
+    def __init__(
+        self,
+        archiver: Archiver,
+        nodes: NodeLog,
+        others: Sequence[LogArchive],
+        environment: Environment = SYSTEM,
+    ) -> None:
+        self._archiver = archiver
+        self._nodes = nodes
+        self._others = others
+        self._checked: Span | None = None
+        self._checked_for: Position | None = None
+        """Start of the archiver's own log when that span was checked."""
+        self._pause_s = _PAUSE_S_MIN
+        self._suspect: Span | None = None
+        self._task = RecurringTask("repair", self._work, environment)
+
+    @property
+    def name(self) -> str:
+        """Name of the store in the log."""
+        return self._archiver.store
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the store takes nothing at the moment."""
+        return bool(self._archiver.trouble)
+
+    def stored_from(self, needed: Position) -> Span | None:
+        """Return log that the store has, and that begins at or before a position; None until it was checked."""
+        copied, checked = self._archiver.copied, self._checked
+        if copied is None or copied.first <= needed:
+            return copied
+        if checked is None or self._checked_for != copied.first or not checked.first <= needed <= checked.end:
+            self._checked, self._checked_for = Span(needed, needed), copied.first
+            self._task.wake()
+            return None
+        return checked if checked.end < copied.first else Span(checked.first, copied.end)
+
+    def turn(self) -> None:
+        """Start a check or a repair on the executor if one is due."""
+        archiver = self._archiver
+        if archiver.copied and (self._unchecked() or self._suspect or archiver.suspects or archiver.unproven):
+            self._task.turn()
+
+    def _unchecked(self) -> Span | None:
+        """Return the log between the hold of the store and the archiver's own log that was not checked yet."""
+        checked, upto = self._checked, self._checked_for
+        return None if checked is None or upto is None or checked.end >= upto else Span(checked.end, upto)
+
+    def _work(self) -> float:
+        try:
+            has_moved = self._check_step()
+            if self._repair_suspects() or has_moved:
+                self._pause_s = _PAUSE_S_MIN
+                return 0.0
+            if (unproven := self._archiver.unproven) is not None:
+                self._repair(unproven, reads=False)
+        except SequencerError as error:
+            facts = {"store": self.name, "why": str(error)}
+            _LOG.warning("the stored log could not be repaired", extra={"facts": facts})
+        pause_s, self._pause_s = self._pause_s, min(_PAUSE_S_MAX, 2 * self._pause_s)
+        return pause_s
+
+    def _repair_suspects(self) -> bool:
+        """Repair what the archiver has noticed, and keep the rest for later; return whether all of it is repaired."""
+        suspects = self._archiver.suspects
+        while suspects:
+            new = suspects.popleft()
+            known = self._suspect or new
+            self._suspect = Span(min(known.first, new.first), max(known.end, new.end))
+        if self._suspect is None:
+            return False
+        missing = self._repair(self._suspect, reads=True).missing
+        self._suspect = Span(missing[0].first, missing[-1].end) if missing else None
+        return not missing
+
+    def _check_step(self) -> bool:
+        """Check the next span behind the hold; return whether the hold can move."""
+        checked, span = self._checked, self._unchecked()
+        if checked is None or span is None:
+            return False
+        end = span.end
+        if span.end - span.first > _STEP_BYTES:
+            # A span must end where a frame ends.
+            ends = (
+                part.end for part in self._archiver.archive.parts_from(Position(span.first + _STEP_BYTES))
+            )
+            end = min(end, next(ends, end))
+        if missing := self._repair(Span(span.first, end), reads=True).missing:
+            end = missing[0].first
+            facts = {"store": self.name, "start": end, "end": missing[0].end}
+            _LOG.error("a store lacks log that could not be repaired, and holds it", extra={"facts": facts})
+        if self._checked is checked:
+            self._checked = Span(checked.first, end)
+        return end > span.first
+
+    def _repair(self, span: Span, *, reads: bool) -> Repair:
+        archive, nodes = self._archiver.archive, self._nodes.read
+        repair = repair_log(archive, span, nodes=nodes, others=self._others, reads=reads, extends=False)
+        if repair.repaired:
+            self._archiver.note_repair()
+        return repair

@@ -1,0 +1,148 @@
+"""Moves stored log that the cluster has lost into a folder of its own, a branch.
+
+A cluster that has given up committed log writes other frames at the same positions. The stored frames from the first
+difference on then become the log of the branch. Its origin names the cluster, and has no gap behind the *fork*. So
+the folder of the cluster always has the cluster's own history, and a restore from the branch gives the lost one.
+
+Invariants:
+1. Only a committed frame of the nodes that differs from the stored one proves a fork. A shorter log does not.
+2. A part is deleted only after the branch has its frames. Until the last one is deleted, the stored log ends with a
+   lost frame, so an interrupted move is found and repeated.
+"""
+
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import chain, takewhile
+from typing import Final, NamedTuple
+from uuid import UUID, uuid5
+
+from sequencer._native import Frame, decode_frames
+from sequencer.backup._core_states import CoreStates
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._log_parts import LogPart
+from sequencer.backup._origin import Origin, create_origin
+from sequencer.backup._points import time_of
+from sequencer.backup._repair import ReadLog
+from sequencer.backup._snapshots import StoredSnapshot, snapshot_stores
+from sequencer.errors import CorruptionError, StorageError
+from sequencer.types import Position, Term
+
+_LOG = logging.getLogger(__name__)
+_FIRST_WINDOW_BYTES: Final = 1 << 16
+
+
+class _Fork(NamedTuple):
+    position: Position
+    frame: Frame
+    """The oldest frame of the nodes that differs from the store."""
+    lost: list[LogPart]
+    """The parts that end behind the fork."""
+
+
+def newest_parts(archive: LogArchive, end: Position) -> Iterator[LogPart]:
+    """Yield the cluster's own parts up to a position, by descending end. Older ones are listed only when needed."""
+    window = _FIRST_WINDOW_BYTES
+    while end > 0:
+        since = Position(max(0, end - window))
+        parts = [part for part in archive.parts_from(since) if part.end <= end]
+        yield from sorted(parts, key=lambda part: part.end, reverse=True)
+        end, window = since, 64 * window
+
+
+def branch_off(archive: LogArchive, end: Position, nodes: ReadLog, commit: Position) -> str | None:
+    """Move the stored log that differs from that of the nodes; return the UUID of the branch, or None if none differs.
+
+    Args:
+        end: End of the stored log.
+        commit: The nodes have at least this much log.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError, StorageError: The nodes or the store do not answer, or the
+            store does not delete the parts.
+    """
+    if (fork := _find_fork(archive, end, nodes, commit)) is None:
+        return None
+    store, cluster, position = archive.store, archive.cluster, fork.position
+    name = str(uuid5(UUID(cluster), f"{fork.frame.at}-{fork.frame.timestamp_ns}"))
+    branch = LogArchive(store, cluster=name)
+    oldest = min(fork.lost)
+    common = [frame for frame in _frames(archive, oldest) or () if frame.end <= position]
+    origin = Origin(
+        cluster=cluster,
+        position=position,
+        term=common[-1].term if common else oldest.term_before,
+        time_ns=common[-1].timestamp_ns if common else 0,
+        start=position,
+        state="",
+        restored_at=datetime.fromtimestamp(store.environment.clock.time(), UTC),
+    )
+    create_origin(store, name, origin)
+    for part in fork.lost:
+        with suppress(CorruptionError):
+            frames, kept = archive.fetch(part), max(0, position - part.first)
+            if kept:
+                archive.save(frames[:kept], part.first, part.term_before)
+            term = Term(origin.term) if kept else part.term_before
+            branch.save(frames[kept:], Position(part.first + kept), term)
+    _delete_states(archive, position, time_of(fork.frame.timestamp_ns))
+    archive.delete(fork.lost)
+    facts = {"store": str(store.location), "position": position, "end": end, "branch": name}
+    _LOG.error("the cluster has lost stored log, which was moved to a branch", extra={"facts": facts})
+    return name
+
+
+def _frames(archive: LogArchive, part: LogPart) -> list[Frame] | None:
+    try:
+        return decode_frames(archive.fetch(part), at=part.first, previous_term=part.term_before)
+    except (CorruptionError, StorageError):
+        return None
+
+
+def _find_fork(archive: LogArchive, end: Position, nodes: ReadLog, commit: Position) -> _Fork | None:
+    """Compare the parts with the nodes, newest first, up to the first frame that both have."""
+    seen: list[LogPart] = []
+    position, differing = end, None
+    for part in (parts := newest_parts(archive, end)):
+        seen.append(part)
+        if part.first >= commit:
+            continue
+        try:
+            stored = archive.fetch(part)
+        except (CorruptionError, StorageError):
+            continue
+        is_common = is_trimmed = False
+        # A frame of the nodes may reach beyond the part. If none begins with the part, there are no pieces.
+        for piece in nodes(part.first, commit):
+            is_trimmed = is_trimmed or (piece.at > part.first and not is_common)
+            frames = decode_frames(piece.frames, at=piece.at, previous_term=piece.term_before)
+            for frame in (frame for frame in frames if frame.at < part.end):
+                own = piece.frames[frame.at - piece.at : frame.end - piece.at]
+                if stored[frame.at - part.first : frame.end - part.first] != own:
+                    position, differing = frame.at, frame
+                    break
+                is_common = True
+            if position < piece.end or piece.end >= part.end:
+                break
+        if is_trimmed and not is_common:
+            # The fork may be anywhere before. A gap keeps the two histories apart.
+            position = part.first
+        if is_common or is_trimmed:
+            break
+    if differing is None:
+        return None
+    lost = takewhile(lambda part: part.end > position, chain(seen, parts))
+    return _Fork(position, differing, list(lost))
+
+
+def _delete_states(archive: LogArchive, position: Position, before: datetime) -> None:
+    """Delete the states behind a fork that the lost log has produced. The branch can compute them again."""
+    CoreStates(archive.store, cluster=archive.cluster).delete_behind(position)
+    for snapshots in snapshot_stores(archive.store, cluster=archive.cluster):
+        for one in snapshots.newest():
+            if isinstance(one, StoredSnapshot):
+                if one.position <= position:
+                    break
+                if one.stored_at < before:
+                    snapshots.delete_at(Position(one.position))

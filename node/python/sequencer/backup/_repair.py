@@ -1,0 +1,156 @@
+"""Stores again the log that a store lacks or has damaged, from the nodes or from another store.
+
+Invariant: a repair loses nothing. It adds parts, and replaces an object only by the bytes whose hash its name has.
+"""
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import takewhile
+from typing import NamedTuple, TypeAlias
+
+from sequencer.backup._archived_log import ArchivedLog
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart, LogPiece
+from sequencer.backup._manifests import short_hash
+from sequencer.backup._origin import read_origin
+from sequencer.errors import CorruptionError, SequencerError, StorageError
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+
+ReadLog: TypeAlias = Callable[[Position, Position], Iterator[LogPiece]]
+"""Yields the log between two positions, without a gap. It may begin later and end earlier, if it lacks the rest."""
+
+
+class Span(NamedTuple):
+    """The log from one position up to another."""
+
+    first: Position
+    end: Position
+
+
+class Repair(NamedTuple):
+    """Result of `repair_log`."""
+
+    repaired: list[Span]
+    missing: list[Span]
+    """What the store still lacks, in order."""
+
+
+def repair_log(
+    archive: LogArchive,
+    span: Span,
+    *,
+    nodes: ReadLog | None = None,
+    others: Sequence[LogArchive] = (),
+    reads: bool = True,
+    extends: bool = True,
+) -> Repair:
+    """Fill the gaps in a span of a cluster's own log, and store its damaged parts again.
+
+    Args:
+        nodes: Reads the log from the cluster.
+        others: The same log in other stores.
+        reads: Whether to read the parts. Otherwise only gaps are found.
+        extends: Whether the other stores also fill a gap before the oldest part. They may have years of log from
+            before this store began.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError, StorageError: This store does not answer, or take the log.
+    """
+    origin = read_origin(archive.store, archive.cluster)
+    position = span.first if origin is None else max(span.first, Position(origin.start))
+    from_nodes: list[ReadLog] = [] if nodes is None else [nodes]
+    sources: list[ReadLog] = [*from_nodes, partial(_read_stores, others)] if others else from_nodes
+    oldest = None if extends else next(archive.parts_from(Position(0)), None)
+    repair = Repair([], [])
+
+    def fill(gap: Span) -> None:
+        is_head = not extends and (oldest is None or gap.first < oldest.first)
+        missing = [gap]
+        for source in from_nodes if is_head else sources:
+            missing = [rest for one in missing for rest in _fill(archive, one, source, repair.repaired)]
+        repair.missing.extend(missing)
+
+    parts = takewhile(lambda part: part.first < span.end, archive.parts_from(position))
+    checked = archive.store.read_ahead(
+        parts, lambda part: (part, not reads or _is_intact(archive, part)), lambda part: part.end - part.first
+    )
+    for part, is_intact in checked:
+        if not is_intact:
+            if not any(_replace(archive, part, source) for source in sources):
+                continue
+            repair.repaired.append(Span(part.first, part.end))
+        if position < part.first:
+            fill(Span(position, part.first))
+        position = max(position, part.end)
+    if position < span.end:
+        fill(Span(position, span.end))
+    for first, end in repair.repaired:
+        facts = {"store": str(archive.store.location), "start": first, "end": end}
+        _LOG.warning("a part of the stored log was repaired", extra={"facts": facts})
+    return repair
+
+
+def _is_intact(archive: LogArchive, part: LogPart) -> bool:
+    try:
+        archive.fetch(part)
+    except (CorruptionError, StorageError):
+        return False
+    return True
+
+
+def _read_stores(archives: Sequence[LogArchive], first: Position, end: Position) -> Iterator[LogPiece]:
+    log = ArchivedLog(archives)
+    log.open(first, end)
+    while (piece := log.read()) is not None:
+        yield piece._replace(frames=piece.frames[: end - piece.at], end=min(piece.end, end))
+
+
+def _pieces(source: ReadLog, span: Span) -> Iterator[LogPiece]:
+    """Yield what a source has. Its failure ends only this source."""
+    try:
+        yield from source(*span)
+    except SequencerError as error:
+        facts = {"start": span.first, "end": span.end, "why": str(error)}
+        _LOG.warning("the log for a repair cannot be read", extra={"facts": facts})
+
+
+def _replace(archive: LogArchive, part: LogPart, source: ReadLog) -> bool:
+    frames = b"".join(piece.frames for piece in _pieces(source, Span(part.first, part.end)))
+    if short_hash(frames) != part.hash:
+        return False
+    archive.save(frames, part.first, part.term_before)
+    return True
+
+
+def _fill(archive: LogArchive, gap: Span, source: ReadLog, repaired: list[Span]) -> list[Span]:
+    """Store what a source has of a gap, and return the rest."""
+    filled = None
+    for piece in _joined(_pieces(source, gap)):
+        archive.save(piece.frames, piece.at, piece.term_before)
+        filled = Span(piece.at if filled is None else filled.first, piece.end)
+    if filled is None:
+        return [gap]
+    repaired.append(filled)
+    return [
+        rest for rest in (Span(gap.first, filled.first), Span(filled.end, gap.end)) if rest.first < rest.end
+    ]
+
+
+def _joined(pieces: Iterable[LogPiece]) -> Iterator[LogPiece]:
+    """Join consecutive pieces, up to the size of a part."""
+    held: list[LogPiece] = []
+
+    def join() -> LogPiece:
+        return held[0]._replace(frames=b"".join(one.frames for one in held), end=held[-1].end)
+
+    for piece in pieces:
+        if held and piece.end - held[0].at > PART_BYTES_MAX:
+            yield join()
+            held.clear()
+        if piece.frames:
+            held.append(piece)
+    if held:
+        yield join()

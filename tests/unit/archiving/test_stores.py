@@ -1,0 +1,264 @@
+"""Each store stands alone: its hold, its repair, and its branches. The whole archiver runs on a stepped cluster."""
+
+import dataclasses
+import shutil
+from pathlib import Path
+
+import pytest
+from sequencer import _native
+from sequencer._bodies import replaced_body, service_body
+from sequencer.admin import Admin
+from sequencer.archiving import ArchiverProcess, ArchiverSettings
+from sequencer.backup import (
+    CoreStates,
+    LogArchive,
+    LogPoint,
+    StoredCluster,
+    log_archives,
+    newest_state,
+    store_name,
+)
+from sequencer.backup._manifests import short_hash
+from sequencer.errors import NotAuthorizedError, SequencerError
+from sequencer.object_store import ObjectStore
+from sequencer.types import FrameKind, Position
+from support.environment import outage
+from support.logs.stored import damage
+from support.stepped.cluster import SteppedCluster
+from support.stepped.requester import Requester
+from support.stepped.scheduler import ProgramFailedError
+
+
+class Backup:
+    """A cluster, and archivers that come and go. The stores are directories."""
+
+    def __init__(self, directory, **settings):
+        self.cluster, self.directory = SteppedCluster(**settings), directory
+        self.uuid = self.cluster.connection.cluster
+
+    def start(self, *stores, report_bytes=1):
+        self.program = self.cluster.program()
+        connection = dataclasses.replace(self.cluster.connection, stores=tuple(map(self.url, stores)))
+        settings = ArchiverSettings(report_bytes=report_bytes, delay_s=0.2)
+        self.process = ArchiverProcess(connection, settings, environment=self.program.environment)
+        self.program.run(self.process.turn)
+        return self.process.archivers
+
+    def url(self, store):
+        return store_name(str(self.directory / store))
+
+    def publish(self, payload=b"message"):
+        """Publish a message, and wait until all stores of the running archiver have it."""
+        at = self.cluster.requester.publish(payload)
+        self.cluster.run_until(lambda: all(one.position > at for one in self.process.archivers))
+        return at
+
+    def holds(self):
+        return {one.store.rpartition("/")[2]: one.end for one in self.cluster.status().retention.stores}
+
+    def wait_for_hold(self, store, position):
+        self.cluster.run_until(lambda: self.holds().get(store, 0) >= position)
+
+    def post(self, path, **body):
+        Admin(self.cluster.connection, self.cluster.environment).leader_endpoint().send("POST", path, body)
+
+    def path(self, store, position):
+        (found,) = (
+            path
+            for path in self.directory.glob(f"{store}/clusters/{self.uuid}/log/*")
+            if int(path.name[:20]) <= position < int(path.name[21:41])
+        )
+        return found
+
+    def stored(self, store, cluster=None):
+        """Return the stored log from position 0 up to its first gap."""
+        archive = LogArchive(ObjectStore(self.url(store)), cluster=cluster or self.uuid)
+        return b"".join(piece.frames for piece in archive.read(Position(0), archive.parts()))
+
+    def has_all(self, store, end):
+        stored = self.stored(store)
+        return len(stored) >= end and self.cluster.log.data.startswith(stored)
+
+
+@pytest.fixture
+def backup(tmp_path):
+    return Backup(tmp_path)
+
+
+def test_an_archiver_with_another_store_does_not_free_what_the_first_store_lacks(backup):
+    backup.start("regular")
+    backup.wait_for_hold("regular", backup.publish())
+    backup.program.kill()
+    backup.start("export")
+    floor = backup.cluster.end_segment()
+    backup.wait_for_hold("export", floor)
+    with pytest.raises(SequencerError, match=f"the store {backup.url('regular')} holds the log"):
+        backup.post("/v1/trim", floor=floor)
+    assert backup.cluster.status().retention.holder.title == f"The store {backup.url('regular')}"
+    backup.program.kill()
+    backup.start("regular")
+    backup.wait_for_hold("regular", floor)
+    backup.cluster.trim(floor)
+    assert backup.has_all("regular", floor)
+
+
+def test_a_store_that_is_down_from_the_start_has_its_hold(backup):
+    (backup.directory / "two").mkdir()
+    with outage(backup.directory / "two"):
+        one, _ = backup.start("one", "two")
+        at = backup.cluster.requester.publish(b"message")
+        backup.wait_for_hold("one", at)
+        assert (backup.holds()["two"], one.trouble) == (0, "")
+
+
+def test_a_released_store_holds_nothing_while_it_is_down_and_is_repaired_from_the_other_one(backup):
+    one, _ = backup.start("one", "two")
+    backup.publish()
+    with outage(backup.directory / "one"):
+        backup.cluster.requester.publish(b"message")
+        backup.cluster.run_until(lambda: one.trouble)
+        backup.post("/v1/backup/release", store=backup.url("one"))
+        floor = backup.cluster.end_segment()
+        backup.wait_for_hold("two", floor)
+        backup.cluster.run(10)
+        assert list(backup.holds()) == ["two"]
+        backup.program.kill()
+        backup.cluster.trim(floor)
+    backup.start("one", "two")
+    backup.wait_for_hold("one", backup.publish())
+    backup.cluster.run_until(lambda: backup.has_all("one", floor))
+
+
+@pytest.mark.parametrize("harm", [damage, Path.unlink])
+@pytest.mark.parametrize("is_last", [False, True])
+def test_log_that_was_never_reported_is_checked_and_repaired_before_the_hold_passes_it(backup, harm, is_last):
+    backup.start("one", report_bytes=1 << 30)
+    places = [backup.publish() for _ in range(3)]
+    backup.program.kill()
+    assert backup.holds()["one"] <= places[1]
+    # With this state, nothing else makes the archiver read the older parts.
+    state = _native.CoreState()
+    state.follow(backup.stored("one"))
+    CoreStates(ObjectStore(backup.url("one")), cluster=backup.uuid).save(state.encode(), state.position)
+    harm(backup.path("one", places[2 if is_last else 1]))
+    backup.start("one")
+    backup.wait_for_hold("one", state.position)
+    backup.cluster.run_until(lambda: not is_last or all(map(is_intact, backup.directory.rglob("*.frames"))))
+    assert backup.has_all("one", state.position)
+
+
+def is_intact(path):
+    return short_hash(path.read_bytes()) in path.name
+
+
+def test_a_damaged_part_that_the_nodes_have_trimmed_comes_from_the_other_store(backup):
+    backup.start("one", "two")
+    at = backup.publish()
+    floor = backup.cluster.end_segment()
+    for store in ("one", "two"):
+        backup.wait_for_hold(store, floor)
+    backup.program.kill()
+    backup.cluster.trim(floor)
+    damage(backup.path("one", at))
+    one, _ = backup.start("one", "two")
+    backup.cluster.run_until(lambda: is_intact(backup.path("one", at)) and one.is_restorable)
+
+
+def test_a_store_that_was_emptied_moves_its_hold_back(backup):
+    backup.start("one")
+    at = backup.publish()
+    backup.wait_for_hold("one", at)
+    backup.program.kill()
+    shutil.rmtree(backup.directory / "one")
+    backup.start("one")
+    backup.cluster.run_until(lambda: backup.holds()["one"] == 0)
+    backup.wait_for_hold("one", at)
+    assert backup.has_all("one", at)
+
+
+def test_a_store_that_refuses_its_writer_fails_alone(backup, monkeypatch):
+    def refuse(*_):
+        raise NotAuthorizedError("The key has expired.")
+
+    one, two = backup.start("one", "two")
+    backup.publish()
+    monkeypatch.setattr(one.archive, "save", refuse)
+    at = backup.cluster.requester.publish(b"message")
+    backup.wait_for_hold("two", at + 1)
+    assert (one.trouble, backup.holds()["one"] <= at) == ("The key has expired.", True)
+    monkeypatch.setattr(two.archive, "save", refuse)
+    with pytest.raises(ProgramFailedError, match="The key has expired"):
+        backup.publish()
+
+
+def test_the_shared_hold_becomes_one_for_each_store_at_the_finalization(tmp_path):
+    backup = Backup(tmp_path, cluster_version=3)
+    backup.start("one", "two")
+    at = backup.publish()
+    backup.cluster.run_until(lambda: (backup.cluster.status().retention.archived or 0) > at)
+    assert backup.holds() == {}
+    backup.post("/v1/finalize")
+    at = backup.publish()
+    backup.cluster.run_until(lambda: backup.cluster.status().retention.archived > at)
+    assert sorted(backup.holds()) == ["one", "two"]
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize("kept", [1, 30])
+def test_log_that_the_cluster_has_lost_moves_to_a_branch(backup, is_running, kept):
+    cluster = backup.cluster
+    backup.start("one", report_bytes=1 << 30)
+    backup.publish(b"common")
+    image, common = cluster.disk_image(), cluster.log.end
+    for _ in range(10):
+        backup.publish(b"lost")
+    lost = backup.stored("one")
+    if not is_running:
+        backup.program.kill()
+    cluster.put_disk(image)
+    writer = Requester(cluster.connect(), "other")
+    at = [writer.publish(b"kept") for _ in range(kept)][-1]
+    (archiver,) = backup.process.archivers if is_running else backup.start("one")
+    cluster.run_until(lambda: len(log_archives(archiver.archive.store)) == 2)
+    cluster.run_until(lambda: archiver.copied and archiver.position > at and archiver.is_restorable)
+
+    stored = backup.stored("one")
+    assert (stored.count(b"lost"), stored.count(b"kept"), stored[:common]) == (0, kept, lost[:common])
+    (branch,) = {one.cluster for one in log_archives(archiver.archive.store)} - {backup.uuid}
+    assert backup.stored("one", branch) == lost
+    assert StoredCluster([archiver.archive.store], branch).state_at(LogPoint()).position == len(lost)
+
+
+def test_idle_log_waits_but_a_message_and_the_closing_frame_do_not(backup):
+    cluster = backup.cluster
+    body = service_body(name="clock", version=1, hold_bytes=0, tick_ns=10**8, agree=1)
+    cluster.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=7)
+    (archiver,) = backup.start("one")
+    backup.publish()
+    before = len(archiver.archive.own_parts())
+    for _ in range(30):
+        cluster.run(1)
+        assert backup.process.monitor.status().stores[0].waiting_s < 2
+    assert len(archiver.archive.own_parts()) - before in {4, 5}
+
+    at = cluster.requester.publish(b"message")
+    cluster.run_until(lambda: archiver.position > at, 0.5)
+    at = cluster.requester.command(FrameKind.RETENTION, replaced_body())
+    cluster.run_until(lambda: archiver.position > at, 0.15)
+    cluster.run(1)
+    assert newest_state([archiver.archive.store], backup.uuid, LogPoint()).closed_at == at
+
+
+def test_the_state_of_the_core_is_stored_an_hour_after_news_and_daily_without(backup):
+    cluster = backup.cluster
+    body = service_body(name="clock", version=1, hold_bytes=0, tick_ns=10**9, agree=1)
+    cluster.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=7)
+    (archiver,) = backup.start("one")
+    cluster.run_until(lambda: archiver.is_restorable)
+
+    def states_after(hours):
+        cluster.jump(hours * 3600)
+        cluster.run(10)
+        return len(list(backup.directory.rglob("*.state")))
+
+    assert [states_after(hours) for hours in (0.5, 0.6, 2, 23)] == [0, 1, 1, 2]
