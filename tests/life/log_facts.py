@@ -23,6 +23,7 @@ class LogFacts:
     Attributes:
         started: Position of the log and release, for each replica that was started.
         outputs: Cause and fields of each output.
+        foreign_outputs: Number of outputs that a version with a state of its own has sent in a take-over.
         starts: First position of each epoch according to `converted`, by the position of its request.
         returns: The starts of those switches that return to older code.
         decisions: Positions of the frames that change who answers, or what is answered.
@@ -38,7 +39,7 @@ class LogFacts:
     def __init__(self, first, read_frames, tell):
         self._first, self._read_frames, self._tell = first, read_frames, tell
         self._frames, self._skips, self._epochs, self._take_overs = [], {}, {}, {}
-        self._books, self._unanswered = None, {}
+        self._books, self._unanswered, self.foreign_outputs = None, {}, 0
         self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
         self.starts, self.returns, self._states = {}, set(), {}
         self.end, self.records, self.requested, self.pending = 0, 0, -1, None
@@ -79,6 +80,7 @@ class LogFacts:
                 self.held_at = frame.at
             elif frame.source_id == SERVICE and frame.kind == FrameKind.OUTPUT:
                 self.outputs.append((frame.cause, msgspec.msgpack.decode(frame.payload)))
+                self.foreign_outputs += frame.epoch in self._take_overs and max(self._epochs) in self._states
             elif frame.source_id == SERVICE and frame.kind in _TOLD:
                 self._note(frame)
         return self

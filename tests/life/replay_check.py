@@ -13,7 +13,7 @@ _NAME = "a replay agrees"
 
 def check_replay(ground, log):
     """Replay all epochs, and return how many were compared. If the log is whole, none may be left out."""
-    books, cluster, logged = log.books(), ground.cluster, len(log.outputs)
+    books, cluster, logged = log.books(), ground.cluster, len(log.outputs) - log.foreign_outputs
     code = {one.version: machines_of(one) for one in log.releases()}
     version, is_whole = books.release.version, ground.store or not ground.is_trimmed
     replayer = Replayer(code.pop(version), service=SERVICE, version=version, previous=code, name=NAME)

@@ -137,7 +137,7 @@ class SteppedGround:
         self.dice = random.Random(setting.seed)  # noqa: S311  # a test must be repeatable
         self.cluster = SteppedCluster(setting.seed)
         self.cluster.before_request = self._before_request
-        self.is_switch_arriving, self._jumped_s = False, 0
+        self.is_switch_arriving, self._is_starting, self._jumped_s = False, False, 0
         self.store = str(directory / "store") if setting.has_store else ""
         self._replicas, self._read, self._began_ns = [], (0, 0), self.cluster.node.wall_ns
         self._stack = contextlib.ExitStack()
@@ -205,8 +205,8 @@ class SteppedGround:
 
     @property
     def is_in_a_replica(self):
-        """Whether a replica waits further down in this thread, so that it cannot be killed now."""
-        return any(one.program.is_running for one in self._replicas)
+        """Whether a replica starts or waits further down in this thread, so that it cannot be killed now."""
+        return self._is_starting or any(one.program.is_running for one in self._replicas)
 
     def _before_request(self, method, target):
         """Delay a request for a switch by some rounds, so that an ambush can overtake it."""
@@ -293,7 +293,9 @@ class SteppedGround:
             run_service=run_service,
             Stopping=lambda *_, **__: _NEVER,
         ):
+            self._is_starting = True
             result = self.command(words)
+            self._is_starting = False
         if not started:
             raise Violation("advice works", f"{' '.join(words)} ends at once: {result.text}")
         self._replicas = [one for one in self._replicas if one.is_running]

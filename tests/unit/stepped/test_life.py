@@ -58,6 +58,10 @@ ONCE_FAILED = {
     "a version with a state of its own takes over": history(
         "traffic, deploy:fee+recompute, promote:insist, crash:active, traffic, rewind, take_over"
     ),
+    "a running replica reads the outputs of such a take-over": history(
+        "traffic, deploy:fee+recompute, promote:insist, freeze:active, traffic, rewind, take_over, wait",
+        is_replayed=True,
+    ),
     "a forced promotion of replicas that cannot compute the state": history(
         "traffic, deploy:equal, force_promote, deploy:shape, force_promote, traffic, rollback:insist",
         previous=1,

@@ -62,6 +62,16 @@ def changed_code_error(divergence: Divergence) -> DivergenceError:
     )
 
 
+def taken_over_error(divergence: Divergence) -> DivergenceError:
+    """Return the error for a replica whose epoch the next version has ended with other outputs."""
+    return _error(
+        f"The next version has taken over epoch {divergence.epoch}, and has answered the input at {divergence.cause} "
+        f"by its own rules. So the state of this replica ({divergence.replica}) is of no use any more. Leave it "
+        "stopped, or start it with `sequencer service canary start` and an empty state directory, as a standby.",
+        divergence,
+    )
+
+
 def converted_error(converted: Converted, digest: int, *, replica: int) -> DivergenceError:
     """Return the error for a replica that converts the state at a switch with another result than the log has."""
     return DivergenceError(

@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from sequencer import _native
-from sequencer._bodies import take_over_sequence
+from sequencer._bodies import is_take_over, take_over_sequence
 from sequencer._native import successor_number
 from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._answer_differences import write_differences
@@ -32,8 +32,8 @@ from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
-from sequencer.state_machine import Divergence, Kernel
-from sequencer.state_machine.inputs import KIND, Awaited
+from sequencer.state_machine import Diverged, Divergence, Kernel
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SEQUENCE, Awaited
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -88,6 +88,23 @@ class EpochTakeover:
         self._asked: tuple[int, int] | None = None
         """Tag of the request to abandon an epoch, and number of the epoch."""
         self._is_told = False
+        self._admitted = (0, 0)
+        """Epoch and output sequence of the newest output in front of the next part of the log."""
+        self._last_before = (0, 0)
+        """The same for the last output of an abandoned epoch that its own version has sent."""
+
+    def overrules(self, found: Divergence) -> bool:
+        """Return whether a difference is in an output of a take-over, so that it shows no fault of any replica."""
+        epoch, k = self._last_before
+        return found.what is Diverged.OUTPUT and found.epoch == epoch and found.k > k
+
+    def _note_abandonment(self, frames: bytes, at: Position) -> None:
+        service = self._settings.service
+        for item in frames_of_service(frames, at, service=service, kind=FrameKind.DIVERGENCE_REPORT):
+            if is_take_over(item[PAYLOAD]) and item[EPOCH] > self._last_before[0]:
+                outputs = frames_of_service(frames, at, service=service, kind=FrameKind.OUTPUT)
+                earlier = [(one[EPOCH], one[SEQUENCE]) for one in outputs if one[AT] < item[AT]]
+                self._last_before = max((item[EPOCH], 0), self._admitted, *earlier)
 
     def read(self, kernel: Kernel | NativeKernel, frames: bytes, at: Position) -> Restart | None:
         """Process a part of the log that the kernel has applied.
@@ -95,6 +112,9 @@ class EpochTakeover:
         Returns:
             Starting point if the kernel must restart; otherwise None.
         """
+        if not kernel.is_in_charge:
+            self._note_abandonment(frames, at)
+        self._admitted = kernel.admitted
         awaited, before = _awaited(kernel), self._epoch
         self._epoch = kernel.epoch
         self._note(kernel.reported.values())
@@ -174,7 +194,7 @@ class EpochTakeover:
 
     def restarted(self, kernel: Kernel | NativeKernel) -> None:
         """Adapt to a kernel that has restarted, from a snapshot or from the start of the log."""
-        self._epoch = kernel.epoch
+        self._epoch, self._admitted = kernel.epoch, kernel.admitted
         if self.remainder is None:
             return
         epoch, (admitted_epoch, k) = self.remainder.epoch, kernel.admitted

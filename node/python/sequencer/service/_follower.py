@@ -15,6 +15,7 @@ from sequencer import _native
 from sequencer._bodies import NO_SERVICE, OwnerKind, SchemaOwner
 from sequencer._switch_records import Base
 from sequencer.errors import SubscriptionEndedError
+from sequencer.service._divergence import taken_over_error
 from sequencer.service._epoch_takeover import EpochTakeover, Restart
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
@@ -154,12 +155,15 @@ class Follower:
 
         Raises:
             SubscriptionEndedError: The log no longer contains frames that this replica needs.
+            DivergenceError: The next version has ended the epoch of this replica with other outputs.
         """
         if (missing := self._reader.find_beginning(now_s, recomputes=self.start.recomputes)) is not None:
             self._on_missing_log(missing)
         if (restart := self.takeover.turn(self.kernel, now_s, is_current=is_current)) is not None:
             self.restart(restart)
         kernel = self.kernel
+        if (divergence := kernel.divergence) is not None and self.takeover.overrules(divergence):
+            raise taken_over_error(divergence)
         if (trouble := kernel.stopped or kernel.observed_difference) is not None and self._may_fall_back:
             self.fall_back(str(trouble) if kernel.stopped else "it differs from the log")
         if self._waits_for_base and not self._question.is_open:
