@@ -172,7 +172,8 @@ def test_the_finalization_waits_for_the_archiver_and_released_programs_go_on_bes
                 transfer_another_service(client)
                 for words in (["rollback", "other"], ["promote", "other", "--version", "1"]):
                     refused = run_command(latest, ["service", *words, "--service", "5", *cluster.access])
-                    assert refused.returncode == ExitCode.FAILED and "canary rollback" in refused.stderr
+                    assert "canary rollback" in refused.stderr
+                    assert refused.returncode == ExitCode.REFUSED
                 base = encode(ExportWanted(purpose=ExportPurpose.BASE, version=1))
                 assert ask(client, FrameKind.CLUSTER_VERSION, base)["refusal"] == "replica_outdated"
                 scene.wait_for_more()
