@@ -6,20 +6,25 @@ from pathlib import Path
 
 import pytest
 from sequencer import _native
-from sequencer._bodies import replaced_body, service_body
+from sequencer._bodies import reader_body, replaced_body, service_body
 from sequencer.admin import Admin
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
 from sequencer.backup import (
     CoreStates,
     LogArchive,
     LogPoint,
+    SnapshotFacts,
+    SnapshotStore,
     StoredCluster,
     log_archives,
     newest_state,
     store_name,
 )
 from sequencer.backup._manifests import short_hash
-from sequencer.errors import NotAuthorizedError, SequencerError
+from sequencer.cli.app import run
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import LogFullError, NotAuthorizedError, SequencerError
 from sequencer.object_store import ObjectStore
 from sequencer.types import FrameKind, Position
 from support.environment import outage
@@ -129,6 +134,42 @@ def test_a_released_store_holds_nothing_while_it_is_down_and_is_repaired_from_th
     backup.cluster.run_until(lambda: backup.has_all("one", floor))
 
 
+def test_the_advice_frees_a_disk_that_a_lost_store_has_filled(backup, monkeypatch, capsys):
+    cluster = backup.cluster
+    admin = Admin(cluster.connection, cluster.environment)
+    monkeypatch.setattr(ConnectionOptions, "admin", lambda *_, **__: admin)
+
+    def release(*words):
+        return run(["backup", "release-hold", *words]), " ".join("".join(capsys.readouterr()).split())
+
+    for body in (
+        service_body(name="bank", version=1, hold_bytes=1, tick_ns=0, agree=1),
+        reader_body(name="bank"),
+    ):
+        cluster.requester.command(FrameKind.SERVICE_REGISTRATION, body, source_id=7)
+    backup.start("lost")
+    backup.wait_for_hold("lost", backup.publish())
+    backup.program.kill()
+    floor = cluster.end_segment()
+    cluster.node.set_free_bytes(0)
+    cluster.run_until(lambda: cluster.status().disk.is_low)
+    with pytest.raises(LogFullError, match=f"the store {backup.url('lost')} holds the log"):
+        cluster.requester.publish(b"message")
+
+    code, said = release(backup.url("mistyped"))
+    assert (code, backup.url("lost") in said, list(backup.holds())) == (
+        ExitCode.CONFIGURATION,
+        True,
+        ["lost"],
+    )
+    code, said = release(backup.url("lost"))
+    assert (code, "Service bank holds the log" in said, "backup archiver --store" in said) == (0, True, True)
+    backup.start("spare")
+    backup.wait_for_hold("spare", floor)
+    cluster.trim(floor)
+    assert backup.has_all("spare", floor)
+
+
 @pytest.mark.parametrize("harm", [damage, Path.unlink])
 @pytest.mark.parametrize("is_last", [False, True])
 def test_log_that_was_never_reported_is_checked_and_repaired_before_the_hold_passes_it(backup, harm, is_last):
@@ -227,6 +268,36 @@ def test_log_that_the_cluster_has_lost_moves_to_a_branch(backup, is_running, kep
     (branch,) = {one.cluster for one in log_archives(archiver.archive.store)} - {backup.uuid}
     assert backup.stored("one", branch) == lost
     assert StoredCluster([archiver.archive.store], branch).state_at(LogPoint()).position == len(lost)
+
+
+def test_a_branch_takes_away_the_states_that_the_lost_log_has_produced(backup, tmp_path):
+    cluster = backup.cluster
+    (archiver,) = backup.start("one", report_bytes=1 << 30)
+    store = archiver.archive.store
+    snapshots, states = (
+        SnapshotStore(store, cluster=backup.uuid, service=7),
+        CoreStates(store, cluster=backup.uuid),
+    )
+    (tmp_path / "state").write_bytes(b"state")
+
+    def save_snapshot(position):
+        snapshots.save(tmp_path / "state", SnapshotFacts("bank", 1, position, digest=1, replica=1))
+        return position
+
+    common = save_snapshot(backup.publish(b"common"))
+    image = cluster.disk_image()
+    backup.publish(b"lost")
+    lost = save_snapshot(backup.publish(b"lost"))
+    backup.program.kill()
+    state = _native.CoreState()
+    state.follow(backup.stored("one"))
+    states.save(state.encode(), state.position)
+    cluster.put_disk(image)
+    kept = save_snapshot(Requester(cluster.connect(), "other").publish(b"kept"))
+    assert kept != lost
+    (archiver,) = backup.start("one")
+    cluster.run_until(lambda: archiver.copied)
+    assert ([one.position for one in snapshots.newest()], states.all()) == ([kept, common], [])
 
 
 def test_idle_log_waits_but_a_message_and_the_closing_frame_do_not(backup):
