@@ -69,11 +69,11 @@ def print_report(report: "ReplayReport", service: str) -> None:
     if report.difference is not None:
         print_text("")
         print_difference(report.difference, "first difference")
-        share = next((one for one in report.epochs if one.epoch == report.difference.epoch), None)
-        if share is not None and share.version != report.version:
+        epoch = next((one for one in report.epochs if one.epoch == report.difference.epoch), None)
+        if epoch is not None and epoch.version != report.version:
             print_text(
-                f"  Version {share.version} has run with the packages of this process. If it had others, replay it in "
-                f"its own environment, with --version {share.version}."
+                f"  Version {epoch.version} has run with the packages of this process. If it had others, replay it in "
+                f"its own environment, with --version {epoch.version}."
             )
         if report.difference.position >= report.committed:
             print_text(
