@@ -69,7 +69,8 @@ def main() -> None:
     if "age" in wanted:
         with tempfile.TemporaryDirectory(prefix="sequencer-bench-") as home:
             kept = wishes.keep or Path(home)
-            say("age", measure_age(kept, versions=wishes.versions, accounts=sizes[0], **load))
+            for figures in measure_age(kept, versions=wishes.versions, accounts=sizes[0], **load):
+                say("age", figures)
     for in_process in (False, True) if "pods" in wanted else ():
         say("pods", measure_pods(wishes.versions, in_process=in_process))
     if "canaries" in wanted:

@@ -24,8 +24,8 @@ _SETTLED_S: Final = 5.0
 
 def measure_age(
     home: Path, *, versions: int, accounts: int, rate: int, turns: int, seconds: float
-) -> dict[str, Any]:
-    """Compare a service that has had many versions with one that has had one, each on a cluster of its own."""
+) -> Iterator[dict[str, Any]]:
+    """Compare a service that has had many versions with one that has had one: first under load, then at starts."""
     samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     with contextlib.ExitStack() as stack:
         old = stack.enter_context(deployment(home / "cluster", replicas=1, way=Way.TRANSFER))
@@ -48,6 +48,9 @@ def measure_age(
                     samples[f"{role}_us_per_message"][name].append(cpu_us)
                 for name, one in replicas.items():
                     samples["replica_mib"][name].append(rss_kib(one.pid) / 1024)
+        (version,) = old.running
+        yield {"versions": version} | {figure: _compare(found) for figure, found in samples.items()}
+        samples.clear()
         for bank in banks.values():
             # A service that has never switched has no base, so its replicas would read the whole log.
             bank.service.snapshot(stores=[bank.store])
@@ -55,8 +58,7 @@ def measure_age(
             for name, bank in banks.items():
                 samples["start_s"][name].append(_start_s(bank, keeps_directory=True))
                 samples["start_without_directory_s"][name].append(_start_s(bank, keeps_directory=False))
-        (version,) = old.running
-    return {"versions": version} | {figure: _compare(found) for figure, found in samples.items()}
+        yield {"versions": version} | {figure: _compare(found) for figure, found in samples.items()}
 
 
 def _age(bank: Deployment, versions: int, accounts: int) -> None:
