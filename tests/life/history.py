@@ -121,14 +121,20 @@ class History(Player):
             lambda flags: self.site.promote(release, flags), release, is_good, "a good version can pass"
         )
 
-    def rollback(self, what, _):
-        """Ask for a rollback: once, or until it happens."""
+    def rollback(self, what, dice):
+        """Ask for a rollback: once, or until it happens. Sometimes only a copy in `--previous` has the older code."""
         if len(self.properties.line) < 2:
             self._order(lambda: self.site.rollback([]))
             return
         release = self.properties.line[-2]
-        if not what:
+        has_copy = any(release in one.previous for one in self._victims("active", dice))
+        uses_copy = has_copy and self.site.is_synchronous and not self.log.awaits_end and dice.random() < 0.5
+        if uses_copy:
+            self.site.remove(release.version)
+            self.ground.run(0.3)
+        if uses_copy or not what:
             self._order(lambda: self.site.rollback([]), release.version)
+        if not what or self.active == release:
             return
 
         def is_possible():

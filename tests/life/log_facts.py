@@ -126,7 +126,7 @@ class LogFacts:
             self._open = min((epoch for epoch in self._epochs if epoch > frame.epoch), default=self._open)
         elif kind == FrameKind.PROMOTE:
             body = _native.decode_body(kind, frame.payload)
-            start = max(frame.at, body["at"])
+            start, self.switched_ns = max(frame.at, body["at"]), frame.timestamp_ns
             self._add(frame.epoch, start, *_native.decode_version(body["version"]), False)
             if name != "continuation":
                 self._states[frame.epoch] = "recomputed"

@@ -93,7 +93,7 @@ MUTATIONS = {
         ("sequencer.admin._rewind_check:find_rewind_obstacle", "", "return None"),
     ),
     "returned-epoch-runs-the-new-code": _mutation(
-        56,
+        130,
         "promote.*rollback",
         (f"{_MACHINE}.versions:Versions.machines", ".version]", ".runner]"),
     ),
