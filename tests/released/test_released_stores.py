@@ -13,6 +13,8 @@ from released.build import CURRENT, Build
 from released.old_data import unpack
 from released.stores import KEY_VARIABLE, Store
 from released.tellers import GROUP
+from sequencer.backup import Merger, _merging, log_archives
+from sequencer.object_store import ObjectStore
 
 
 @pytest.mark.parametrize("name", ["plain", "encrypted"])
@@ -32,3 +34,21 @@ def test_a_store_of_the_release_is_restored_with_the_right_books(
         assert balance_of(cluster, GROUP).payments == facts["teller_payments"]
         assert "a snapshot was taken up" in store.run_teller(cluster, CURRENT)
     assert facts["metrics"] and not set(facts["metrics"]) - store.metrics
+
+
+@pytest.mark.parametrize("name", ["plain", "encrypted"])
+def test_the_release_still_reads_its_store_after_it_was_merged(
+    tmp_path: Path, latest: Build, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    facts = unpack(latest, "stores", name, tmp_path)
+    monkeypatch.setenv(KEY_VARIABLE, facts["key"])
+    monkeypatch.setattr(_merging, "PART_BYTES_MAX", 15_000)
+    monkeypatch.setattr(_merging, "GRACE_S", -60)
+    store, counts = Store(tmp_path / "store"), []
+    for archive in log_archives(ObjectStore(store.option[1])):
+        merger, before = Merger(archive), archive.own_parts()
+        while merger.merge(archive.end()) or merger.sweep():
+            pass
+        counts.append(len(archive.own_parts()) / len(before))
+    assert min(counts) < 0.5
+    store.verify(latest, facts["clusters"])

@@ -2,9 +2,9 @@
 
 import sys
 
-from sequencer._native import CoreState
+from sequencer._native import CoreState, encode_body
 from sequencer.backup import CoreStates, LogArchive, SnapshotFacts, SnapshotStore
-from sequencer.types import Position, Term, service_id
+from sequencer.types import FrameKind, Position, Term, service_id
 from support.fakes.memory_store import MemoryStore
 from support.logs.builder import START_NS, LogBuilder
 from support.logs.stored import OLD
@@ -42,6 +42,14 @@ class AgedArchive:
         self.position = part.end
         return part
 
+    def live(self, hours, *names):
+        """Store a part, a state and a snapshot of these services in each hour."""
+        for _ in range(hours):
+            self.store_part(HOUR_S)
+            self.store_state()
+            for name in names:
+                self.store_snapshot(name)
+
     def store_state(self):
         """Store the state of the core."""
         self.states.save(self.state.encode(), self.position)
@@ -49,6 +57,12 @@ class AgedArchive:
     def register(self, name):
         """Append the registration of a service."""
         self.log.registration(service_id(name), name)
+
+    def pin(self, number, position):
+        """Append the pin of a reader; None removes it."""
+        what = "unpin" if position is None else "pin"
+        body = encode_body(FrameKind.RETENTION, what=what, position=position or 0, bytes_max=2**40, id=number)
+        self.log.add(FrameKind.RETENTION, body)
 
     def snapshots(self, name, *, is_gateway=False):
         """Return the snapshots of a service or gateway group."""

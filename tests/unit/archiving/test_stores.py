@@ -41,10 +41,10 @@ class Backup:
         self.cluster, self.directory = SteppedCluster(**settings), directory
         self.uuid = self.cluster.connection.cluster
 
-    def start(self, *stores, report_bytes=1):
+    def start(self, *stores, report_bytes=1, delay_s=0.2):
         self.program = self.cluster.program()
         connection = dataclasses.replace(self.cluster.connection, stores=tuple(map(self.url, stores)))
-        settings = ArchiverSettings(report_bytes=report_bytes, delay_s=0.2)
+        settings = ArchiverSettings(report_bytes=report_bytes, delay_s=delay_s)
         self.process = ArchiverProcess(connection, settings, environment=self.program.environment)
         self.program.run(self.process.turn)
         return self.process.archivers
@@ -312,10 +312,14 @@ def test_idle_log_waits_but_a_message_and_the_closing_frame_do_not(backup):
         assert backup.process.monitor.status().stores[0].waiting_s < 2
     assert len(archiver.archive.own_parts()) - before in {4, 5}
 
+    # The scheduler delays each task by chance, so the limits must be many turns apart.
+    backup.program.kill()
+    (archiver,) = backup.start("one", delay_s=2)
+    backup.publish()
     at = cluster.requester.publish(b"message")
-    cluster.run_until(lambda: archiver.position > at, 0.5)
+    cluster.run_until(lambda: archiver.position > at, 4)
     at = cluster.requester.command(FrameKind.RETENTION, replaced_body())
-    cluster.run_until(lambda: archiver.position > at, 0.15)
+    cluster.run_until(lambda: archiver.position > at, 1.5)
     cluster.run(1)
     assert newest_state([archiver.archive.store], backup.uuid, LogPoint()).closed_at == at
 
@@ -333,3 +337,21 @@ def test_the_state_of_the_core_is_stored_an_hour_after_news_and_daily_without(ba
         return len(list(backup.directory.rglob("*.state")))
 
     assert [states_after(hours) for hours in (0.5, 0.6, 2, 23)] == [0, 1, 1, 2]
+
+
+def test_the_archiver_merges_what_it_has_stored(backup):
+    (archiver,) = backup.start("one")
+    for _ in range(70):
+        backup.publish()
+    before = backup.stored("one")
+    backup.program.kill()
+    (archiver,) = backup.start("one")
+    backup.cluster.run_until(lambda: len(list(archiver.archive.chain(Position(0)))) < 10)
+    assert backup.stored("one").startswith(before)
+    assert backup.process.monitor.status().stores[0].upkeep_trouble == {}
+
+
+@pytest.mark.parametrize("window", ["6m", "30", "0d", "1.5d", "d"])
+def test_a_mistyped_recovery_window_is_refused(window, capsys):
+    assert run(["backup", "archiver", "--recovery-window", window]) == ExitCode.CONFIGURATION
+    assert "is no recovery window" in "".join(capsys.readouterr())

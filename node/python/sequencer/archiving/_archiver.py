@@ -25,6 +25,7 @@ from sequencer.archiving._followed_state import FollowedState
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._restore_check import RestoreCheck
 from sequencer.archiving._unstored import Unstored
+from sequencer.archiving._upkeep import Upkeep
 from sequencer.backup import LogArchive, Span, branch_off, newest_parts, store_name
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.environment import SYSTEM, Environment
@@ -61,6 +62,7 @@ class Archiver:
         saved_state: Returns a snapshot of the core that a node has saved; None if no node returns one. It is needed if
             the nodes had trimmed the log before the copy began.
         may_read: Returns whether the copy may begin: the store should have its hold first.
+        upkeep: Merges and deletes what is stored, once the nodes have confirmed the stored history.
         clock: Monotonic clock in seconds, instead of that of the environment.
         environment: Clock, and executor for the requests to the store.
 
@@ -83,6 +85,7 @@ class Archiver:
         core_bytes: int = CORE_BYTES,
         saved_state: Callable[[], bytes | None] = lambda: None,
         may_read: Callable[[], bool] = lambda: True,
+        upkeep: Upkeep | None = None,
         clock: Callable[[], float] | None = None,
         environment: Environment = SYSTEM,
     ) -> None:
@@ -116,6 +119,7 @@ class Archiver:
         self._failure = self._doubt = ""
         self._healthy_s = self._clock()
         self.archive = archive
+        self.upkeep = upkeep
         self.position = Position(0)
         self.commit = Position(0)
         self.refusal: SequencerError | None = None
@@ -217,6 +221,8 @@ class Archiver:
             self._healthy_s = self._clock()
         if self._has_end:
             self._check.turn()
+        if self.upkeep is not None and self.copied is not None and not self._is_comparing:
+            self.upkeep.turn(self.position)
 
     def finish(self) -> None:
         """Store everything that was read. If the store is down, try once more, and leave the rest to the next start."""
@@ -314,7 +320,9 @@ class Archiver:
             self._pass_trim(ended[1])
         elif ended is not None:
             self._first = None
-            self._task = self._worker.submit(self._leave_lost_log)
+            # A merge that is under way would write the lost log back.
+            if self.upkeep is None or self.upkeep.is_idle:
+                self._task = self._worker.submit(self._leave_lost_log)
         elif not self._is_reading:
             if self._may_read():
                 self._subscribe()

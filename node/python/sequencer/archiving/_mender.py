@@ -6,7 +6,7 @@ from typing import Final
 
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._node_log import NodeLog
-from sequencer.backup import LogArchive, Repair, Span, repair_log
+from sequencer.backup import LogArchive, Repair, Span, read_cut, repair_log
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
@@ -85,7 +85,11 @@ class Mender:
                 self._pause_s = _PAUSE_S_MIN
                 return 0.0
             if (unproven := self._archiver.unproven) is not None:
-                self._repair(unproven, reads=False)
+                # What retention has deleted is no gap, even if the nodes still have it.
+                archive = self._archiver.archive
+                cut = read_cut(archive.store, archive.cluster)
+                first = unproven.first if cut is None else max(unproven.first, cut.start)
+                self._repair(Span(min(first, unproven.end), unproven.end), reads=False)
         except SequencerError as error:
             facts = {"store": self.name, "why": str(error)}
             _LOG.warning("the stored log could not be repaired", extra={"facts": facts})

@@ -13,6 +13,7 @@ from sequencer.archiving._commit_watch import CommitWatch
 from sequencer.archiving._mender import Mender
 from sequencer.archiving._node_log import NodeLog
 from sequencer.archiving._reports import REPORT_BYTES, ArchiveReports
+from sequencer.archiving._upkeep import Upkeep
 from sequencer.archiving.monitoring import BackupMonitor, serve_backup
 from sequencer.backup import LogArchive, store_name
 from sequencer.environment import SYSTEM, Environment
@@ -30,13 +31,16 @@ class ArchiverSettings:
     Attributes:
         delay_s: Longest time until new log is stored.
         report_bytes: Amount of log after which the nodes are told that they may trim what is stored.
-        keep_snapshots: Stored snapshots to keep of each version of a service; 0 keeps all.
+        keep_snapshots: Stored snapshots to keep of each version of a service; 0 keeps all. By default, all of the
+            last week stay, and one of each earlier day.
+        recovery_window_s: Delete what no restore to this last period needs; at least an hour. None deletes no log.
         metrics: host:port for metrics, probes and the status as JSON; None for none.
     """
 
     delay_s: float = DELAY_S
     report_bytes: int = REPORT_BYTES
-    keep_snapshots: int = 24
+    keep_snapshots: int | None = None
+    recovery_window_s: float | None = None
     metrics: str | None = None
 
 
@@ -68,13 +72,18 @@ class ArchiverProcess:
             Archiver(
                 admin.log_client(),
                 addresses,
-                LogArchive(store, cluster=cluster),
+                archive,
                 delay_s=settings.delay_s,
                 saved_state=partial(_saved_state, admin),
-                may_read=partial(self._reports.has_asked, store_name(store)),
+                may_read=partial(self._reports.has_asked, store_name(archive.store)),
+                upkeep=Upkeep(
+                    archive,
+                    keep_snapshots=settings.keep_snapshots,
+                    recovery_window_s=settings.recovery_window_s,
+                ),
                 environment=environment,
             )
-            for store in stores
+            for archive in (LogArchive(store, cluster=cluster) for store in stores)
         ]
         self._menders = [
             Mender(
@@ -90,7 +99,6 @@ class ArchiverProcess:
             stores,
             cluster=cluster,
             watch=CommitWatch(admin.log_client(), addresses, environment=environment),
-            keep=settings.keep_snapshots,
             environment=environment,
         )
 

@@ -54,6 +54,8 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Time of that check; None before the first one."""
     trouble: str
     """Why the store takes nothing, or gets nothing; otherwise empty."""
+    upkeep_trouble: dict[str, str] = {}
+    """Why merging, thinning or retention has failed the last time, by the name of that job."""
 
 
 class ServiceBackup(msgspec.Struct, frozen=True, kw_only=True):
@@ -84,7 +86,6 @@ class BackupMonitor(Collector):
         cluster: UUID of the cluster.
         stores: Stores whose snapshots are listed regularly, on the executor.
         watch: Source of the commit position.
-        keep: Number of snapshots to keep of each version of a service; 0 keeps all.
     """
 
     def __init__(
@@ -94,11 +95,9 @@ class BackupMonitor(Collector):
         *,
         cluster: str,
         watch: CommitWatch,
-        keep: int = 0,
         environment: Environment = SYSTEM,
     ) -> None:
         self._archivers = archivers
-        self._keep = keep
         self._stores = stores
         self._cluster = cluster
         self._watch = watch
@@ -151,6 +150,7 @@ class BackupMonitor(Collector):
             obstacle=obstacle,
             checked_at=archiver.checked_at,
             trouble=trouble,
+            upkeep_trouble={} if archiver.upkeep is None else archiver.upkeep.trouble,
         )
 
     def ask_leader(self) -> None:
@@ -162,7 +162,7 @@ class BackupMonitor(Collector):
                     self._awaited[archiver] = newest
 
     def list_snapshots(self) -> None:
-        """Find the newest snapshot of each service, and delete those that are no longer needed.
+        """Find the newest snapshot of each service.
 
         A snapshot counts once all stores contain it. Of a service and a gateway group of one name, the service counts.
         """
@@ -170,9 +170,6 @@ class BackupMonitor(Collector):
         for store in self._stores:
             newest: dict[str, ServiceBackup] = {}
             for snapshots in snapshot_stores(store, cluster=self._cluster):
-                if self._keep > 0 and (deleted := snapshots.thin(self._keep)):
-                    facts = {"store": str(store.location), "positions": deleted}
-                    _LOG.info("old snapshots deleted", extra={"facts": facts})
                 first = None
                 for one in snapshots.newest():
                     if isinstance(one, StoredSnapshot) and (first is None or not one.is_gateway):

@@ -18,6 +18,7 @@ from sequencer.backup._fetching import (
 )
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._log_parts import LogPart, LogPiece, chain_from, unbroken_runs
+from sequencer.backup._merging import Merger
 from sequencer.backup._notes import Cut, read_cut
 from sequencer.backup._origin import Origin, line_of, read_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
@@ -25,10 +26,12 @@ from sequencer.backup._repair import Repair, Span, repair_log
 from sequencer.backup._replacement import forget_replacement, replacement_of
 from sequencer.backup._restorable import RestorableRange, StoredCluster
 from sequencer.backup._restoring import Restored, only_cluster, restore_cluster
+from sequencer.backup._retention import Retention
 from sequencer.backup._snapshots import SnapshotFacts, SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.backup._store_names import store_name
 from sequencer.backup._stores import BackupStores, DeletedSnapshot, FetchedBackup, StoredRange
 from sequencer.backup._summary import Summary, summarize
+from sequencer.backup._thinning import Thinner
 from sequencer.backup._verification import LogCheck, SnapshotCopy, Verification
 
 __all__ = [
@@ -44,10 +47,12 @@ __all__ = [
     "LogPart",
     "LogPiece",
     "LogPoint",
+    "Merger",
     "Origin",
     "Repair",
     "RestorableRange",
     "Restored",
+    "Retention",
     "SnapshotCopy",
     "SnapshotFacts",
     "SnapshotStore",
@@ -56,6 +61,7 @@ __all__ = [
     "StoredRange",
     "StoredSnapshot",
     "Summary",
+    "Thinner",
     "Verification",
     "branch_off",
     "chain_from",

@@ -246,29 +246,44 @@ class SnapshotStore:
         """
         self._check(snapshot, _hash(self._data(snapshot)))
 
-    def thin(self, keep: int) -> list[Position]:
+    def thin(
+        self,
+        keep: int,
+        *,
+        at_least: int = 0,
+        replaces: Callable[[StoredSnapshot, StoredSnapshot], bool] = lambda _earlier, _later: True,
+    ) -> list[Position]:
         """Delete snapshots of each version until `keep` are left, and return their positions.
 
         The newest ones stay. Of the older ones, the one with the closest neighbours goes first, so that a restore to an
-        earlier time finds a snapshot nearby. The log is never deleted, so any state can still be computed.
+        earlier time finds a snapshot nearby. The oldest one stays, so any later state can still be computed.
+
+        Args:
+            at_least: Older snapshots neither count nor go, because retention deletes them.
+            replaces: Returns whether readers can start from a snapshot instead of a later one; if not, that one stays.
 
         Raises:
             UnavailableError, NotAuthorizedError: The store does not delete them.
         """
-        places = sorted(self.places())
+        places = sorted(self.places(at_least))
         if max(Counter(version for _, version in places).values(), default=0) <= max(keep, KEPT_MIN):
             return []
-        series: dict[tuple[int, bool], list[Position]] = {}
+        series: dict[tuple[int, bool], dict[Position, StoredSnapshot]] = {}
         for position, version in places:
             # A manifest that cannot be used stays, and must not displace one that can.
             with suppress(CorruptionError, UnsupportedError, ConfigError):
                 if (found := self.find(position, version)) is not None:
-                    series.setdefault((version, found.is_gateway), []).append(position)
+                    series.setdefault((version, found.is_gateway), {})[position] = found
         deleted = []
-        for (version, _), positions in series.items():
-            for position in superfluous(positions, keep):
-                self._delete(position, version)
-                deleted.append(position)
+        for snapshots in series.values():
+            gone = set(superfluous(list(snapshots), keep))
+            earlier = None
+            for position, snapshot in snapshots.items():
+                if earlier is not None and position in gone and replaces(earlier, snapshot):
+                    self.delete(snapshot)
+                    deleted.append(position)
+                else:
+                    earlier = snapshot
         return sorted(deleted)
 
     def is_stored_at(self, position: Position) -> bool:

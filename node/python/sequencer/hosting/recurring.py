@@ -25,6 +25,12 @@ class RecurringTask(Generic[P]):
         self._due_s = self._clock.monotonic()
         self._is_woken = False
 
+    @property
+    def is_running(self) -> bool:
+        """Whether a call is running or queued."""
+        running = self._running
+        return running is not None and not running.done()
+
     def wake(self) -> None:
         """End the current pause, or omit the one after the current call. Any thread may call this."""
         self._is_woken = True

@@ -1,5 +1,6 @@
 """The commands of backups that need the running cluster: `archiver`, `release-hold` and `activate`."""
 
+import re
 import signal
 from typing import Annotated
 
@@ -11,6 +12,7 @@ from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.status import describe_holder
+from sequencer.errors import ConfigError
 from sequencer.node.logs import LogLevel, start_logging
 
 
@@ -31,16 +33,26 @@ def archiver(
         ),
     ] = 16.0,
     keep_snapshots: Annotated[
-        int,
+        int | None,
         typer.Option(
             "--keep-snapshots",
             metavar="COUNT",
             help="Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. "
-            "0 keeps all. The log is never deleted.",
+            "0 keeps all. By default, all of the last week stay, one of each earlier day, and those of switches.",
             envvar="SEQUENCER_KEEP_SNAPSHOTS",
             min=0,
         ),
-    ] = 24,
+    ] = None,
+    recovery_window: Annotated[
+        str | None,
+        typer.Option(
+            "--recovery-window",
+            metavar="PERIOD",
+            help="Delete for good the log and snapshots that no restore to this last period needs, such as 30d or "
+            "12h. By default, no log is deleted.",
+            envvar="SEQUENCER_RECOVERY_WINDOW",
+        ),
+    ] = None,
     metrics: Annotated[
         str | None,
         typer.Option(
@@ -61,13 +73,29 @@ def archiver(
     # The libraries of stores and metrics load slowly, and other commands do not need them.
     from sequencer.archiving import ArchiverSettings, run_archiver
 
+    window_s = None if recovery_window is None else _seconds_of(recovery_window)
     connection = options.admin().resolved()
     start_logging({"cluster": connection.cluster}, level=log_level)
     settings = ArchiverSettings(
-        delay_s=delay, report_bytes=round(report_mib * 2**20), keep_snapshots=keep_snapshots, metrics=metrics
+        delay_s=delay,
+        report_bytes=round(report_mib * 2**20),
+        keep_snapshots=keep_snapshots,
+        recovery_window_s=window_s,
+        metrics=metrics,
     )
     with Stopping((signal.SIGTERM, signal.SIGINT), with_stdin=stop_with_stdin) as stopping:
         run_archiver(connection, settings, is_stopping=stopping.is_set)
+
+
+def _seconds_of(window: str) -> float:
+    # No unit is guessed: `6m` could mean months, and would delete nearly everything as minutes.
+    found = re.fullmatch(r"([1-9][0-9]{0,5})([dh])", window.strip())
+    if found is None:
+        raise ConfigError(
+            f"{window!r} is no recovery window. Write whole days or hours, such as 30d or 12h.",
+            path="--recovery-window",
+        )
+    return int(found[1]) * {"d": 86400.0, "h": 3600.0}[found[2]]
 
 
 def release_hold(

@@ -1,0 +1,105 @@
+"""Keeps the archive in one store small, in the background: merges parts, thins snapshots, and applies retention."""
+
+import logging
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from sequencer.backup import LogArchive, Merger, Retention, Thinner
+from sequencer.errors import NotAuthorizedError, SequencerError
+from sequencer.hosting.recurring import RecurringTask
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+_MERGE_EVERY_S: Final = 300.0
+_COUNT_EVERY_S: Final = 20.0
+_HOUR_S: Final = 3600.0
+_REFUSED_S: Final = 6 * _HOUR_S
+"""Pause after a store has refused a deletion. A bucket that forbids it for a time allows it later."""
+
+
+@dataclass
+class _Job:
+    name: str
+    work: Callable[[], bool]
+    """Returns whether more work may be waiting."""
+    every_s: float
+    due_s: float = -math.inf
+    trouble: str = ""
+
+
+class Upkeep:
+    """The upkeep of one cluster in one store. Its jobs run one at a time, and each fails alone.
+
+    Args:
+        keep_snapshots, recovery_window_s: See `ArchiverSettings`.
+
+    Raises:
+        ConfigError: The recovery window is too short.
+    """
+
+    def __init__(
+        self,
+        archive: LogArchive,
+        *,
+        keep_snapshots: int | None = None,
+        recovery_window_s: float | None = None,
+    ) -> None:
+        self._store = archive.store
+        self._clock = archive.store.environment.clock
+        self._position = Position(0)
+        merger, thinner = Merger(archive), Thinner(archive, keep=keep_snapshots)
+        self._jobs = [
+            _Job("merging", lambda: merger.merge(self._position), _MERGE_EVERY_S),
+            _Job("deleting merged parts", merger.sweep, _MERGE_EVERY_S),
+            _Job("thinning", thinner.thin_by_time, _HOUR_S),
+        ]
+        if keep_snapshots:
+            self._jobs.append(_Job("thinning by count", thinner.thin_by_count, _COUNT_EVERY_S))
+        if recovery_window_s is not None:
+            self._jobs.append(_Job("retention", Retention(archive, window_s=recovery_window_s).cut, _HOUR_S))
+        self._task = RecurringTask("upkeep", self._run_due_jobs, archive.store.environment)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no job is running or queued."""
+        return not self._task.is_running
+
+    @property
+    def trouble(self) -> dict[str, str]:
+        """Why the last attempt of a job has failed, by the name of the job."""
+        return {job.name: job.trouble for job in self._jobs if job.trouble}
+
+    def turn(self, position: Position) -> None:
+        """Start the jobs that are due, and return at once.
+
+        Args:
+            position: The stored log up to here is known to be that of the running cluster.
+        """
+        self._position = position
+        self._task.turn()
+
+    def _run_due_jobs(self) -> float:
+        for job in self._jobs:
+            if job.due_s <= self._clock.monotonic():
+                job.due_s = self._run(job) + self._clock.monotonic()
+        return min(job.due_s for job in self._jobs) - self._clock.monotonic()
+
+    def _run(self, job: _Job) -> float:
+        """Run a job, and return the pause before its next run."""
+        facts = {"store": str(self._store.location), "job": job.name}
+        try:
+            has_more, job.trouble = job.work(), ""
+        except SequencerError as error:
+            if str(error) != job.trouble:
+                _LOG.warning(
+                    "the upkeep of a store has failed", extra={"facts": {**facts, "why": str(error)}}
+                )
+            job.trouble = str(error)
+            return _REFUSED_S if isinstance(error, NotAuthorizedError) else job.every_s
+        except Exception as error:  # noqa: BLE001  # the log must still be copied
+            _LOG.exception("the upkeep of a store has failed", extra={"facts": facts})
+            job.trouble = repr(error)
+            return job.every_s
+        return 0.0 if has_more else job.every_s
