@@ -235,7 +235,8 @@ class History(Player):
             self.properties.wishes.clear()
             if not is_halted:
                 require(
-                    self._answers(),
+                    # A halting message may have been on its way.
+                    self._answers() or self.log.books().halted_at is not None,
                     "a service comes back",
                     "it does not answer after its replicas were replaced",
                 )
