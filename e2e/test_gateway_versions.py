@@ -4,6 +4,8 @@ Everything is real. A version that numbers its messages differently must not rep
 replace them all.
 """
 
+import re
+
 import pytest
 
 from e2e.canaries import wait
@@ -43,7 +45,7 @@ def test_only_a_gateway_that_numbers_alike_gets_the_clients(exchange, provider, 
         before = set(of_pods("metadata.uid"))
         gateway.patch({"image": faulty, "entrypoints": ["next_gateway:Next"]})
         wait(gateway, "the difference", lambda: gateway.condition("Canary").get("reason") == "Failed")
-        assert "position" in gateway.condition("Canary")["message"]
+        assert re.search(r"the number \d+ instead of \d+", gateway.condition("Canary")["message"])
         assert before <= set(of_pods("metadata.uid"))
         gateway.patch({"image": good})
         wait(gateway, "the rollout", lambda: of_pods("spec.containers[0].image") == [good] * 2)
