@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from released.books import Books, balance_of
-from released.build import Build
+from released.build import CURRENT, Build
 from released.mixed_cluster import SERVICE, MixedCluster, read_metrics, run, running
 from released.old_data import cluster_of
 from released.rollout import Rollout, second_version, stop_replicas
@@ -92,7 +92,8 @@ class Store:
     @contextlib.contextmanager
     def restored(self, build: Build, source: str, directory: Path, books: Books) -> Iterator[MixedCluster]:
         """Replace a cluster, and check the books with a new replica, which must start from a stored snapshot."""
-        run(build, "backup", "restore", "--from", source, "--into", directory, "--replace", *self.option)
+        replace = ("--replace", *(("--assume-dead", "--wait", "0") if build is CURRENT else ()))
+        run(build, "backup", "restore", "--from", source, "--into", directory, *replace, *self.option)
         with (
             cluster_of(directory, dict.fromkeys((1, 2, 3), build)) as cluster,
             contextlib.ExitStack() as stack,

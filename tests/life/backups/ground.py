@@ -60,7 +60,9 @@ class Ground:
                 environment_digest=lambda _: "packages",
                 code_digest=lambda _: getattr(system.process.release, "digest", stamps.NAME),
             ),
-            mock.patch("sequencer.node.process.run_node", lambda *_, prepare, **__: prepare()),
+            mock.patch(
+                "sequencer.node.process.run_node", lambda *_, prepare, **__: prepare(lambda _doing: None)
+            ),
             mock.patch.multiple(
                 "sequencer.local.setup",
                 free_ports=lambda count: list(range(7400, 7400 + count)),

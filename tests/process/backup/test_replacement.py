@@ -4,12 +4,23 @@ Input: messages to real nodes, a real S3 server, and a gateway of the copy. Ever
 limit.
 """
 
+import contextlib
 import json
+import shutil
 from pathlib import Path
+from uuid import uuid4
 
+import msgspec
+from sequencer._bodies import replaced_body
+from sequencer.admin import Admin, Connection
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
-from sequencer.errors import RejectedError
+from sequencer.environment import Response, Transport
+from sequencer.errors import RejectedError, UnavailableError
+from sequencer.local.setup import free_ports
+from sequencer.node.config import PeerAddress
+from sequencer.types import FrameKind, Term
+from support.logs.stored import OLD, StoredLog
 from support.processes.archiver import CopyProcess, run_backup, wait_until_copied
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
@@ -29,10 +40,9 @@ def publish(client: Client) -> str:
 
 def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: S3Server) -> None:
     options = ("--init", "--restore", "latest", "--store", s3.url)
-    with (
-        Cluster(tmp_path / "old") as old,
-        Client(list(old.addresses.values()), cluster=old.name) as client,
-    ):
+    with Cluster(tmp_path / "old") as old, contextlib.ExitStack() as stack:
+        old.leader()
+        client = stack.enter_context(Client(list(old.addresses.values()), cluster=old.name))
         copying = CopyProcess(old, s3)
         with client.open_session("test") as session:
             acknowledged = session.publish(b"a message")
@@ -47,7 +57,7 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
                 status = copy.status(copy.leader())
                 assert status is not None and status.retention.are_gateways_off
                 assert read_lines(records) == []
-                done = run_backup(copy, "activate")
+                done = run_backup(copy, "activate", "--store", s3.url)
                 assert done.returncode == ExitCode.OK, done.stderr
                 wait_for(lambda: read_lines(records) or None, "a promotion")
         assert publish(client) == ""
@@ -56,10 +66,45 @@ def test_only_one_of_two_clusters_acts_on_the_outside_world(tmp_path: Path, s3: 
             tmp_path / "next", options=(*options, "--restore-cluster", old.name, "--replace")
         ) as successor:
             successor.leader()
-            wait_for(lambda: publish(client) == "replaced" or None, "a refusal of the replaced cluster")
+            assert publish(client) == "replaced"
             status = successor.status(successor.leader())
             assert status is not None and not status.retention.are_gateways_off
         done = run_backup(old, "activate", "--store", s3.url)
         assert done.returncode == ExitCode.OK, done.stderr
         wait_for(lambda: publish(client) == "" or None, "an acknowledgement")
         copying.kill()
+
+
+def test_founders_answer_their_probes_while_they_wait_and_a_later_member_needs_no_store(
+    tmp_path: Path,
+) -> None:
+    stored = StoredLog(tmp_path / "store")
+    options = ("--init", "--restore", "latest", "--restore-cluster", OLD, "--replace", "--store", stored.url)
+    with Cluster(tmp_path / "new", options=(*options, "--wait", "600")) as new:
+
+        def probe(node: int, path: str) -> Response:
+            with contextlib.suppress(UnavailableError):
+                return Transport().request("GET", f"http://{new.configs[node].admin}{path}")
+            return Response(0, b"")
+
+        waiting = f"is restoring a backup: it waits for cluster {OLD} to close".encode()
+        for node in new.configs:
+            wait_for(lambda node=node: waiting in probe(node, "/readyz").body or None, "a founder that waits")
+            assert (probe(node, "/healthz").status, probe(node, "/readyz").status) == (200, 503)
+        new.kill(1)
+        new.start(1)
+        stored.log.add(FrameKind.RETENTION, replaced_body())
+        stored.archive.save(stored.log.data[stored.at[-1] :], stored.at[-1], Term(1))
+        start = new.admin(new.leader()).status().positions.start
+        assert start > 2**40
+
+        shutil.rmtree(stored.directory)
+        (listen, admin), data = free_ports(2), uuid4()
+        addresses = {"listen": f"127.0.0.1:{listen}", "admin": f"127.0.0.1:{admin}"}
+        peers = (*new.configs[1].peers, PeerAddress(id=4, address=addresses["listen"]))
+        fields = {"node": 4, "data": data, "directory": "node-4", "founders": (), "peers": peers}
+        new.configure(msgspec.structs.replace(new.configs[1], **fields, **addresses))
+        Admin(Connection(admin_endpoints=[new.admin(new.leader()).url])).add_member(4, data=data)
+        new.start(4)
+        wait_for(lambda: probe(4, "/readyz").status == 200 or None, "a member that has caught up")
+        assert new.admin(4).status().positions.commit > start

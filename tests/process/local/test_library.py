@@ -9,7 +9,7 @@ import pytest
 from sequencer.archiving import ArchiverSettings, run_archiver
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import ConfigError, FailedError
+from sequencer.errors import FailedError
 from sequencer.local import ClusterSettings, restore_local_cluster, run_cluster
 from sequencer.node.config import Durability
 from sequencer_operator.certificates import issue, new_authority
@@ -56,8 +56,7 @@ def test_a_script_runs_backs_up_and_restores_a_cluster(tmp_path):
     with run_cluster(tmp_path / "new") as new:
         assert new.wait_for_leader().positions.commit > made.start
         assert new.admin.backup.activate().frame.outcome == "admitted"
-        with pytest.raises(ConfigError, match="Nothing was changed"):
-            new.admin.backup.activate()
+        assert new.admin.backup.activate().frame.outcome == "already_admitted"
 
 
 def test_bench_loads_a_running_cluster_only_on_request(tmp_path, capsys, monkeypatch):

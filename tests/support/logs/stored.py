@@ -11,6 +11,8 @@ from support.logs.builder import LogBuilder
 
 OLD, NEW = "5b69402d-9d4e-44c9-ab83-0aa5b559c043", "0e0f1c4b-7ff5-4b2c-a2a2-0a51ad1d2b4e"
 PARTS = 6
+DEAD = {"is_replacement": True, "assume_dead": True, "wait_s": 0}
+"""Arguments of a restore that replaces a cluster that does not run."""
 
 
 class StoredLog:

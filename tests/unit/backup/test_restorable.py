@@ -23,7 +23,7 @@ from sequencer.backup import (
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnavailableError
 from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import Position, service_id
-from support.logs.stored import NEW, OLD, PARTS, StoredLog, damage
+from support.logs.stored import DEAD, NEW, OLD, PARTS, StoredLog, damage
 
 REFUSALS = (ConfigError, CorruptionError, StorageError)
 
@@ -102,7 +102,7 @@ def test_a_refused_replacement_changes_nothing(stored, missing, at, why):
         stored.path(missing).unlink()
     before = stored.files()
     with pytest.raises(REFUSALS, match=why):
-        restore_cluster([stored.store], cluster=NEW, point=LogPoint.parse(at), is_replacement=True)
+        restore_cluster([stored.store], cluster=NEW, point=LogPoint.parse(at), **DEAD)
     assert stored.files() == before
 
 
@@ -169,20 +169,20 @@ def test_a_replacement_takes_over_from_one_that_did_not_finish(stored):
             blocker.touch()
 
         with pytest.raises((UnavailableError, ConfigError, StorageError)):
-            restore_cluster([stored.store], cluster=cluster, is_replacement=True, on_checked=block)
+            restore_cluster([stored.store], cluster=cluster, on_checked=block, **DEAD)
         blocker.unlink()
         assert replacement_of(stored.store, OLD) is not None
-    restore_cluster([stored.store], cluster=third, is_replacement=True)
+    restore_cluster([stored.store], cluster=third, **DEAD)
     for cluster in (first, second, NEW):
         with pytest.raises(ConfigError, match=r"has taken its place|has already replaced"):
-            restore_cluster([stored.store], cluster=cluster, is_replacement=True)
+            restore_cluster([stored.store], cluster=cluster, **DEAD)
 
 
 def test_a_replacement_includes_what_was_stored_during_its_checks(stored, tmp_path):
     last = stored.path(PARTS - 1)
     last.rename(tmp_path / "late")
     found = restore_cluster(
-        [stored.store], cluster=NEW, is_replacement=True, on_checked=lambda: (tmp_path / "late").rename(last)
+        [stored.store], cluster=NEW, on_checked=lambda: (tmp_path / "late").rename(last), **DEAD
     )
     assert found.origin.position == stored.log.end
 
@@ -190,8 +190,8 @@ def test_a_replacement_includes_what_was_stored_during_its_checks(stored, tmp_pa
 def test_a_store_that_is_down_is_left_out_only_on_request(stored, tmp_path):
     (tmp_path / "down").mkdir()
     (tmp_path / "down/clusters").symlink_to("clusters")
-    with pytest.raises(UnavailableError, match="name only the others"):
-        restore_cluster([ObjectStore(str(tmp_path / "down")), stored.store], cluster=NEW, is_replacement=True)
+    with pytest.raises(UnavailableError, match="--skip-store"):
+        restore_cluster([ObjectStore(str(tmp_path / "down")), stored.store], cluster=NEW, **DEAD)
     assert replacement_of(stored.store, OLD) is None
 
 
@@ -225,10 +225,10 @@ def test_a_summary_names_the_ranges_on_both_sides_of_a_gap(stored):
 
 def test_a_replacement_that_the_second_store_refuses_closes_nothing(stored, tmp_path):
     second = StoredLog(tmp_path / "second")
-    restore_cluster([second.store], cluster=NEW, is_replacement=True)
+    restore_cluster([second.store], cluster=NEW, **DEAD)
     before = stored.files()
     with pytest.raises(ConfigError, match=f"{NEW} has already replaced"):
-        restore_cluster([stored.store, second.store], cluster=str(uuid4()), is_replacement=True)
+        restore_cluster([stored.store, second.store], cluster=str(uuid4()), **DEAD)
     assert stored.files() == before
 
 

@@ -18,7 +18,9 @@ from sequencer.errors import ConfigError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.replay import RecordedLog
 from sequencer.types import NodeId, Position, Term
+from support.fakes.memory_store import MemoryStore
 from support.logs.builder import LogBuilder
+from support.logs.stored import DEAD
 from support.processes.dev_cluster import sequencer
 
 OLD, NEW = "5b69402d-9d4e-44c9-ab83-0aa5b559c043", "0e0f1c4b-7ff5-4b2c-a2a2-0a51ad1d2b4e"
@@ -141,7 +143,7 @@ def test_a_drill_needs_a_snapshot_if_the_log_does_not_begin_at_the_start(
 def test_a_restore_that_fails_does_not_end_the_old_cluster(stored: Stored) -> None:
     nowhere = LogPoint(position=Position(stored.at[7] + 8))
     with pytest.raises(ConfigError, match="No frame begins at"):
-        restore_cluster([stored.store], cluster=NEW, point=nowhere, is_replacement=True)
+        restore_cluster([stored.store], cluster=NEW, point=nowhere, **DEAD)
     assert replacement_of(stored.store, OLD) is None
 
 
@@ -150,10 +152,10 @@ def test_a_cluster_is_replaced_by_one_other_cluster(stored: Stored) -> None:
     assert replacement_of(stored.store, OLD) is None
     second = f"{NEW[:-1]}0"
     for _ in range(2):
-        restore_cluster([stored.store], cluster=second, source=OLD, is_replacement=True)
+        restore_cluster([stored.store], cluster=second, source=OLD, **DEAD)
         assert replacement_of(stored.store, OLD) == second
     with pytest.raises(ConfigError, match=f"Cluster {second} has already replaced"):
-        restore_cluster([stored.store], cluster=f"{NEW[:-1]}1", source=OLD, is_replacement=True)
+        restore_cluster([stored.store], cluster=f"{NEW[:-1]}1", source=OLD, **DEAD)
     restore_cluster([stored.store], cluster=f"{NEW[:-1]}1", source=OLD)
     forget_replacement(stored.store, OLD)
     assert replacement_of(stored.store, OLD) is None
@@ -186,3 +188,39 @@ def test_a_stored_log_is_written_for_readers(stored: Stored, tmp_path: Path) -> 
     assert b"".join(part.frames for part in log.parts(survey)) == stored.log.data[stored.at[5] :]
     with pytest.raises(StorageError):
         fetch_log([stored.store], OLD, tmp_path / "rest")
+
+
+def test_an_interrupted_founder_continues_where_it_was(tmp_path: Path) -> None:
+    memory, log, kept = MemoryStore(), LogBuilder(), tmp_path / "data/restoring.state"
+    store, ends = memory.open(), [Position(0)]
+    for _ in range(300):
+        log.message()
+        LogArchive(store, cluster=OLD).save(log.data[ends[-1] :], ends[-1], Term(min(ends[-1], 1)))
+        ends.append(log.end)
+
+    def interrupt(done: int, whole: int) -> None:
+        memory.clock.sleep(1)
+        if done > 0.9 * whole:
+            raise KeyboardInterrupt
+
+    def parts_read(cluster: str, point: LogPoint | None = None) -> int:
+        names: list[str] = []
+        memory.before_request = lambda kind, name: names.append(name) if kind == "get" else None
+        restored = restore_cluster([store], cluster=cluster, source=OLD, point=point, checkpoint=kept)
+        assert restored.origin.position == (log.end if point is None else point.position)
+        assert not kept.exists()
+        return len({name for name in names if name.endswith(".frames")})
+
+    def interrupted() -> None:
+        with pytest.raises(KeyboardInterrupt):
+            restore_cluster(
+                [store], cluster=f"{NEW[:-1]}0", source=OLD, checkpoint=kept, on_progress=interrupt
+            )
+
+    interrupted()
+    assert parts_read(NEW) < 40
+    interrupted()
+    kept.write_bytes(kept.read_bytes()[:-1])
+    assert parts_read(f"{NEW[:-1]}1") == 300
+    interrupted()
+    assert parts_read(f"{NEW[:-1]}2", LogPoint(position=ends[295])) == 300

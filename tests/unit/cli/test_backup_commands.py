@@ -21,6 +21,8 @@ from sequencer.object_store import ObjectStore, new_key
 from support.logs.stored import NEW, OLD, PARTS, StoredLog, damage
 from support.processes.dev_cluster import sequencer
 
+REPLACE = ("--replace", "--assume-dead", "--wait", 0)
+
 
 @pytest.fixture
 def stored(tmp_path):
@@ -156,12 +158,28 @@ def test_a_replacement_that_failed_at_its_last_step_is_repeated(backup, stored, 
 
     with monkeypatch.context() as patch:
         patch.setattr(local_setup, "write_cluster", fail)
-        assert restore(backup, "new", "--replace")[0] == ExitCode.FAILED
-    code, said = restore(backup, "other", "--replace")
+        assert restore(backup, "new", *REPLACE)[0] == ExitCode.FAILED
+    code, said = restore(backup, "other", *REPLACE)
     assert (code, "restore a copy instead" in said) == (ExitCode.CONFIGURATION, True)
-    code, said = restore(backup, "new", "--replace", "-o", "json")
+    code, said = restore(backup, "new", *REPLACE, "-o", "json")
     assert code == ExitCode.OK
     assert json.loads(said)["cluster"] in next(stored.directory.rglob("replaced.json")).read_text()
+
+
+def test_the_replacement_of_a_silent_cluster_ends_as_unfinished_and_its_advice_works(backup, stored):
+    code, said = restore(backup, "new", "--replace", "--wait", 0)
+    assert (code, "repeat the command with --assume-dead" in said) == (ExitCode.UNAVAILABLE, True)
+    code, said = restore(backup, "new", *REPLACE, "--at", stored.at[4])
+    assert code == ExitCode.OK
+    assert f"from position {stored.at[4]} to {stored.log.end}" in said
+    assert "has not closed" in said
+
+
+def test_a_skipped_store_need_not_exist(backup, stored, tmp_path):
+    lost = ("--store", tmp_path / "lost")
+    assert restore(backup, "new", *lost)[0] == ExitCode.CONFIGURATION
+    code, said = restore(backup, "new", *lost, "--skip-store", tmp_path / "lost")
+    assert (code, "lost has was not restored" in said) == (ExitCode.OK, True)
 
 
 def test_a_restore_says_that_it_must_write_to_the_store(backup, stored, monkeypatch):
@@ -287,7 +305,7 @@ def test_a_profile_selects_its_own_cluster_in_a_store(backup, stored, tmp_path, 
     assert sorted(stored.directory.rglob("*")) == before
     for words in (["--profile", "own"], ["--profile", "other", "--cluster", OLD]):
         assert backup("verify", *words)[0] == backup("status", *words)[0] == ExitCode.OK
-    assert f"It replaces {OLD}" in restore(backup, "new", "--profile", "own", "--replace")[1]
+    assert f"It replaces {OLD}" in restore(backup, "new", "--profile", "own", *REPLACE)[1]
 
 
 def test_a_snapshot_of_another_cluster_in_the_same_store_is_not_deleted(backup, stored, tmp_path):

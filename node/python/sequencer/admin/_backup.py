@@ -1,5 +1,6 @@
 """The operations on backups that need the running cluster."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -11,20 +12,18 @@ if TYPE_CHECKING:
     from sequencer.admin._admin import Admin
     from sequencer.backup import BackupStores
 
-_TO_OPEN = "To open a replaced cluster, name the stores of its `sequencer backup archiver` with --store."
-
 
 @dataclass(frozen=True, kw_only=True)
 class Activation:
     """Result of `BackupAdmin.activate`.
 
     Attributes:
-        is_opened: Whether the stores have the cluster's log, so that it was also opened if it had been replaced.
         frame: The frame that lets the gateways become active.
+        replacement: UUID of a cluster that has replaced this one, and may still act; None without one.
     """
 
-    is_opened: bool
     frame: Appended
+    replacement: str | None = None
 
 
 class BackupAdmin:
@@ -71,43 +70,38 @@ class BackupAdmin:
             raise ConfigError(f"{name} has no hold of its own on the log. {others}", path="store")
         return self._admin.log.send(FrameKind.CLUSTER_VERSION, store_body("store_released", name))
 
-    def activate(self) -> Activation:
-        """Let the gateways of a restored copy become active, or open a replaced cluster again.
+    def activate(self, *, skipped: Collection[str] = ()) -> Activation:
+        """Let the gateways of a restored copy become active, or open a replaced cluster again. It can be repeated.
 
-        To open a replaced cluster, the connection must name all stores of its archiver. The record of the replacement
-        is deleted there.
+        The connection must name all stores of the cluster. For a copy, they must show no other cluster with its
+        positions. For a replaced cluster, the record of the replacement is deleted there, and a replacement that has
+        not finished can never begin.
+
+        Args:
+            skipped: URLs of the stores that a person has given up.
 
         Raises:
-            ConfigError: Only some of the stores have the cluster's log; or none has, and the cluster is no copy with
-                inactive gateways. Nothing was changed.
+            ConfigError: A store is missing, or does not know the cluster; or the cluster is a drill, or shares its
+                positions with another one. Nothing was changed.
         """
         from sequencer._bodies import activating_bodies
-        from sequencer.backup import LogArchive, forget_replacement, replacement_of
+        from sequencer.backup import StoredActivation, without_skipped
         from sequencer.object_store import ObjectStore
 
         connection, log = self._admin.resolved(), self._admin.log
-        cluster, (opening, gateways_on) = connection.cluster, activating_bodies()
-        stores = [ObjectStore(url, environment=self._admin.environment) for url in connection.stores]
-        lacking = [
-            str(store.location)
-            for store in stores
-            if replacement_of(store, cluster) is None and not LogArchive(store, cluster=cluster).own_parts()
-        ]
-        is_known, unknown = len(lacking) < len(stores), ", ".join(lacking)
-        if is_known:
-            if lacking:
-                raise ConfigError(
-                    f"There is no log of cluster {cluster} in {unknown}. {_TO_OPEN}", path="store"
-                )
-            # Invariant: a cluster is opened only after the record is gone, or its archiver would close it again.
-            for store in stores:
-                forget_replacement(store, cluster)
-            log.send(FrameKind.RETENTION, opening)
-        frame = log.send(FrameKind.RETENTION, gateways_on)
-        if not is_known and frame.outcome != "admitted":
-            where = f"no log of it is in {unknown}" if stores else "no store is given"
+        if not connection.stores and not skipped:
             raise ConfigError(
-                f"Nothing was changed: this cluster is no copy with inactive gateways, and {where}. {_TO_OPEN}",
+                "An activation checks the stores of the cluster for other restores. Name each one with --store, or "
+                "with --skip-store if it is lost.",
                 path="store",
             )
-        return Activation(is_opened=is_known, frame=frame)
+        urls = without_skipped(connection.stores, skipped)
+        stores = [ObjectStore(url, environment=self._admin.environment) for url in urls]
+        stored = StoredActivation(stores, connection.cluster, log.end(), skipped)
+        replacement, (opening, gateways_on) = stored.prepare(), activating_bodies()
+        opened_at = log.send(FrameKind.RETENTION, opening).position
+        if opened_at is not None:
+            # The archiver may have closed the cluster only after the end was read.
+            stored.note_reopening(opened_at)
+        frame = log.send(FrameKind.RETENTION, gateways_on)
+        return Activation(frame=frame, replacement=replacement)

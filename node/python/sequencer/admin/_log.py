@@ -91,6 +91,20 @@ class LogAccess:
             f"No leader answered within {timeout_s:g} s: {link.errors.describe()}.", retry_after_s=1.0
         )
 
+    def end(self, *, timeout_s: float = WAIT_S) -> Position:
+        """Return the commit position of the leader.
+
+        Raises:
+            UnavailableError: No leader answered in time.
+        """
+        link = _Link(self._admin, timeout_s)
+        for _, _, commit, _ in link.parts(None, at="leader"):
+            link.client.unsubscribe()
+            return commit
+        raise UnavailableError(
+            f"No leader answered within {timeout_s:g} s: {link.errors.describe()}.", retry_after_s=1.0
+        )
+
     def find(
         self,
         position: int,
@@ -188,9 +202,9 @@ class _Link:
                     case _:
                         yield event
 
-    def parts(self, position: int, *, at: str) -> Iterator[tuple[Position, Term, Position, bytes]]:
+    def parts(self, position: int | None, *, at: str) -> Iterator[tuple[Position, Term, Position, bytes]]:
         """Subscribe, and yield position, previous term, commit position and frames of each part until the deadline."""
-        self.client.subscribe(Position(position), at=at)
+        self.client.subscribe(None if position is None else Position(position), at=at)
         for event in self.events():
             match event:
                 case ("frames", start, term, commit, frames):

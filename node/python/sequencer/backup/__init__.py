@@ -4,11 +4,13 @@ Administrators use `BackupStores`. `sequencer.service` stores snapshots here and
 `sequencer.archiving` stores the log, and `sequencer.object_store` does the transfers.
 """
 
+from sequencer.backup._activation import StoredActivation
 from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._branches import branch_off, newest_parts
 from sequencer.backup._core_log import core_state_at, newest_state
 from sequencer.backup._core_states import CoreStates
 from sequencer.backup._exports import export_name, hash_of
+from sequencer.backup._family import without_skipped
 from sequencer.backup._fetching import (
     FetchedLog,
     fetch_log,
@@ -25,7 +27,7 @@ from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._repair import Repair, Span, repair_log
 from sequencer.backup._replacement import forget_replacement, replacement_of
 from sequencer.backup._restorable import RestorableRange, StoredCluster
-from sequencer.backup._restoring import Restored, only_cluster, restore_cluster
+from sequencer.backup._restoring import Restored, describe_losses, only_cluster, restore_cluster
 from sequencer.backup._retention import Retention
 from sequencer.backup._snapshots import SnapshotFacts, SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.backup._store_names import store_name
@@ -57,6 +59,7 @@ __all__ = [
     "SnapshotFacts",
     "SnapshotStore",
     "Span",
+    "StoredActivation",
     "StoredCluster",
     "StoredRange",
     "StoredSnapshot",
@@ -66,6 +69,7 @@ __all__ = [
     "branch_off",
     "chain_from",
     "core_state_at",
+    "describe_losses",
     "export_name",
     "fetch_log",
     "fetch_older_snapshot",
@@ -88,5 +92,6 @@ __all__ = [
     "summarize",
     "time_of",
     "unbroken_runs",
+    "without_skipped",
     "write_time",
 ]

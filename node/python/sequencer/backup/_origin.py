@@ -13,7 +13,7 @@ write decides between the two, so the unfinished one can never begin afterwards.
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -23,6 +23,8 @@ from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 _FORMAT: Final = 1
+WITHDRAWN: Final = "-withdrawn"
+"""Ends the name of the successor of a withdrawn restore. No cluster has such a name."""
 
 
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,6 +44,21 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     state: str
     """Name of the core's snapshot at `start`."""
     restored_at: datetime
+    mode: Literal["copy", "replacement", "drill"] | None = None
+    """None if a release before 0.3.0 has restored the cluster. The fields below then have their defaults."""
+    ancestor_end: int | None = None
+    """End of the ancestor's stored log at the restore. The log from `position` up to here was left out."""
+    ancestor_time_ns: int | None = None
+    """Time of the newest frame there; None if that log could not be read."""
+    is_ancestor_closed: bool = False
+    """Whether a replacement has found the frame that closes the ancestor."""
+    skipped: tuple[str, ...] = ()
+    """Stores that a person has told the restore to do without."""
+
+    @property
+    def is_branch(self) -> bool:
+        """Whether this is no cluster, but a tail of the log that the ancestor has lost, and has written again."""
+        return self.position == self.start
 
 
 class _Superseded(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,10 +148,11 @@ def line_of(store: ObjectStore, cluster: str) -> Iterator[Ancestor]:
 
 def _decode(data: bytes, store: ObjectStore, cluster: str) -> Origin:
     if (successor := _successor(data)) is not None:
-        raise ConfigError(
-            f"The restore of cluster {cluster} did not finish, and cluster {successor} has taken its place. Use that "
-            "one, or restore under a new UUID.",
-            path="cluster",
+        why = (
+            "was withdrawn when the old cluster was opened again. To replace that cluster after all,"
+            if successor.endswith(WITHDRAWN)
+            else f"did not finish, and cluster {successor} has taken its place. Use that one, or"
         )
+        raise ConfigError(f"The restore of cluster {cluster} {why} restore under a new UUID.", path="cluster")
     what = f"{_name(cluster)} in {store.location}"
     return decode_manifest(data, Origin, what, newest_format=_FORMAT)

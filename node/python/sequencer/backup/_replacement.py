@@ -1,24 +1,34 @@
-"""Replacement of a cluster by one that was restored from its log.
+"""Replacement of a cluster by one that was restored from its log, and its withdrawal.
 
 ```text
 clusters/CLUSTER/replaced.json
+clusters/CLUSTER/replaced/NUMBER.json
+clusters/CLUSTER/reopened/POSITION
 ```
-The restored cluster creates the object in the folder of its ancestor, before it decides where the log ends. The process
-that copies the ancestor's log looks for it, and tells the ancestor, which then refuses all messages and grants its
-gateways no role. So an ancestor that still runs, or comes back, does not act beside its replacement for long.
+The restore creates `replaced.json` in the folder of the ancestor. The ancestor's archiver looks for it, and appends the
+*closing frame*, after which the ancestor refuses all messages and grants its gateways no role. The restore waits until
+that frame is stored. So it has every message that the ancestor has acknowledged.
 
-Invariant: of all clusters that replace one ancestor in a store, at most one gets an origin there. The object names the
-first that tried. If its restore is unfinished, the next one supersedes it (see `_origin`), and so on.
+A withdrawal deletes `replaced.json`. If the store forbids that, numbered records follow it, and the last one counts.
+
+Invariants:
+
+1. Of all clusters that replace one ancestor in a store, at most one gets an origin there. The object names the first
+   that tried. If its restore is unfinished, the next one supersedes it (see `_origin`), and so does a withdrawal.
+2. A closing frame proves nothing once the cluster was opened again, and the stored log may end between the two. So a
+   withdrawal first notes the end of the log in `reopened`, and only closing frames from there on count.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
 import msgspec
 
-from sequencer.backup._origin import successor_of, supersede
-from sequencer.errors import ConfigError, CorruptionError
+from sequencer._native import CoreState
+from sequencer.backup._origin import WITHDRAWN, successor_of, supersede
+from sequencer.errors import ConfigError, CorruptionError, NotAuthorizedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -29,13 +39,27 @@ class _Replacement(msgspec.Struct, frozen=True, kw_only=True):
     """Content of the object. Readers of a newer format need the same fields."""
 
     format: int = _FORMAT
-    by: str
-    """UUID of the cluster that replaces this one."""
+    by: str | None
+    """UUID of the cluster that replaces this one; None for a withdrawal."""
     at: datetime
 
 
-def _name(cluster: str) -> str:
-    return f"clusters/{cluster}/replaced.json"
+def _name(cluster: str, number: int = 0) -> str:
+    return f"clusters/{cluster}/replaced{f'/{number:06d}' if number else ''}.json"
+
+
+def _last_number(store: ObjectStore, cluster: str) -> int:
+    names = (
+        one.name.rpartition("/")[2].removesuffix(".json")
+        for one in store.scan(f"clusters/{cluster}/replaced")
+    )
+    return max((int(name) for name in names if name.isascii() and name.isdigit()), default=0)
+
+
+def _record(store: ObjectStore, by: str | None) -> bytes:
+    return msgspec.json.encode(
+        _Replacement(by=by, at=datetime.fromtimestamp(store.environment.clock.time(), UTC))
+    )
 
 
 def check_replacement(store: ObjectStore, cluster: str, *, by: str) -> None:
@@ -44,17 +68,23 @@ def check_replacement(store: ObjectStore, cluster: str, *, by: str) -> None:
     _take_over(cluster, holder, by, lambda one: successor_of(store, one, by=by))
 
 
-def replace_cluster(store: ObjectStore, cluster: str, *, by: str) -> None:
-    """Record that another cluster replaces this one. Repeating it changes nothing.
+def replace_cluster(store: ObjectStore, cluster: str, *, by: str) -> datetime:
+    """Record that another cluster replaces this one, and return since when a record exists. Idempotent.
 
     Raises:
         ConfigError: A third cluster has replaced it already.
         CorruptionError: The object is damaged.
         UnavailableError, NotAuthorizedError: The store does not take it.
     """
-    wanted = msgspec.json.encode(_Replacement(by=by, at=datetime.now(UTC)))
-    holder = _decode(store.create(_name(cluster), wanted), store, cluster).by
-    _take_over(cluster, holder, by, lambda one: supersede(store, one, by=by))
+    found = _decode(store.create(_name(cluster), _record(store, by)), store, cluster)
+    number = _last_number(store, cluster)
+    while number or found.by is None:
+        found = _decode(store.create(_name(cluster, number), _record(store, by)), store, cluster)
+        if found.by is not None:
+            break
+        number += 1
+    _take_over(cluster, found.by, by, lambda one: supersede(store, one, by=by))
+    return found.at
 
 
 def _take_over(cluster: str, holder: str, by: str, next_of: Callable[[str], str | None]) -> None:
@@ -80,16 +110,63 @@ def replacement_of(store: ObjectStore, cluster: str) -> str | None:
         UnavailableError, NotAuthorizedError: The store does not return it.
     """
     data = store.read(_name(cluster))
+    if data is not None and (number := _last_number(store, cluster)):
+        data = store.read(_name(cluster, number))
     return None if data is None else _decode(data, store, cluster).by
 
 
-def forget_replacement(store: ObjectStore, cluster: str) -> None:
-    """Delete the record, so that the cluster can be opened again.
+def is_closed_for_good(stores: Sequence[ObjectStore], cluster: str, state: CoreState) -> bool:
+    """Return whether the state at the end of the stored log proves that the cluster takes no more messages.
 
     Raises:
-        UnavailableError, NotAuthorizedError: The store does not delete it.
+        UnavailableError, NotAuthorizedError: A store does not answer.
     """
-    store.delete([_name(cluster)])
+    if state.closed_at is None:
+        return False
+    folder = f"clusters/{cluster}/reopened"
+    return not any(any(store.scan(folder, after=f"{folder}/{state.closed_at:020d}")) for store in stores)
+
+
+def note_reopening(store: ObjectStore, cluster: str, end: Position) -> None:
+    """Record that the closing frames before the end of the log no longer count.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
+    """
+    store.create(f"clusters/{cluster}/reopened/{end:020d}", b"reopened")
+
+
+def withdraw_replacement(store: ObjectStore, cluster: str) -> str | None:
+    """Keep an unfinished replacement from ever beginning; return the UUID of one that has finished.
+
+    Raises:
+        CorruptionError: The record is damaged.
+        UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or cannot be written.
+    """
+    holder, seen = replacement_of(store, cluster), set[str]()
+    while holder is not None and holder not in seen:
+        seen.add(holder)
+        if holder.endswith(WITHDRAWN):
+            holder = successor_of(store, holder, by=holder)
+        elif (successor := supersede(store, holder, by=holder + WITHDRAWN)) is None:
+            return holder
+        else:
+            holder = successor
+    return None
+
+
+def forget_replacement(store: ObjectStore, cluster: str) -> None:
+    """End the record, so that the cluster can be opened again.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError: The store neither deletes it, nor takes another one.
+    """
+    if not (number := _last_number(store, cluster)):
+        with suppress(NotAuthorizedError, ConfigError):
+            store.delete([_name(cluster)])
+            return
+    if replacement_of(store, cluster) is not None:
+        store.create(_name(cluster, number + 1), _record(store, None))
 
 
 def _decode(data: bytes, store: ObjectStore, cluster: str) -> _Replacement:

@@ -1,43 +1,48 @@
 """Restores a cluster from object stores: finds the end of the log, and computes the state of the founders.
 
 Rules:
-1. The restored cluster has another UUID, and continues at positions that the old one has never used. So both may exist
-   at the same time, and neither positions nor ids that services derive from them get a second meaning.
+1. The restored cluster has another UUID, and continues at positions that no relative has (see `_family`). So neither
+   positions nor ids that services derive from them get a second meaning.
 2. The first founder decides where the old log ends, and creates the origin of the cluster with its state. All others
    use that state, also if the stores contain more log by then.
 3. The state is stored before the origin. So no cluster begins with a state that the next founder cannot read.
-4. A restored cluster is a copy or a replacement. The gateways of a copy stay inactive, because those of the old cluster
-   may still act on the same outside world. A replacement ends the old cluster (see `_replacement`), but only if the
-   restore is possible: a wrong position must not stop a cluster that works.
-5. Every given store must answer. One that does not may have more log, or a record of another replacement; only a person
-   can decide to do without it, by leaving it out.
+4. A restored cluster is a copy, a replacement or a drill. Only the gateways of a replacement become active, because
+   those of the old cluster may still act on the same outside world. A replacement ends the old cluster (see
+   `_replacement`), but only if the restore is possible: a wrong position must not stop a cluster that works.
+5. Every store of the cluster must answer, and a replacement must see the old cluster close. Only a person can decide to
+   do without either.
 """
 
 import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
-from datetime import UTC, datetime
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import NamedTuple
 
-from sequencer._native import CoreState
+from sequencer.backup._checkpoint import Checkpoint
 from sequencer.backup._core_log import OnProgress, no_progress
 from sequencer.backup._core_states import CoreStates, StoredState
-from sequencer.backup._log_archive import LogArchive, log_archives
+from sequencer.backup._family import in_write_order, is_among
+from sequencer.backup._log_archive import log_archives
 from sequencer.backup._origin import Origin, create_origin, read_origin
-from sequencer.backup._points import LogPoint
-from sequencer.backup._replacement import check_replacement, replace_cluster
-from sequencer.backup._restorable import StoredCluster
+from sequencer.backup._points import LogPoint, time_of, write_time
+from sequencer.backup._restore_steps import Restore, existing_origin
+from sequencer.backup._store_names import store_name
 from sequencer.errors import (
     ConfigError,
     CorruptionError,
+    FailedError,
     NotAuthorizedError,
     SequencerError,
     UnavailableError,
+    UnsupportedError,
 )
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
+_CLOSING_WAIT_S = 15.0
+"""An archiver looks for a replacement every 2 s. The rest allows for an election, and for a slow store."""
 
 
 class Restored(NamedTuple):
@@ -56,69 +61,113 @@ def restore_cluster(
     point: LogPoint | None = None,
     is_replacement: bool = False,
     on_progress: OnProgress = no_progress,
+    is_drill: bool = False,
     ignored: Collection[str] = (),
-    reads_all: bool = True,
+    skipped: Collection[str] = (),
+    assume_dead: bool = False,
+    wait_s: float | None = None,
+    checkpoint: Path | None = None,
     on_checked: Callable[[], None] = lambda: None,
+    on_waiting: Callable[[str], None] = lambda _for: None,
 ) -> Restored:
-    """Return the state with which the founders of a new cluster begin, and store its origin.
+    """Return the state with which the founders of a new cluster begin, and store its origin. It can be repeated.
 
     Args:
-        stores: The first one decides, if several founders restore at the same time.
+        stores: All stores of the cluster; the skipped ones may be missing.
         cluster: UUID of the new cluster.
         source: UUID of the cluster to restore; may be None if the stores contain only one.
         point: End of the restored log.
-        is_replacement: End the old cluster, and let gateways of the new one become active.
+        is_replacement: Close the old cluster, and let gateways of the new one become active.
         on_progress: Called with the bytes of log that were read, and with all bytes.
+        is_drill: Reserve no positions. The new cluster can never be activated.
         ignored: Names of the services and gateway groups that need not be restorable.
-        reads_all: See `StoredCluster.state_at`.
-        on_checked: Called when all checks have passed, before anything is written.
+        skipped: URLs of the stores that a person has given up.
+        assume_dead: A person's word that the old cluster no longer runs. A replacement then goes on after `wait_s`.
+        wait_s: Longest wait of a replacement for the closing frame of the old cluster; None for 15 s.
+        checkpoint: File that keeps the progress for a repetition.
+        on_checked: Called when all checks have passed, before anything is written to a store.
+        on_waiting: Called with the UUID of the old cluster when a replacement begins to wait for it.
 
     Raises:
-        ConfigError: The stores contain no such cluster, or the point is not in its log, or another cluster has replaced
-            it.
+        ConfigError: The stores contain no such cluster, or one of its stores is not given, or the point is not in its
+            log, or another cluster has replaced it.
         StorageError, CorruptionError, UnsupportedError: The cluster cannot be restored to that point.
         UnavailableError, NotAuthorizedError: A store does not answer, or cannot be written.
+        TimedOutError: The old cluster has not closed, so the restore is unfinished.
     """
+    if is_drill and is_replacement:
+        raise ConfigError("A drill replaces no cluster. Leave out --drill or --replace.", path="drill")
+    if assume_dead and not is_replacement:
+        raise ConfigError("Only a replacement waits for the old cluster. Add --replace.", path="assume-dead")
+    given_up = tuple(sorted(set(map(store_name, skipped))))
+    if not (stores := [store for store in stores if not is_among(store, given_up)]):
+        raise ConfigError("All stores are skipped. Name one that works with --store.", path="store")
     with _reading(stores):
-        origin = [read_origin(store, cluster) for store in stores][0]  # noqa: RUF015  # all stores must answer
+        origin = existing_origin(stores, cluster)
     if origin is None:
-        point = point or LogPoint()
         with _reading(stores):
-            source = source or only_cluster(stores, but=cluster)
-            stored = StoredCluster(stores, source, is_ignored=ignored.__contains__)
-            state = stored.state_at(point, on_progress, reads_all=reads_all)
-            for store in stores if is_replacement else ():
-                check_replacement(store, source, by=cluster)
-            _warn_of_empty_parts(stores, source)
-            if point == LogPoint() and (why := stored.missing_end()):
-                _LOG.warning("the end of the log is missing", extra={"facts": {"why": why}})
+            restore = Restore(
+                stores=stores,
+                cluster=cluster,
+                source=source or only_cluster(stores, but=cluster),
+                point=point or LogPoint(),
+                is_replacement=is_replacement,
+                is_drill=is_drill,
+                ignored=ignored,
+                skipped=given_up,
+                on_progress=on_progress,
+            )
+            folders = restore.folders()
+            request = f"{restore.source} {restore.point} {sorted(folders)}"
+            found = restore.check(
+                kept := Checkpoint(checkpoint, request, stores[0].environment.clock), folders
+            )
         on_checked()
         with _writing():
             if is_replacement:
-                _close(stores, source, by=cluster)
-                # The old cluster may have stored more during the checks.
-                stored = StoredCluster(stores, source, is_ignored=ignored.__contains__)
-                if point == LogPoint():
-                    state = stored.state_at(point, on_progress, reads_all=False, known=state)
-            origin = _decide(stores, cluster, source, state, stored.end, is_copy=not is_replacement)
-        facts = {"cluster": source, "position": origin.position, "start": origin.start}
+                wait_s = _CLOSING_WAIT_S if wait_s is None else wait_s
+                found = restore.close(found, wait_s, on_waiting, assume_dead=assume_dead)
+            origin = existing_origin(stores, cluster) or restore.decide(found)
+        kept.remove()
+        facts = {"cluster": origin.cluster, "position": origin.position, "start": origin.start}
         _LOG.info("restoring a cluster", extra={"facts": facts})
     else:
         on_checked()
     with _writing():
-        for store in stores[1:]:
-            create_origin(store, cluster, origin)
+        _spread(stores, cluster, origin)
     return Restored(origin, _fetch(stores, cluster, origin))
 
 
+def describe_losses(origin: Origin) -> list[str]:
+    """Return a sentence for each part of the old cluster's log that a restored cluster lacks, or may lack."""
+    sentences = []
+    if origin.ancestor_end is not None and origin.ancestor_end > origin.position:
+        last_ns = origin.ancestor_time_ns
+        sentences.append(
+            f"The new cluster lacks the log of {origin.cluster} from position {origin.position} to "
+            f"{origin.ancestor_end}, which was written after {write_time(time_of(origin.time_ns))}"
+            f"{'' if last_ns is None else f' and until {write_time(time_of(last_ns))}'}. The stores keep that log."
+        )
+    if origin.mode == "replacement" and not origin.is_ancestor_closed:
+        sentences.append(
+            f"Cluster {origin.cluster} has not closed. Messages that it has acknowledged after position "
+            f"{origin.ancestor_end} are lost. If it comes back, it acts until its archiver reads the stores."
+        )
+    if origin.skipped:
+        sentences.append(f"Log that only {' or '.join(origin.skipped)} has was not restored.")
+    return sentences
+
+
 def only_cluster(stores: Sequence[ObjectStore], *, but: str = "") -> str:
-    """Return the only cluster whose log is stored, besides one.
+    """Return the only cluster whose log is stored, besides one. Branches do not count.
 
     Raises:
         ConfigError: There is none, or there are several.
         UnavailableError, NotAuthorizedError: A store does not answer.
     """
     found = sorted({archive.cluster for store in stores for archive in log_archives(store)} - {but})
+    if len(found) > 1:
+        found = [one for one in found if not any(_is_branch(store, one) for store in stores)]
     if len(found) == 1:
         return found[0]
     places = ", ".join(str(store.location) for store in stores)
@@ -130,6 +179,12 @@ def only_cluster(stores: Sequence[ObjectStore], *, but: str = "") -> str:
     )
 
 
+def _is_branch(store: ObjectStore, cluster: str) -> bool:
+    with suppress(ConfigError, CorruptionError, UnsupportedError):
+        return (origin := read_origin(store, cluster)) is not None and origin.is_branch
+    return False
+
+
 @contextmanager
 def _reading(stores: Sequence[ObjectStore]) -> Iterator[None]:
     try:
@@ -138,7 +193,8 @@ def _reading(stores: Sequence[ObjectStore]) -> Iterator[None]:
         if len(stores) == 1:
             raise
         raise UnavailableError(
-            f"{error} That store may have more log than the others. To restore without it, name only the others.",
+            f"{error} That store may have more log than the others. To restore without it, name it with "
+            "--skip-store.",
             retry_after_s=error.retry_after_s,
         ) from error
 
@@ -154,46 +210,15 @@ def _writing() -> Iterator[None]:
         ) from error
 
 
-def _warn_of_empty_parts(stores: Sequence[ObjectStore], source: str) -> None:
-    for store in stores:
-        for name in LogArchive(store, cluster=source).empty_objects():
-            facts = {"store": str(store.location), "object": name}
-            _LOG.warning(
-                "a part of the log was never written completely, and is left out", extra={"facts": facts}
+def _spread(stores: Sequence[ObjectStore], cluster: str, origin: Origin) -> None:
+    """Store the origin in all stores. A founder begins only if they all agree."""
+    for store in in_write_order(stores):
+        if not is_among(store, origin.skipped) and create_origin(store, cluster, origin) != origin:
+            raise FailedError(
+                f"{store.location} has another origin of cluster {cluster} than the other stores, because its "
+                "founders were given different stores. Give all of them the same options, and repeat the restore. If "
+                "that fails too, restore under a new UUID."
             )
-
-
-def _close(stores: Sequence[ObjectStore], source: str, *, by: str) -> None:
-    """Record the replacement, once all stores have shown that they can be written."""
-    for store in stores:
-        store.create(f"clusters/{by}/restoring", source.encode())
-    for store in stores:
-        replace_cluster(store, source, by=by)
-
-
-def _decide(
-    stores: Sequence[ObjectStore],
-    cluster: str,
-    source: str,
-    state: CoreState,
-    newest: Position,
-    *,
-    is_copy: bool,
-) -> Origin:
-    """Store the first state of the new cluster, and return its origin, which another founder may have created."""
-    start = CoreState.restored_start(newest)
-    snapshot = state.restored_at(start, is_copy=is_copy)
-    stored = [CoreStates(store, cluster=cluster).save(snapshot, start) for store in stores]
-    wanted = Origin(
-        cluster=source,
-        position=state.position,
-        term=state.term,
-        time_ns=state.time_ns,
-        start=start,
-        state=stored[0].name,
-        restored_at=datetime.now(UTC),
-    )
-    return create_origin(stores[0], cluster, wanted)
 
 
 def _fetch(stores: Sequence[ObjectStore], cluster: str, origin: Origin) -> bytes:

@@ -3,13 +3,21 @@
 import contextlib
 import logging
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from sequencer.admin._selection import check_stores
-from sequencer.cli.backup.stores import IgnoreOption, ReplaceOption, cluster_uuid
+from sequencer.cli.backup.restore_options import (
+    AssumeDeadOption,
+    DrillOption,
+    ReplaceOption,
+    SkipStoreOption,
+    WaitOption,
+)
+from sequencer.cli.backup.stores import IgnoreOption, cluster_uuid
 from sequencer.cli.connection import secret_warning
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
@@ -40,7 +48,7 @@ def node(
             "--restore",
             metavar="latest|POSITION|TIME",
             help="With --init: begin with the state of another cluster at this point of its stored log. All founders "
-            "need the same options.",
+            "need the same options; later members ignore them.",
             envvar="SEQUENCER_RESTORE",
         ),
     ] = None,
@@ -57,7 +65,11 @@ def node(
         OldFlag("--restore-from"),
     ] = None,
     replace: ReplaceOption = False,
+    assume_dead: AssumeDeadOption = False,
+    wait: WaitOption = 15.0,
+    drill: DrillOption = False,
     ignored: IgnoreOption = None,
+    skipped: SkipStoreOption = None,
     stores: Annotated[
         list[str] | None,
         typer.Option(
@@ -87,10 +99,11 @@ def node(
     Example: sequencer node --config /etc/sequencer/node.toml
     """
     settings = read_config(config)
-    if init and restore is None and (restore_cluster or replace or ignored) and not is_initialised(settings):
+    is_restore_meant = restore_cluster or replace or assume_dead or drill or ignored or skipped
+    if init and restore is None and is_restore_meant and not is_initialised(settings):
         raise ConfigError(
             "Without --restore, the node would begin with an empty log. Add `--restore latest`, or leave out "
-            "--restore-cluster, --replace and --ignore-service.",
+            "--restore-cluster, --replace and the other options of a restore.",
             path="--restore",
         )
     start_logging({"node": settings.node}, level=log_level)
@@ -98,8 +111,11 @@ def node(
     # Import the admin endpoint's libraries only here: they load slowly, and other commands do not need them.
     from sequencer.node.process import NodeEndedError, run_node
 
-    def prepare() -> None:
-        if init and restore is not None and not is_initialised(settings):
+    # A later member gets its log from the leader.
+    is_founder = any(one.id == settings.node for one in settings.founders)
+
+    def prepare(describe: Callable[[str], None]) -> None:
+        if init and restore is not None and is_founder and not is_initialised(settings):
             from sequencer.node.restoring import restore_founder
 
             check_stores(tuple(stores or ()))
@@ -109,9 +125,14 @@ def node(
                 point=restore,
                 cluster=restore_cluster,
                 replace=replace,
+                is_drill=drill,
                 ignored=ignored or (),
+                skipped=skipped or (),
+                assume_dead=assume_dead,
+                wait_s=wait,
+                describe=describe,
             )
-        elif init and restore is None:
+        elif init and (restore is None or not is_founder):
             init_node(settings)
 
     try:

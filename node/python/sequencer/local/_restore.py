@@ -24,6 +24,9 @@ class RestoredCluster(msgspec.Struct, frozen=True, kw_only=True):
         position: End of the ancestor's log that the new cluster contains.
         time_ns: Time of the last frame before that position, since 1970.
         start: Position at which the new cluster continues.
+        mode: `copy`, `replacement` or `drill`.
+        is_ancestor_closed: Whether a replacement has seen the ancestor close.
+        losses: A sentence for each part of the ancestor's log that the new cluster lacks, or may lack.
     """
 
     cluster: str
@@ -31,6 +34,9 @@ class RestoredCluster(msgspec.Struct, frozen=True, kw_only=True):
     position: int
     time_ns: int
     start: int
+    mode: str
+    is_ancestor_closed: bool
+    losses: tuple[str, ...]
 
 
 def restore_local_cluster(
@@ -41,34 +47,46 @@ def restore_local_cluster(
     cluster: str | None = None,
     point: "LogPoint | None" = None,
     replace: bool = False,
+    is_drill: bool = False,
     ignored: Collection[str] = (),
+    skipped: Collection[str] = (),
+    assume_dead: bool = False,
+    wait_s: float | None = None,
     on_progress: Callable[[int, int], None] = lambda _done, _whole: None,
+    on_waiting: Callable[[str], None] = lambda _for: None,
 ) -> RestoredCluster:
     """Create the files of a new cluster with the state of a stored one. An interrupted call can be repeated.
+
+    `sequencer.backup.restore_cluster` explains the other arguments.
 
     Args:
         into: Directory for the new cluster.
         cluster: UUID of the cluster to restore; may be None if the stores contain only one.
         point: End of the restored log; None for the end of the stored log.
         replace: Close the old cluster, and let gateways of the new one become active. Otherwise the new one is a copy.
-        ignored: Services and gateway groups that need not be restorable.
-        on_progress: Called with the bytes of log that were read, and with all bytes.
 
     Raises:
         SequencerError: The directory is in use, or see `sequencer.backup.restore_cluster`. A refusal changes nothing.
     """
     # The libraries of the stores load slowly.
-    from sequencer.backup import LogPoint, read_origin, replacement_of, restore_cluster
+    from sequencer.backup import (
+        LogPoint,
+        describe_losses,
+        read_origin,
+        replacement_of,
+        restore_cluster,
+    )
 
-    point, first = point or LogPoint(), stores.stores[0]
+    point = point or LogPoint()
     new = NewCluster(into, settings or ClusterSettings(), option="--into")
     identity, request = uuid4(), f"{cluster} {point}" if replace else ""
     if replace and new.unfinished is not None and new.unfinished.request == request:
         # Only this UUID can replace the old cluster once it has an origin, unless the old one was opened again.
-        with suppress(ConfigError):
-            begun = read_origin(first, str(new.unfinished.cluster))
-            if begun is not None and replacement_of(first, begun.cluster) is not None:
-                identity = new.unfinished.cluster
+        for store in stores.stores:
+            with suppress(ConfigError):
+                begun = read_origin(store, str(new.unfinished.cluster))
+                if begun is not None and replacement_of(store, begun.cluster) is not None:
+                    identity = new.unfinished.cluster
     origin, snapshot = restore_cluster(
         stores.stores,
         cluster=str(identity),
@@ -76,7 +94,12 @@ def restore_local_cluster(
         point=point,
         is_replacement=replace,
         on_progress=on_progress,
+        is_drill=is_drill,
         ignored=ignored,
+        skipped=skipped,
+        assume_dead=assume_dead,
+        wait_s=wait_s,
+        on_waiting=on_waiting,
         on_checked=lambda: new.begin(identity, request),
     )
     # Later commands may run in another directory.
@@ -91,4 +114,7 @@ def restore_local_cluster(
         position=origin.position,
         time_ns=origin.time_ns,
         start=origin.start,
+        mode=origin.mode or ("replacement" if replace else "copy"),
+        is_ancestor_closed=origin.is_ancestor_closed,
+        losses=tuple(describe_losses(origin)),
     )

@@ -1,8 +1,8 @@
 """The node process: start, admin endpoint, and stop on a signal or when the native node stops.
 
 1. One event loop in the main thread serves the admin endpoint. Blocking calls run in other threads.
-2. The native node opens the log, binds its port and runs on its own threads. Until then the admin endpoint reports that
-   the process is alive and not ready.
+2. A new member creates or restores its log. The native node opens the log, binds its port and runs on its own threads.
+   Until then the admin endpoint reports that the process is alive and not ready, and what it does.
 3. On the first SIGTERM or SIGINT the node transfers its leadership and stops. On the second one it stops without a
    transfer. While the log is being opened, these signals end the process at once, because the log can be opened after
    any crash. SIGHUP counts only if the node uses a terminal.
@@ -64,7 +64,7 @@ def run_node(
     *,
     stop_at_end_of: int | None = None,
     lifeline: Path | None = None,
-    prepare: Callable[[], None] = lambda: None,
+    prepare: Callable[[Callable[[str], None]], None] = lambda _describe: None,
 ) -> None:
     """Run a node until it receives a request to stop. Must be called in the main thread.
 
@@ -73,7 +73,8 @@ def run_node(
         stop_at_end_of: File descriptor, such as 0 for standard input, whose end has the same effect as SIGTERM. The
             node then stops together with its parent process.
         lifeline: Unix socket for the gateways on this host; see `lifelines`.
-        prepare: Initialises or restores the directory. It runs only if token, certificates and rules are valid.
+        prepare: Initialises or restores the directory. It runs only if token, certificates and rules are valid, in a
+            thread, while the admin endpoint answers. It gets a function that takes its current step, for probes.
 
     Raises:
         ConfigError: A setting is invalid.
@@ -86,7 +87,6 @@ def run_node(
     hangup_signals()
     token = read_admin_token(config)
     access = Access(config.tls_directory) if config.tls_directory else None
-    prepare()
     with contextlib.ExitStack() as stack:
         # The admin endpoint binds its port first, because a node that cannot be monitored must not start.
         admin_socket = stack.enter_context(bind_admin(config.admin)) if config.admin else None
@@ -100,6 +100,7 @@ def run_node(
                 stop_at_end_of=stop_at_end_of,
                 lifeline=lifeline,
                 access=access,
+                prepare=prepare,
             )
         )
 
@@ -177,6 +178,7 @@ async def serve(
     stop_at_end_of: int | None,
     lifeline: Path | None = None,
     access: Access | None = None,
+    prepare: Callable[[Callable[[str], None]], None] = lambda _describe: None,
 ) -> None:
     """Serve the admin endpoint, start a node and monitor it until it stops.
 
@@ -188,6 +190,7 @@ async def serve(
         stop_at_end_of: As for `run_node`.
         lifeline: As for `run_node`.
         access: Certificates and rules; None without TLS.
+        prepare: As for `run_node`.
 
     Raises:
         NodeEndedError: The node stopped without a request.
@@ -208,6 +211,7 @@ async def serve(
     async with contextlib.AsyncExitStack() as stack:
         if admin_socket is not None:
             await stack.enter_async_context(_admin(surface, token, access, admin_socket))
+        await opening.prepare(prepare, watch)
         node = await opening.open(start, watch)
         if lifeline is not None:
             await stack.enter_async_context(serve_lifelines(lifeline))

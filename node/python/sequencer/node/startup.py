@@ -1,4 +1,4 @@
-"""Opens the log of a node in a thread, while the admin endpoint already answers.
+"""Prepares and opens the log of a node in a thread, while the admin endpoint already answers.
 
 1. `Opening` is a proxy for the native node. Until the node runs, it refuses all calls and reports the current step.
 2. If the disk is full or too many files are open, opening fails without any change and is retried.
@@ -7,6 +7,8 @@
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
 
 from sequencer.errors import UnavailableError
 from sequencer.node.health_log import Watch
@@ -16,6 +18,8 @@ logger = logging.getLogger(__name__)
 
 RETRY_S = 1.0
 """Delay between two attempts to open the log while disk space or file descriptors are exhausted."""
+_OPENING = "the node is opening its log"
+T = TypeVar("T")
 
 
 class Opening:
@@ -23,7 +27,20 @@ class Opening:
 
     def __init__(self) -> None:
         self._node: NativeNode | None = None
-        self._doing = "the node is opening its log"
+        self._doing = _OPENING
+
+    async def prepare(self, work: Callable[[Callable[[str], None]], None], watch: Watch) -> None:
+        """Initialise or restore the directory. The liveness check passes meanwhile, however long that takes.
+
+        Args:
+            work: Gets a function that takes its current step. Its errors are not retried.
+        """
+
+        def describe(doing: str) -> None:
+            self._doing = doing
+
+        await _heard(partial(work, describe), watch)
+        self._doing = _OPENING
 
     @property
     def address(self) -> str:
@@ -54,7 +71,7 @@ class Opening:
         """
         while True:
             try:
-                node = await self._open_once(start, watch)
+                node = await _heard(start, watch)
             except UnavailableError as error:
                 if self._doing != str(error):
                     logger.warning("the log cannot be opened yet", extra={"facts": {"why": str(error)}})
@@ -64,16 +81,17 @@ class Opening:
             self._node = node
             return node
 
-    @staticmethod
-    async def _open_once(start: Callable[[], NativeNode], watch: Watch) -> NativeNode:
-        opening = asyncio.ensure_future(asyncio.to_thread(start))
-        while not opening.done():
-            watch.hear()
-            await asyncio.wait({opening}, timeout=RETRY_S)
-        watch.hear()
-        return opening.result()
-
     def _running(self) -> NativeNode:
         if self._node is None:
             raise UnavailableError(f"The node is not ready: {self._doing}.", retry_after_s=RETRY_S)
         return self._node
+
+
+async def _heard(work: Callable[[], T], watch: Watch) -> T:
+    """Run a function in a thread, and keep the liveness check passing."""
+    task = asyncio.ensure_future(asyncio.to_thread(work))
+    while not task.done():
+        watch.hear()
+        await asyncio.wait({task}, timeout=RETRY_S)
+    watch.hear()
+    return task.result()

@@ -7,10 +7,11 @@ from typing import Annotated
 import typer
 
 from sequencer._stop_requests import Stopping
+from sequencer.cli.backup.restore_options import SkipStoreOption
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
-from sequencer.cli.output import Output, OutputOption, print_json, print_text
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.status import describe_holder
 from sequencer.errors import ConfigError
 from sequencer.node.logs import LogLevel, start_logging
@@ -130,20 +131,21 @@ def release_hold(
             )
 
 
-def activate(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
+def activate(
+    options: ConnectionOptions, skipped: SkipStoreOption = None, output: OutputOption = Output.TEXT
+) -> None:
     """Let the gateways of a restored copy become active, or open a replaced cluster again.
 
-    Before that, make sure that no gateway of the other cluster is connected to the same counterparties. To open a
-    replaced cluster, name all stores of its archiver: the command deletes the record of the replacement there.
+    Before that, make sure that no gateway of the other cluster is connected to the same counterparties. Name all stores
+    of the cluster. The command checks there that no other cluster has the positions of a copy. It also deletes the
+    record of a replacement, and withdraws one that has not finished.
 
     Example: sequencer backup activate --node db1:7401 --store s3://backups/main
     """
-    done = options.admin(changes=True).backup.activate()
+    done = options.admin(changes=True).backup.activate(skipped=skipped or ())
+    if done.replacement is not None:
+        print_note(f"Cluster {done.replacement} has replaced this one. If it runs, both act now: stop it.")
     if output is Output.JSON:
         print_json(done.frame.as_json())
-    elif done.is_opened:
-        print_text("The cluster takes messages, and its gateways may become active.")
     else:
-        print_text(
-            "The cluster is no longer a copy: its gateways may become active, unless it has been replaced."
-        )
+        print_text("The cluster takes messages, and its gateways may become active.")

@@ -6,13 +6,14 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup.stores import (
-    IgnoreOption,
-    OldClusterOption,
+from sequencer.cli.backup.restore_options import (
+    AssumeDeadOption,
+    DrillOption,
     ReplaceOption,
-    open_stores,
-    stored_cluster,
+    SkipStoreOption,
+    WaitOption,
 )
+from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_stores, stored_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
@@ -37,7 +38,11 @@ def restore(
         ),
     ] = "latest",
     replace: ReplaceOption = False,
+    assume_dead: AssumeDeadOption = False,
+    wait: WaitOption = 15.0,
+    drill: DrillOption = False,
     ignored: IgnoreOption = None,
+    skipped: SkipStoreOption = None,
     nodes: Annotated[
         int,
         typer.Option("--nodes", metavar="COUNT", help="Number of nodes.", min=1, max=VOTERS_MAX),
@@ -62,7 +67,7 @@ def restore(
 
     start_logging({}, level=log_level)
     cluster, wanted = stored_cluster(options, old_cluster), LogPoint.parse(point)
-    stores = open_stores(options, changes=True)
+    stores = open_stores(options, changes=True, skipped=skipped or ())
     with byte_progress(log="reading the log") as show:
         made = restore_local_cluster(
             stores,
@@ -71,7 +76,12 @@ def restore(
             cluster=cluster,
             point=wanted,
             replace=replace,
+            is_drill=drill,
             ignored=ignored or (),
+            skipped=skipped or (),
+            assume_dead=assume_dead,
+            wait_s=wait,
+            on_waiting=lambda old: print_note(f"Waiting up to {wait:g} s for cluster {old} to close."),
             on_progress=partial(show, "log"),
         )
     if output is Output.JSON:
@@ -81,10 +91,15 @@ def restore(
         f"Restored {made.ancestor} up to position {made.position}, written at {write_time(time_of(made.time_ns))}.",
         f"The new cluster {made.cluster} continues at position {made.start}. Start it with `sequencer dev --dir "
         f"{into}`.",
+        *made.losses,
     )
-    if replace:
+    if made.mode == "replacement":
+        closed = ", which has closed and refuses all messages" if made.is_ancestor_closed else ""
+        print_text(f"It replaces {made.ancestor}{closed}.")
+    elif replace:
         print_text(
-            f"It replaces {made.ancestor}, which refuses all messages as soon as its archiver notices that."
+            f"It replaces {made.ancestor}, and is a copy like that cluster: its gateways stay inactive until "
+            "`sequencer backup activate`."
         )
 
 

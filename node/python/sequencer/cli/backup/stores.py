@@ -1,7 +1,7 @@
 """What the commands that read a backup share: their stores, the stored cluster, and the key."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -26,16 +26,6 @@ IgnoreOption = Annotated[
         metavar="NAME",
         help="Service or gateway group whose state need not be restorable; may be repeated.",
         envvar="SEQUENCER_IGNORE_SERVICE",
-    ),
-]
-ReplaceOption = Annotated[
-    bool,
-    typer.Option(
-        "--replace",
-        help="Replace the old cluster. If it still runs, it refuses all messages as soon as its archiver reads this in "
-        "the store. Without this option, the restored cluster is a copy, whose gateways stay inactive until "
-        "`sequencer backup activate`.",
-        envvar="SEQUENCER_REPLACE",
     ),
 ]
 
@@ -113,19 +103,22 @@ def require_log(stores: "BackupStores", cluster: str | None, found: Iterable[tup
         )
 
 
-def open_stores(options: ConnectionOptions, *, changes: bool = False) -> "BackupStores":
+def open_stores(
+    options: ConnectionOptions, *, changes: bool = False, skipped: Collection[str] = ()
+) -> "BackupStores":
     """Open the selected stores, whichever stored cluster --cluster names.
 
     Args:
         changes: Whether the command writes to them. If a profile has selected them, a note then says so.
+        skipped: URLs of stores to leave out.
     """
     # The libraries of the stores load slowly, and the help does not need them.
-    from sequencer.backup import BackupStores
+    from sequencer.backup import BackupStores, without_skipped
 
     if options.store:
-        return BackupStores(options.store)
+        return BackupStores(without_skipped(options.store, skipped))
     options = replace(options, cluster=None)
-    stores = BackupStores(options.stores())
+    stores = BackupStores(without_skipped(options.stores(), skipped))
     if changes and (profile := options.selection.profile):
         print_note(f"This command is for {stores} (profile {profile}).")
     return stores

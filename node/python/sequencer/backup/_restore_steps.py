@@ -1,0 +1,225 @@
+"""The steps of a restore that has no origin yet: check, close the old cluster, and decide. See `_restoring`."""
+
+import logging
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from sequencer._native import CoreState
+from sequencer.backup._checkpoint import Checkpoint
+from sequencer.backup._core_log import OnProgress, newest_state
+from sequencer.backup._core_states import CoreStates
+from sequencer.backup._family import Family, in_write_order, require_stores
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._origin import Origin, create_origin, read_origin
+from sequencer.backup._points import LogPoint
+from sequencer.backup._replacement import check_replacement, is_closed_for_good, replace_cluster
+from sequencer.backup._restorable import StoredCluster
+from sequencer.errors import ConfigError, CorruptionError, StorageError, TimedOutError, UnsupportedError
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+_LOOK_EVERY_S: Final = 0.5
+_COPY_START_MAX: Final = 1 << 52
+"""Ids of services reach 2^63 at twice this position. The upper half is left to replacements."""
+
+
+class Found(NamedTuple):
+    """What the stores have of the old cluster."""
+
+    state: CoreState
+    """State at the point to restore."""
+    end: Position
+    last: CoreState
+    """State at the end; an earlier one if that cannot be computed."""
+    family: Family
+    start: Position
+    """First start that is free."""
+    is_closed: bool = False
+    folders: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Restore:
+    """One attempt. `restore_cluster` describes the fields, and the errors of the methods."""
+
+    stores: Sequence[ObjectStore]
+    cluster: str
+    source: str
+    point: LogPoint
+    is_replacement: bool
+    is_drill: bool
+    ignored: Collection[str]
+    skipped: tuple[str, ...]
+    on_progress: OnProgress
+
+    def folders(self) -> frozenset[str]:
+        """Return the other clusters in the stores. A new one may be a branch, with log that a known state contains."""
+        return frozenset(name for store in self.stores for name in store.folders("clusters")) - {self.cluster}
+
+    def check(self, checkpoint: Checkpoint, folders: frozenset[str]) -> Found:
+        """Read the log up to the point, and raise every refusal that can be known before anything is written."""
+        stored = self._list()
+        state = self._read(stored, checkpoint)
+        last = state if state.position == stored.end else last_state(self.stores, self.source)
+        found = self._with_family(state, stored.end, last)
+        if not self.is_drill:
+            require_stores(last.stores(), self.stores, self.skipped)
+            self._check_positions(found)
+        for store in self.stores if self.is_replacement else ():
+            check_replacement(store, self.source, by=self.cluster)
+        _warn_of_empty_parts(self.stores, self.source)
+        if self.point == LogPoint() and (why := stored.missing_end()):
+            _LOG.warning("the end of the log is missing", extra={"facts": {"why": why}})
+        return found._replace(folders=folders)
+
+    def close(
+        self, found: Found, wait_s: float, on_waiting: Callable[[str], None], *, assume_dead: bool
+    ) -> Found:
+        """Record the replacement, wait for the closing frame, and read the log that has arrived meanwhile."""
+        clock = self.stores[0].environment.clock
+        # All stores must show that they can be written, before the first one closes the old cluster.
+        for store in self.stores:
+            store.create(f"clusters/{self.cluster}/restoring", self.source.encode())
+        since = max(replace_cluster(one, self.source, by=self.cluster) for one in in_write_order(self.stores))
+        # An earlier attempt may have given the old cluster its time already.
+        waited_s = max(0.0, clock.time() - since.timestamp()) if assume_dead else 0.0
+        deadline_s, last = clock.monotonic() + wait_s - waited_s, CoreState(found.last.encode())
+        seen = found.folders
+        on_waiting(self.source)
+        while True:
+            is_late = clock.monotonic() >= deadline_s
+            now = self.folders()
+            last, seen = last_state(self.stores, self.source, last if now == seen else None), now
+            is_closed = is_closed_for_good(self.stores, self.source, last)
+            # Another founder may have decided. After a withdrawal, this raises.
+            if existing_origin(self.stores, self.cluster) or is_closed or (is_late and assume_dead):
+                break
+            if is_late:
+                raise TimedOutError(self._unfinished(wait_s), retry_after_s=_LOOK_EVERY_S)
+            clock.sleep(_LOOK_EVERY_S)
+        stored, state = self._list(), found.state
+        if self.folders() != found.folders:
+            state = stored.state_at(self.point, self.on_progress)
+        elif self.point == LogPoint():
+            known = max(state, last, key=lambda one: one.position)
+            state = last = stored.state_at(self.point, self.on_progress, reads_all=False, known=known)
+        return self._with_family(state, stored.end, last)._replace(is_closed=is_closed)
+
+    def decide(self, found: Found) -> Origin:
+        """Reserve the start, and store the first state. Return the origin, which another founder may have created."""
+        state, last = found.state, found.last
+        start = found.start if self.is_drill else found.family.reserve(self.cluster, found.start)
+        # The cluster that an inactive copy came from may still act.
+        is_copy = not self.is_replacement or last.are_gateways_off
+        snapshot = state.restored_at(start, is_copy=is_copy, ancestor=self.source, is_drill=self.is_drill)
+        stored = [CoreStates(store, cluster=self.cluster).save(snapshot, start) for store in self.stores]
+        wanted = Origin(
+            cluster=self.source,
+            position=state.position,
+            term=state.term,
+            time_ns=state.time_ns,
+            start=start,
+            state=stored[0].name,
+            restored_at=datetime.fromtimestamp(self.stores[0].environment.clock.time(), UTC),
+            mode="drill" if self.is_drill else "copy" if is_copy else "replacement",
+            ancestor_end=found.end,
+            ancestor_time_ns=last.time_ns if last.position >= found.end else None,
+            is_ancestor_closed=found.is_closed,
+            skipped=self.skipped,
+        )
+        return create_origin(in_write_order(self.stores)[0], self.cluster, wanted)
+
+    def _list(self) -> StoredCluster:
+        return StoredCluster(self.stores, self.source, is_ignored=self.ignored.__contains__)
+
+    def _read(self, stored: StoredCluster, checkpoint: Checkpoint) -> CoreState:
+        limit = stored.end if self.point.position is None else min(self.point.position, stored.end)
+        known = newest_state(self.stores, self.source, self.point._replace(position=limit))
+        read_from = known.position
+        if (saved := checkpoint.load()) is not None and known.position < saved.position <= limit:
+            known = saved
+
+        def on_progress(done: int, whole: int) -> None:
+            # The state follows the log in place.
+            checkpoint.note(known)
+            self.on_progress(done, whole)
+
+        try:
+            return stored.state_at(self.point, on_progress, known=known, read_from=read_from)
+        except (ConfigError, CorruptionError):
+            checkpoint.remove()
+            raise
+
+    def _with_family(self, state: CoreState, end: Position, last: CoreState) -> Found:
+        family = Family(self.stores, self.source, [one[0] for one in last.restores()])
+        return Found(state, end, last, family, family.next_start(self.cluster, end))
+
+    def _check_positions(self, found: Found) -> None:
+        origins = [one for store in self.stores if (one := read_origin(store, self.source)) is not None]
+        if self.is_replacement and (branch := next((one for one in origins if one.is_branch), None)):
+            raise ConfigError(
+                f"{self.source} is a lost tail of cluster {branch.cluster}, so a replacement would not close that "
+                "cluster. Restore a copy, stop that cluster yourself, and run `sequencer backup activate`.",
+                path="replace",
+            )
+        if "drill" in [one.mode for one in origins] + [one[3] for one in found.last.restores()]:
+            raise ConfigError(
+                f"Cluster {self.source} is a drill, whose positions other clusters may have too. Restore the cluster "
+                "that it came from, or add --drill.",
+                path="source",
+            )
+        if not self.is_replacement and found.start >= _COPY_START_MAX:
+            raise ConfigError(
+                "Copies of this cluster have used up half of all positions. Use --drill or --replace.",
+                path="drill",
+            )
+
+    def _unfinished(self, wait_s: float) -> str:
+        return (
+            f"The restore is not finished: cluster {self.source} has not closed within {wait_s:g} s, so it may still "
+            "acknowledge messages. If it runs, make sure that its archiver runs too, and repeat the command. If it is "
+            "dead, repeat the command with --assume-dead. To keep that cluster instead, run `sequencer backup "
+            "activate` on it; otherwise it closes as soon as its archiver reads the stores."
+        )
+
+
+def last_state(stores: Sequence[ObjectStore], cluster: str, known: CoreState | None = None) -> CoreState:
+    """Return the state of the core at the end of the stored log; an earlier one if that log cannot be used.
+
+    Args:
+        known: State at an earlier position, to continue from.
+
+    Raises:
+        UnavailableError, NotAuthorizedError: A store does not answer.
+    """
+    state = known or CoreState()
+    with suppress(ConfigError, CorruptionError, StorageError, UnsupportedError):
+        stored = StoredCluster(stores, cluster, is_ignored=lambda _name: True)
+        if state.position < stored.end:
+            state = max(state, newest_state(stores, cluster, LogPoint()), key=lambda one: one.position)
+        if state.position < stored.end:
+            state = stored.state_at(LogPoint(), reads_all=False, known=state)
+    return state
+
+
+def existing_origin(stores: Sequence[ObjectStore], cluster: str) -> Origin | None:
+    """Return the origin that counts. A store that a later attempt has skipped may have that of an earlier one.
+
+    Raises:
+        As for `read_origin`.
+    """
+    found = [one for store in in_write_order(stores) if (one := read_origin(store, cluster)) is not None]
+    return max(found, key=lambda one: len(one.skipped), default=None)
+
+
+def _warn_of_empty_parts(stores: Sequence[ObjectStore], source: str) -> None:
+    for store in stores:
+        for name in LogArchive(store, cluster=source).empty_objects():
+            facts = {"store": str(store.location), "object": name}
+            _LOG.warning(
+                "a part of the log was never written completely, and is left out", extra={"facts": facts}
+            )

@@ -1,0 +1,161 @@
+"""Replacements of a stepped cluster with its real archiver, and each next step that their errors name.
+
+The stores are directories. Time passes while the restore waits.
+"""
+
+import dataclasses
+from uuid import uuid4
+
+import pytest
+from sequencer._native import CoreState
+from sequencer.admin import Admin
+from sequencer.archiving import ArchiverProcess, ArchiverSettings
+from sequencer.backup import LogPoint, describe_losses, restore_cluster, store_name
+from sequencer.errors import ConfigError, TimedOutError
+from sequencer.object_store import ObjectStore
+from support.logs.stored import NEW
+from support.stepped.cluster import SteppedCluster
+
+
+class Old:
+    """A running cluster with two stores, which have its log."""
+
+    def __init__(self, folder, version):
+        self.cluster = SteppedCluster(cluster_version=version)
+        self.urls = [str(folder / name) for name in ("one", "two")]
+        self.archive()
+        self.wait_until_stored(self.publish())
+
+    def archive(self):
+        self.program = self.cluster.program()
+        settings = ArchiverSettings(report_bytes=1)
+        self.process = ArchiverProcess(
+            self._connection(self.urls), settings, environment=self.program.environment
+        )
+        self.program.run(self.process.turn)
+
+    def publish(self):
+        return self.cluster.requester.publish(b"acknowledged")
+
+    def wait_until_stored(self, position):
+        self.cluster.run_until(lambda: all(one.position > position for one in self.process.archivers))
+
+    def restore(self, cluster=NEW, urls=None, **options):
+        stores = [ObjectStore(url, environment=self.cluster.environment) for url in urls or self.urls]
+        options = {"is_replacement": True, "source": self.cluster.connection.cluster} | options
+        return restore_cluster(stores, cluster=cluster, **options)
+
+    def activate(self, urls=None, **options):
+        connection = self._connection(self.urls if urls is None else urls)
+        return Admin(connection, self.cluster.environment).backup.activate(**options)
+
+    @property
+    def is_closed(self):
+        return self.cluster.status().retention.is_replaced
+
+    def _connection(self, urls):
+        return dataclasses.replace(self.cluster.connection, stores=tuple(urls))
+
+
+@pytest.fixture
+def old(tmp_path):
+    return Old(tmp_path, 4)
+
+
+@pytest.mark.parametrize("version", [3, 4])
+@pytest.mark.parametrize("assume_dead", [False, True])
+def test_a_replacement_has_every_message_of_a_living_cluster(tmp_path, version, assume_dead):
+    old, acknowledged = Old(tmp_path, version), []
+    origin, _ = old.restore(assume_dead=assume_dead, on_waiting=lambda _: acknowledged.append(old.publish()))
+    assert old.is_closed
+    assert origin.position > acknowledged[0]
+    assert (origin.mode, origin.is_ancestor_closed, describe_losses(origin)) == ("replacement", True, [])
+
+
+def test_a_replacement_to_an_earlier_point_closes_the_cluster_and_names_what_it_drops(old):
+    point = old.publish()
+    old.wait_until_stored(point)
+    last = old.publish()
+    origin, _ = old.restore(point=LogPoint(position=point))
+    assert old.is_closed
+    assert (origin.position, origin.ancestor_end > last) == (point, True)
+    (loss,) = describe_losses(origin)
+    assert f"from position {point} to {origin.ancestor_end}" in loss
+
+
+def unfinished(old):
+    """Try a replacement while no archiver runs, and return a message that was acknowledged after it."""
+    old.program.kill()
+    with pytest.raises(TimedOutError, match=r"not finished.*--assume-dead.*backup activate"):
+        old.restore(wait_s=3)
+    return old.publish()
+
+
+@pytest.mark.parametrize("again", [NEW, str(uuid4())], ids=["same", "other"])
+def test_an_unfinished_replacement_finishes_once_the_archiver_is_back(old, again):
+    at = unfinished(old)
+    old.archive()
+    assert old.restore(again).origin.position > at
+
+
+def test_only_the_word_of_a_person_and_the_time_limit_together_replace_a_silent_cluster(old):
+    clock, at = old.cluster.environment.clock, unfinished(old)
+    began_s = clock.monotonic()
+    origin, _ = old.restore(assume_dead=True, wait_s=10)
+    assert 6 < clock.monotonic() - began_s < 8, "the first attempt counts"
+    assert origin.position <= at
+    assert "has not closed" in describe_losses(origin)[0]
+    old.archive()
+    old.cluster.run_until(lambda: old.is_closed)
+    assert old.activate().replacement == NEW
+
+
+def test_a_withdrawn_replacement_never_begins_and_closes_nothing(old):
+    unfinished(old)
+    assert old.activate().replacement is None
+    old.archive()
+    with pytest.raises(ConfigError, match="was withdrawn"):
+        old.restore(assume_dead=True)
+    old.cluster.run(5)
+    at = old.publish()
+    assert old.restore(str(uuid4())).origin.position > at
+
+
+def test_a_withdrawal_ends_a_replacement_that_waits(old):
+    with pytest.raises(ConfigError, match="was withdrawn"):
+        old.restore(assume_dead=True, on_waiting=lambda _: old.activate())
+
+
+def test_a_closing_frame_from_before_a_reopening_proves_nothing(old):
+    old.restore()
+    old.program.kill()
+    old.activate()
+    at, second = old.publish(), str(uuid4())
+    with pytest.raises(TimedOutError):
+        old.restore(second, wait_s=1)
+    old.archive()
+    assert old.restore(second).origin.position > at
+
+
+def test_a_store_that_the_log_names_is_left_out_only_on_request(old, tmp_path):
+    one, two = old.urls
+    old.cluster.run_until(lambda: len(old.cluster.status().retention.stores) == 2)
+    old.wait_until_stored(old.publish())
+    with pytest.raises(ConfigError, match=f"--skip-store {store_name(two)}"):
+        old.restore(urls=[one])
+    assert not list(tmp_path.rglob("replaced.json"))
+    old.restore(str(uuid4()), urls=[one], is_replacement=False, is_drill=True)
+    origin, _ = old.restore(urls=[one], skipped=[store_name(two)])
+    assert (origin.is_ancestor_closed, origin.skipped) == (True, (store_name(two),))
+    for urls in ([], [one], [one, two, str(tmp_path / "typo")]):
+        with pytest.raises(ConfigError, match="--store"):
+            old.activate(urls)
+    assert old.is_closed
+    old.activate([one], skipped=[two])
+    old.publish()
+
+
+def test_the_replacement_of_an_inactive_copy_is_a_copy(old):
+    old.restore(is_replacement=False)
+    origin, snapshot = old.restore(str(uuid4()), source=NEW, assume_dead=True, wait_s=0)
+    assert (origin.mode, CoreState(snapshot).are_gateways_off) == ("copy", True)
