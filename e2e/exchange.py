@@ -102,7 +102,8 @@ class Exchange:
             storage.grant(self.namespace)
             cluster["spec"]["backup"] = storage.backup
         if restore is not None:
-            cluster["spec"]["bootstrap"] = {"restore": {"cluster": restore, "replace": True}}
+            wanted = {"cluster": restore, "replace": True, "assumeDead": True}
+            cluster["spec"]["bootstrap"] = {"restore": wanted}
             # The exchange is already open. The job would only send queries, whose answers change the digests.
             objects = [one for one in objects if one["kind"] != "Job"]
         manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})

@@ -470,7 +470,8 @@ spec:
                     minLength: 1
                     type: string
                     description: Secret whose keys become environment variables of the pods, such as `AWS_ACCESS_KEY_ID`.
-                      Not needed if the provider identifies the pods.
+                      Not needed if the provider identifies the pods. If its content changes, the archiver and the replicas
+                      restart one by one.
                   everyBytes:
                     default: 1073741824
                     description: Amount of log between two stored snapshots of a service, in bytes.
@@ -480,10 +481,15 @@ spec:
                   keepSnapshots:
                     default: 24
                     description: 'Stored snapshots to keep of each version of a service: the newest ones, and a spread of
-                      older ones. 0 keeps all. The log is never deleted.'
+                      older ones. 0 keeps all.'
                     maximum: 10000
                     minimum: 0
                     type: integer
+                  recoveryWindow:
+                    pattern: ^[1-9][0-9]{0,5}[hd]$
+                    type: string
+                    description: Time back to which every moment can be restored, in hours or days, such as `30d`. The archiver
+                      deletes the log and the snapshots that this does not need. Without this field, the log is never deleted.
                   verifySchedule:
                     maxLength: 100
                     minLength: 1
@@ -499,7 +505,8 @@ spec:
                 properties:
                   restore:
                     description: Continue the log of another cluster from the stores of `backup`. Without this field, the
-                      log begins empty.
+                      log begins empty. If data of an earlier resource of this name exists, the members continue with it,
+                      unless it is that of the cluster to restore.
                     properties:
                       cluster:
                         description: 'UUID of the cluster whose log is restored: `status.clusterId` of its resource.'
@@ -512,10 +519,29 @@ spec:
                         type: string
                       replace:
                         default: false
-                        description: Whether this cluster replaces the old one, which then refuses all messages if it still
-                          runs. Otherwise this cluster is a copy, whose gateways stay inactive until `kubectl sequencer backup
-                          activate`.
+                        description: Whether this cluster replaces the old one. The members close that cluster, and wait until
+                          the stores have the end of its log. Otherwise this cluster is a copy, whose gateways stay inactive
+                          until `kubectl sequencer backup activate`.
                         type: boolean
+                      assumeDead:
+                        default: false
+                        description: 'With `replace`: go on if the old cluster has not closed after 15 s. Make sure first
+                          that it no longer runs. You can set this field while the members wait.'
+                        type: boolean
+                      drill:
+                        default: false
+                        description: Whether this cluster is for practice or analysis. It reserves no positions, and can never
+                          be activated.
+                        type: boolean
+                      skipStores:
+                        items:
+                          maxLength: 1024
+                          pattern: ^\S+$
+                          type: string
+                        maxItems: 16
+                        type: array
+                        description: URLs of stores of the old cluster to do without, although they may have more log. You
+                          can change this field while the members restore.
                       ignoreServices:
                         items:
                           maxLength: 253
@@ -528,6 +554,11 @@ spec:
                     required:
                     - cluster
                     type: object
+                    x-kubernetes-validations:
+                    - message: assumeDead only concerns a replacement, so set replace
+                      rule: '!self.assumeDead || self.replace'
+                    - message: a drill replaces no cluster, so leave out drill or replace
+                      rule: '!self.drill || !self.replace'
                 type: object
               idle:
                 description: How a member's event loop waits for work.
@@ -612,8 +643,13 @@ spec:
               rule: '!has(self.deletionPolicy) || self.deletionPolicy != ''SnapshotThenDelete'' || has(self.backup)'
             - message: bootstrap.restore reads from the object stores in backup.stores, so set backup
               rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.backup)'
-            - message: bootstrap cannot be changed, because it only concerns the start of a new cluster
-              rule: '!has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)'
+            - message: bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start
+                of a new cluster
+              rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.restore)
+                && self.bootstrap.restore.cluster == oldSelf.bootstrap.restore.cluster && self.bootstrap.restore.at == oldSelf.bootstrap.restore.at
+                && self.bootstrap.restore.replace == oldSelf.bootstrap.restore.replace && self.bootstrap.restore.drill ==
+                oldSelf.bootstrap.restore.drill && has(self.bootstrap.restore.ignoreServices) == has(oldSelf.bootstrap.restore.ignoreServices)
+                && (!has(self.bootstrap.restore.ignoreServices) || self.bootstrap.restore.ignoreServices == oldSelf.bootstrap.restore.ignoreServices))'
             - message: 'idle Spin needs a dedicated core: set resources.cpu to a whole number'
               rule: self.idle != 'Spin' || string(self.resources.cpu).matches('^[1-9][0-9]*$')
           status:
@@ -849,17 +885,101 @@ spec:
                     description: Time at which the operator finalizes that version, if all members stay ready.
                 type: object
               backup:
-                description: State of the copies in object storage; absent without `spec.backup`.
+                description: State of the copies in object storage; absent without `spec.backup`, once no store holds the
+                  log.
                 properties:
                   snapshotAt:
                     format: date-time
                     type: string
                     description: Time of the newest snapshot in all stores. With several services, that of the service with
                       the oldest one.
+                  window:
+                    items:
+                      description: Moments to which a restore is possible; both ends are included.
+                      properties:
+                        first:
+                          description: Oldest moment.
+                          format: date-time
+                          type: string
+                        last:
+                          format: date-time
+                          type: string
+                          description: Newest moment; absent if the range reaches the end of the stored log.
+                      required: &id001
+                      - first
+                      type: object
+                    maxItems: 16
+                    type: array
+                    description: Newest ranges to which the whole cluster can be restored, oldest first, with gaps between
+                      them; absent while the archiver has not checked the stores, or does not answer.
+                  services:
+                    description: Services and gateway groups whose own window differs from that.
+                    items:
+                      description: Moments to which the state of one service or gateway group can be restored.
+                      properties:
+                        name:
+                          description: Name in the log.
+                          type: string
+                        window:
+                          description: Its newest ranges, oldest first.
+                          items:
+                            description: Moments to which a restore is possible; both ends are included.
+                            properties:
+                              first:
+                                description: Oldest moment.
+                                format: date-time
+                                type: string
+                              last:
+                                format: date-time
+                                type: string
+                                description: Newest moment; absent if the range reaches the end of the stored log.
+                            required: *id001
+                            type: object
+                          maxItems: 16
+                          type: array
+                      required:
+                      - name
+                      type: object
+                    maxItems: 64
+                    type: array
                   finalPosition:
                     type: integer
                     description: Commit position of the leader when the deletion began. The data is deleted once the log up
                       to here is stored.
+                  stores:
+                    description: Names of the stores of the archiver, and of former ones whose hold on the log is not released
+                      yet.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  credentials:
+                    description: Content of the Secret with the credentials.
+                    properties:
+                      digest:
+                        description: Salted hash of the content.
+                        type: string
+                      changedAt:
+                        format: date-time
+                        type: string
+                        description: Time of its last change. The operator restarts the archiver and the replicas that are
+                          older.
+                    required:
+                    - digest
+                    type: object
+                type: object
+              restore:
+                description: Restore with which the cluster has begun.
+                properties:
+                  cluster:
+                    description: UUID of the cluster whose log this one continues.
+                    type: string
+                  options:
+                    description: Hash of the options with which the initial members restore.
+                    type: string
+                required:
+                - cluster
+                - options
                 type: object
               tls:
                 description: State of encryption; absent if it is disabled.

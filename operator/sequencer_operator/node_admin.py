@@ -92,6 +92,11 @@ class NodeAdmin:
             logger.debug("the pod at %s answered with an unknown status: %r", address, error)
             return None
 
+    async def read_restore_step(self, address: str) -> str:
+        """Ask a member that is not ready for the step of its restore; empty if it restores nothing, or is silent."""
+        found = await self._get(f"{address}/readyz", {}, status=503) or {}
+        return str(found.get("reason", "")).partition("is restoring a backup: ")[2].rstrip(".")
+
     async def take_lease(self, address: str, token: str) -> NodeLease:
         """Take the lease at the leader. From then on, nodes reject commands of the previous holder.
 
@@ -127,6 +132,15 @@ class NodeAdmin:
         await self._order(
             "POST", address, "/v1/finalize", token, {"version": version, "lease": lease.to_json()}
         )
+
+    async def release_store(self, address: str, token: str, store: str | None, *, lease: NodeLease) -> None:
+        """End the hold of an object store on the log; with None, the hold that names no store.
+
+        Raises:
+            OrderRefusedError: The leader refused or did not answer.
+        """
+        body = {"store": store, "lease": lease.to_json()}
+        await self._order("POST", address, "/v1/backup/release", token, body)
 
     async def change_member(
         self, address: str, token: str, change: ChangeMember, *, lease: NodeLease
@@ -220,18 +234,19 @@ class NodeAdmin:
             logger.debug("the node at %s answered with an unknown status: %r", address, error)
             return None
 
-    async def _get(self, target: str, headers: dict[str, str]) -> JsonObject | None:
+    async def _get(self, target: str, headers: dict[str, str], *, status: int = 200) -> JsonObject | None:
         for scheme, options in self._ways:
-            if (found := await self._try(f"{scheme}://{target}", options | {"headers": headers})) is not None:
+            found = await self._try(f"{scheme}://{target}", options | {"headers": headers}, status)
+            if found is not None:
                 return found
         return None
 
-    async def _try(self, url: str, options: JsonObject) -> JsonObject | None:
+    async def _try(self, url: str, options: JsonObject, status: int) -> JsonObject | None:
         try:
             async with self._session.get(
                 url, timeout=aiohttp.ClientTimeout(total=ASK_S_MAX), **options
             ) as answer:
-                if answer.status != 200:
+                if answer.status != status:
                     logger.debug("%s answered with HTTP status %d", url, answer.status)
                     return None
                 found: JsonObject = await answer.json(content_type=None)

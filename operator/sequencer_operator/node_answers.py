@@ -7,7 +7,14 @@ import math
 from datetime import UTC, datetime
 
 from sequencer_operator.api.common import JsonObject
-from sequencer_operator.plan.facts import BackupFacts, Checkpoint, NodeFacts, StoredSnapshot
+from sequencer_operator.plan.facts import (
+    BackupFacts,
+    Checkpoint,
+    NodeFacts,
+    StoredService,
+    StoredSnapshot,
+    Window,
+)
 from sequencer_operator.plan.log_facts import (
     CanaryFacts,
     Halt,
@@ -17,6 +24,9 @@ from sequencer_operator.plan.log_facts import (
     RollbackCheck,
     VerdictFacts,
 )
+
+_RESTORE_STEP_BYTES = 1 << 41
+"""A restored log starts at a multiple of this."""
 
 
 def node_facts(status: JsonObject) -> NodeFacts:
@@ -47,6 +57,8 @@ def node_facts(status: JsonObject) -> NodeFacts:
         is_disk_low=bool((status.get("disk") or {}).get("is_low")),
         is_replaced=bool(retention.get("is_replaced")),
         are_gateways_off=bool(retention.get("are_gateways_off")),
+        is_archived=retention.get("archived") is not None,
+        stores=tuple(str(one["store"]) for one in retention.get("stores") or ()),
     )
 
 
@@ -185,6 +197,7 @@ def backup_facts(status: JsonObject) -> BackupFacts:
     """Convert the answer to `GET /v1/backup`."""
     commit = int(status["commit"])
     stores = status["stores"]
+    surveyed = [one for one in stores if one.get("window") is not None]
     return BackupFacts(
         commit=commit,
         position=min(int(one["position"]) for one in stores),
@@ -192,6 +205,11 @@ def backup_facts(status: JsonObject) -> BackupFacts:
         is_restorable=any(one["is_restorable"] for one in stores),
         trouble="; ".join(one["trouble"] for one in stores if one["trouble"]),
         obstacle=next((str(one["obstacle"]) for one in stores if one.get("obstacle")), ""),
+        stores=tuple(str(one["store"]) for one in stores),
+        window=sum((_window(one, one) for one in surveyed), ()) if surveyed else None,
+        services=tuple(
+            _stored_service(service, one, commit) for one in stores for service in one.get("services") or ()
+        ),
         snapshots=tuple(
             StoredSnapshot(
                 service=str(one["name"]),
@@ -201,4 +219,28 @@ def backup_facts(status: JsonObject) -> BackupFacts:
             )
             for one in status["services"]
         ),
+    )
+
+
+def _window(found: JsonObject, store: JsonObject) -> Window:
+    """Convert the ranges of a store, or of a service in it. A range that grows with the log gets no end."""
+    ranges = found.get("window") or ()
+    end = store["window"][-1]["end"] if store["is_restorable"] and store.get("window") else None
+    return tuple(
+        (
+            datetime.fromisoformat(one["first"]),
+            None if end is not None and one["end"] >= end else datetime.fromisoformat(one["last"]),
+        )
+        for one in ranges
+    )
+
+
+def _stored_service(found: JsonObject, store: JsonObject, commit: int) -> StoredService:
+    begin, since = found.get("replay_from"), found.get("replay_since")
+    return StoredService(
+        name=str(found["name"]),
+        window=_window(found, store),
+        # The positions between a restored log and its ancestor have no frames.
+        replay_bytes=0 if begin is None else max(0, min(commit - int(begin), commit % _RESTORE_STEP_BYTES)),
+        replay_since=None if since is None or found.get("has_snapshot") else datetime.fromisoformat(since),
     )

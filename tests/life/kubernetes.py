@@ -11,6 +11,7 @@ import shutil
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
+from uuid import UUID
 
 from life import shell
 from life.releases import Release
@@ -42,7 +43,7 @@ class Objects(KubeApi):
         manifest = _copy(manifest)
         key, metadata = (manifest["kind"], manifest["metadata"]["name"]), manifest["metadata"]
         number, old = next(self._numbers), self.stored.get(key)
-        first = {"uid": f"uid-{number}", "generation": 0, "creationTimestamp": f"{self.now():%FT%TZ}"}
+        first = {"uid": str(UUID(int=number)), "generation": 0, "creationTimestamp": f"{self.now():%FT%TZ}"}
         metadata |= {name: (old["metadata"] if old else first)[name] for name in first}
         metadata["generation"] += old is None or old.get("spec") != manifest.get("spec")
         metadata |= {"namespace": NAMESPACE, "resourceVersion": str(number)}

@@ -196,12 +196,15 @@ class Backup(Model):
     """URLs of the object stores, such as `s3://bucket/folder?region=eu-central-1`. Each one receives everything."""
     credentials_secret: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """Secret whose keys become environment variables of the pods, such as `AWS_ACCESS_KEY_ID`. Not needed if the
-    provider identifies the pods."""
+    provider identifies the pods. If its content changes, the archiver and the replicas restart one by one."""
     every_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 50)] = 1 << 30
     """Amount of log between two stored snapshots of a service, in bytes."""
     keep_snapshots: Annotated[int, Field(ge=0, le=10_000)] = 24
-    """Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. 0 keeps all.
-    The log is never deleted."""
+    """Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. 0 keeps
+    all."""
+    recovery_window: Annotated[str, Field(pattern=r"^[1-9][0-9]{0,5}[hd]$")] | None = None
+    """Time back to which every moment can be restored, in hours or days, such as `30d`. The archiver deletes the log
+    and the snapshots that this does not need. Without this field, the log is never deleted."""
     verify_schedule: Annotated[str, Field(min_length=1, max_length=100)] | None = None
     """Time of regular drills, as in a CronJob, such as `0 3 * * *`. A drill replays the stored log of each service
     through its image, and compares all outputs and states. Condition `BackupVerified` of the service has the result."""
@@ -254,6 +257,17 @@ class Upgrade(Model):
 class Restore(Model):
     """Stored log with which a new cluster begins."""
 
+    model_config = ConfigDict(
+        json_schema_extra=rules(
+            rule(
+                "!self.assumeDead || self.replace", "assumeDead only concerns a replacement, so set replace"
+            ),
+            rule(
+                "!self.drill || !self.replace", "a drill replaces no cluster, so leave out drill or replace"
+            ),
+        )
+    )
+
     cluster: Annotated[str, Field(pattern=r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")]
     """UUID of the cluster whose log is restored: `status.clusterId` of its resource."""
     at: Annotated[
@@ -261,8 +275,19 @@ class Restore(Model):
     ] = "latest"
     """End of the restored log: `latest`, a position, or a time such as `2026-05-31T14:30:00Z`."""
     replace: bool = False
-    """Whether this cluster replaces the old one, which then refuses all messages if it still runs. Otherwise this
-    cluster is a copy, whose gateways stay inactive until `kubectl sequencer backup activate`."""
+    """Whether this cluster replaces the old one. The members close that cluster, and wait until the stores have the end
+    of its log. Otherwise this cluster is a copy, whose gateways stay inactive until `kubectl sequencer backup
+    activate`."""
+    assume_dead: bool = False
+    """With `replace`: go on if the old cluster has not closed after 15 s. Make sure first that it no longer runs. You
+    can set this field while the members wait."""
+    drill: bool = False
+    """Whether this cluster is for practice or analysis. It reserves no positions, and can never be activated."""
+    skip_stores: (
+        Annotated[list[Annotated[str, Field(pattern=r"^\S+$", max_length=1024)]], Field(max_length=16)] | None
+    ) = None
+    """URLs of stores of the old cluster to do without, although they may have more log. You can change this field while
+    the members restore."""
     ignore_services: (
         Annotated[list[Annotated[str, Field(pattern=r"^\S+$", max_length=253)]], Field(max_length=64)] | None
     ) = None
@@ -273,7 +298,22 @@ class Bootstrap(Model):
     """State with which the cluster begins."""
 
     restore: Restore | None = None
-    """Continue the log of another cluster from the stores of `backup`. Without this field, the log begins empty."""
+    """Continue the log of another cluster from the stores of `backup`. Without this field, the log begins empty. If
+    data of an earlier resource of this name exists, the members continue with it, unless it is that of the cluster to
+    restore."""
+
+
+_SAME_RESTORE = (
+    " && ".join(
+        [
+            *(f"NEW.{name} == OLD.{name}" for name in ("cluster", "at", "replace", "drill")),
+            "has(NEW.ignoreServices) == has(OLD.ignoreServices)",
+            "(!has(NEW.ignoreServices) || NEW.ignoreServices == OLD.ignoreServices)",
+        ]
+    )
+    .replace("NEW", "self.bootstrap.restore")
+    .replace("OLD", "oldSelf.bootstrap.restore")
+)
 
 
 class SequencerClusterSpec(Model):
@@ -290,8 +330,10 @@ class SequencerClusterSpec(Model):
                 "bootstrap.restore reads from the object stores in backup.stores, so set backup",
             ),
             rule(
-                "!has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)",
-                "bootstrap cannot be changed, because it only concerns the start of a new cluster",
+                "!has(self.bootstrap) || !has(self.bootstrap.restore) || (has(oldSelf.bootstrap) && "
+                f"has(oldSelf.bootstrap.restore) && {_SAME_RESTORE})",
+                "bootstrap cannot be changed, except for assumeDead and skipStores, because it only concerns the start "
+                "of a new cluster",
             ),
             rule(
                 "self.idle != 'Spin' || string(self.resources.cpu).matches('^[1-9][0-9]*$')",

@@ -116,13 +116,58 @@ class RejectedImage(Model):
     """Why it was rejected."""
 
 
+class StoreCredentials(Model):
+    """Content of the Secret in `backup.credentialsSecret`, as the operator has last seen it."""
+
+    digest: str
+    """Salted hash of the content."""
+    changed_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
+    """Time of its last change. The operator restarts the archiver and the replicas that are older."""
+
+
+class RestoreState(Model):
+    """Restore with which the cluster has begun."""
+
+    cluster: str
+    """UUID of the cluster whose log this one continues."""
+    options: str
+    """Hash of the options with which the initial members restore."""
+
+
+class TimeRange(Model):
+    """Moments to which a restore is possible; both ends are included."""
+
+    first: Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+    """Oldest moment."""
+    last: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
+    """Newest moment; absent if the range reaches the end of the stored log."""
+
+
+class ServiceWindow(Model):
+    """Moments to which the state of one service or gateway group can be restored."""
+
+    name: str
+    """Name in the log."""
+    window: Annotated[list[TimeRange], Field(max_length=16)] = []
+    """Its newest ranges, oldest first."""
+
+
 class BackupState(Model):
     """Observed state of the copies in object storage."""
 
     snapshot_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})] | None = None
     """Time of the newest snapshot in all stores. With several services, that of the service with the oldest one."""
+    window: Annotated[list[TimeRange], Field(max_length=16)] | None = None
+    """Newest ranges to which the whole cluster can be restored, oldest first, with gaps between them; absent while the
+    archiver has not checked the stores, or does not answer."""
+    services: Annotated[list[ServiceWindow], Field(max_length=64)] = []
+    """Services and gateway groups whose own window differs from that."""
     final_position: int | None = None
     """Commit position of the leader when the deletion began. The data is deleted once the log up to here is stored."""
+    stores: Annotated[list[str], Field(max_length=64)] = []
+    """Names of the stores of the archiver, and of former ones whose hold on the log is not released yet."""
+    credentials: StoreCredentials | None = None
+    """Content of the Secret with the credentials."""
 
 
 class SequencerClusterStatus(Model):
@@ -159,7 +204,9 @@ class SequencerClusterStatus(Model):
     versions: Versions | None = None
     """Versions of the formats and rules that the members share."""
     backup: BackupState | None = None
-    """State of the copies in object storage; absent without `spec.backup`."""
+    """State of the copies in object storage; absent without `spec.backup`, once no store holds the log."""
+    restore: RestoreState | None = None
+    """Restore with which the cluster has begun."""
     tls: TlsStatus | None = None
     """State of encryption; absent if it is disabled."""
     conditions: Annotated[

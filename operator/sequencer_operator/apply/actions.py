@@ -21,6 +21,7 @@ from sequencer_operator.plan.actions import (
     FinalizeVersion,
     PatchObject,
     Reason,
+    ReleaseStore,
     ServiceOrder,
     SetFinalizer,
     SwitchVersion,
@@ -87,6 +88,8 @@ class Applier:
                 await _given(orders).change_member(action)
             case CompareMembers():
                 await _given(orders).compare(action.leader)
+            case ReleaseStore():
+                await _given(orders).release_store(action)
             case FinalizeVersion():
                 await _given(orders).finalize(leader=action.leader, version=action.version)
             case SwitchVersion():
@@ -126,6 +129,8 @@ def describe(action: Action) -> str:
             return f"{action.change} member {action.member} ({action.reason})"
         case CompareMembers():
             return f"CompareMembers ({action.reason})"
+        case ReleaseStore():
+            return f"ReleaseStore {action.store or 'all'} ({action.reason})"
         case FinalizeVersion():
             return f"FinalizeVersion {action.version} ({action.reason})"
         case SwitchVersion():
@@ -177,6 +182,7 @@ def _object_of(owner: Owner, action: Action) -> tuple[str, str]:
             | ChangeMember()
             | CompareMembers()
             | FinalizeVersion()
+            | ReleaseStore()
             | SwitchVersion()
             | ServiceOrder()
         ):

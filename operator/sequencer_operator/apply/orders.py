@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from sequencer_operator.node_admin import NodeAdmin, NodeLease, OrderRefusedError
-from sequencer_operator.plan.actions import ChangeMember, ServiceOrder, SwitchVersion
+from sequencer_operator.plan.actions import ChangeMember, ReleaseStore, ServiceOrder, SwitchVersion
 
 logger = logging.getLogger(__name__)
 
@@ -110,6 +110,18 @@ class Orders:
         address = self._endpoints[leader]
         await self._order(
             leader, lambda lease: self._admin.finalize(address, self._token, version, lease=lease)
+        )
+
+    async def release_store(self, action: ReleaseStore) -> None:
+        """End the hold of an object store on the log.
+
+        Raises:
+            OrderRefusedError: As for `transfer`.
+        """
+        address = self._endpoints[action.leader]
+        await self._order(
+            action.leader,
+            lambda lease: self._admin.release_store(address, self._token, action.store, lease=lease),
         )
 
     async def change_member(self, action: ChangeMember) -> None:

@@ -18,6 +18,7 @@ from sequencer_operator.observe.objects import (
     owner_of,
     pod_facts,
     set_facts,
+    store_secret,
     taken_ports,
 )
 from sequencer_operator.observe.tls import observe_tls
@@ -104,6 +105,11 @@ async def observe_cluster(
         client.read_all(endpoints if token else {}, token),
         _read_backup(admin.to(channel, BACKUP), copier),
     )
+    keys_name = None if resource.spec.backup is None else resource.spec.backup.credentials_secret
+    keys = None if keys_name is None else await api.read("Secret", namespace, keys_name)
+    members = () if known is None or resource.spec.bootstrap is None else known.members
+    new = [one.id for one in members if not one.is_initialised and one.id in endpoints.keys() - nodes.keys()]
+    steps = await asyncio.gather(*(client.read_restore_step(endpoints[member]) for member in new))
     # Kubernetes needs a moment to create the pods of a new StatefulSet. So events are read only if pods were missing in
     # the previous round, too.
     was_lacking = any(NO_POD in member.reason for member in resource.status.members)
@@ -133,6 +139,8 @@ async def observe_cluster(
         pulls=_pods(pods, "pull"),
         backup_pod=None if copier is None else pod_facts(copier),
         backup=backup,
+        store_secret=None if keys is None else store_secret(keys, owner),
+        restoring={member: step for member, step in zip(new, steps, strict=True) if step},
     )
     return ObservedCluster(facts, token, endpoints, client)
 

@@ -6,12 +6,13 @@ from datetime import UTC, datetime
 from typing import Final
 
 from sequencer_operator.api.common import JsonObject
-from sequencer_operator.plan.facts import KubeNode, Owner, PodFacts, SetFacts
+from sequencer_operator.plan.facts import KubeNode, Owner, PodFacts, SetFacts, StoreSecret
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
     REHEARSED_ANNOTATION,
     RETRIED_ANNOTATION,
     TEMPLATE_LABEL,
+    digest,
 )
 
 _SIGNALLED: Final = 128
@@ -57,6 +58,7 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         uid=metadata["uid"],
         template=(metadata.get("labels") or {}).get(TEMPLATE_LABEL, ""),
         kube_node=pod.get("spec", {}).get("nodeName", ""),
+        created_at=created_at(pod),
         is_ready=ready.get("status") == "True",
         ready_at=_time(ready.get("lastTransitionTime")) if ready.get("status") == "True" else None,
         has_started=phase == "Running"
@@ -68,6 +70,20 @@ def pod_facts(pod: JsonObject) -> PodFacts:
         killed=next((killed for one in _containers(status) if (killed := _killed(one))), ""),
         image_id=next((one.get("imageID", "") for one in status.get("containerStatuses") or []), ""),
         rejects_standby=any(map(_rejects_standby, status.get("containerStatuses") or [])),
+    )
+
+
+def created_at(found: JsonObject) -> datetime | None:
+    """Return the time at which the API server has created an object."""
+    return _time(found["metadata"].get("creationTimestamp"))
+
+
+def store_secret(secret: JsonObject, owner: Owner) -> StoreSecret:
+    """Convert the Secret with the credentials of the stores. The digest is shown in the status, so it has a salt."""
+    times = (_time(one.get("time")) for one in secret["metadata"].get("managedFields") or ())
+    return StoreSecret(
+        digest=digest([owner.uid, sorted((secret.get("data") or {}).items())]),
+        written_at=max(filter(None, times), default=None),
     )
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from sequencer_operator.api.cluster import SequencerCluster, StorageType
 from sequencer_operator.api.common import JsonObject
@@ -12,10 +12,12 @@ from sequencer_operator.kube import KubeApi
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.observe.cluster import admin_endpoints, admin_token
 from sequencer_operator.observe.events import read_refused_pods
+from sequencer_operator.observe.objects import created_at
 from sequencer_operator.observe.service_facts import read_service, verdict_path, with_log, with_verdict
 from sequencer_operator.observe.tls import tls_secret
-from sequencer_operator.plan.cluster.identity import parse_identity
-from sequencer_operator.plan.facts import NodeFacts, PodFacts, ServiceFacts
+from sequencer_operator.plan.cluster.identity import cluster_id_of, parse_identity
+from sequencer_operator.plan.cluster.stores import credentials_changed_at
+from sequencer_operator.plan.facts import Identity, NodeFacts, PodFacts, ServiceFacts
 from sequencer_operator.plan.log_facts import VERSION_WITH_TRANSFERS, CanaryFacts
 from sequencer_operator.plan.names import (
     FOLLOWS_LABEL,
@@ -84,6 +86,7 @@ async def observe_service(
         read_service(found, objects=objects, now=now, identity=identity, refused=refused),
         has_cluster=cluster is not None,
         backup=None if cluster is None else cluster.spec.backup,
+        outdated_at=None if found_cluster is None else _outdated_at(found_cluster, identity),
         data_path=f"{cluster.spec.storage.path}/{identity.cluster}"
         if cluster is not None and identity is not None and cluster.spec.storage.type is StorageType.HOST
         else "",
@@ -128,6 +131,16 @@ async def observe_service(
         if any(report.newer for report in reports if report is not None):
             facts = replace(facts, readers=await _read_readers(api, admin, channel, facts))
     return ObservedService(facts, token, endpoints, client)
+
+
+def _outdated_at(found: JsonObject, identity: Identity | None) -> datetime | None:
+    """Return the time of the last change that pods only read when they start."""
+    status = SequencerCluster.model_validate(found).status
+    is_new = identity is not None and identity.cluster == cluster_id_of(found["metadata"]["uid"])
+    born_at = created_at(found) if is_new else None
+    # Pods of the same second belong to this cluster.
+    changes = (credentials_changed_at(status), born_at and born_at - timedelta(seconds=1))
+    return max(filter(None, changes), default=None)
 
 
 async def _ask_leader(

@@ -143,6 +143,16 @@ class FinalizeVersion:
 
 
 @dataclass(frozen=True, kw_only=True)
+class ReleaseStore:
+    """End the hold of an object store on the log."""
+
+    leader: int
+    store: str | None
+    """Name of the store; None for the hold that names none."""
+    reason: Reason
+
+
+@dataclass(frozen=True, kw_only=True)
 class SwitchVersion:
     """Have a version answer from now on whose replicas have the code of the active one, and so its state."""
 
@@ -193,6 +203,7 @@ Action = (
     | ChangeMember
     | CompareMembers
     | FinalizeVersion
+    | ReleaseStore
     | SwitchVersion
     | ServiceOrder
     | SetFinalizer

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Literal
 
 from sequencer_operator.api.cluster import Backup, SequencerClusterSpec
-from sequencer_operator.api.cluster_status import SequencerClusterStatus
+from sequencer_operator.api.cluster_status import RestoreState, SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
@@ -82,6 +82,10 @@ class Identity:
     is_ipv6: bool = False
     """Kubernetes nodes, and therefore pods, have an IPv6 address as their first address."""
     tls: TlsState = "Plain"
+    restore: RestoreState | None = None
+    """None also for clusters that an operator before release 0.3.0 has restored."""
+    ancestor: "Identity | None" = None
+    """Cluster of the same name that this one is restored from, until a member of this one has data."""
 
     @property
     def founders(self) -> tuple[Member, ...]:
@@ -100,6 +104,7 @@ class PodFacts:
     template: str
     """Hash of the template from which the pod was created."""
     kube_node: str = ""
+    created_at: datetime | None = None
     is_ready: bool = False
     ready_at: datetime | None = None
     """Time at which the pod became ready; None if it is not ready."""
@@ -121,6 +126,10 @@ class PodFacts:
     """Image that its container runs, as the kubelet names it, with a digest; empty before the first start."""
     rejects_standby: bool = False
     """Its container has ended because it does not know `--standby`, as images of releases before 0.3.0."""
+
+    def is_older(self, change: datetime | None) -> bool:
+        """Return whether the pod may have started before a change. Kubernetes records whole seconds."""
+        return change is not None and self.created_at is not None and self.created_at <= change
 
     @property
     def acts(self) -> bool:
@@ -178,6 +187,10 @@ class NodeFacts:
     is_replaced: bool = False
     """Whether a cluster that was restored from the log replaces this one."""
     are_gateways_off: bool = False
+    is_archived: bool = False
+    """Whether an archiver holds the log."""
+    stores: tuple[str, ...] = ()
+    """Names of the stores that have a hold of their own; empty below cluster version 4."""
     services: tuple[LoggedService, ...] = ()
     members: dict[int, bool] = field(default_factory=dict)
     """Members of the cluster that this node knows; the value says whether they vote."""
@@ -207,6 +220,22 @@ class StoredSnapshot:
     stored_at: datetime
 
 
+Window = tuple[tuple[datetime, datetime | None], ...]
+"""First and last moment of each range that some store can restore; the last is None at the end of the stored log."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StoredService:
+    """What one store has of a service or gateway group, also of one without a snapshot."""
+
+    name: str
+    window: Window
+    replay_bytes: int = 0
+    """Log that a restore has to replay for it."""
+    replay_since: datetime | None = None
+    """Time of the oldest part of that log, if the service has no snapshot."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class BackupFacts:
     """State of the copies in object stores, as reported by the pod that copies the log."""
@@ -224,6 +253,20 @@ class BackupFacts:
     obstacle: str = ""
     """Why no cluster can be restored, with the next step. Releases up to 0.2.0 do not say it."""
     snapshots: tuple[StoredSnapshot, ...]
+    stores: tuple[str, ...] = ()
+    """Names of its stores."""
+    window: Window | None = None
+    """None before the first check, and for releases up to 0.2.0."""
+    services: tuple[StoredService, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class StoreSecret:
+    """Secret with the credentials of the object stores."""
+
+    digest: str
+    written_at: datetime | None = None
+    """Time of its last change, by the clock of the API server."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -295,6 +338,9 @@ class ClusterFacts:
     """Pod that copies the log to object stores."""
     backup: BackupFacts | None = None
     """What that pod reports; None while it does not answer."""
+    store_secret: StoreSecret | None = None
+    restoring: dict[int, str] = field(default_factory=dict)
+    """Current step of each member that restores a backup, as a clause."""
     writes: Writes = field(default_factory=Writes)
     operator_namespace: str = ""
     """Namespace of the operator, for objects that must outlive the resource and its namespace."""
@@ -372,6 +418,8 @@ class ServiceFacts:
     """Directory on Kubernetes nodes with the data of its members; empty if they have volumes."""
     backup: Backup | None = None
     """Object stores of that cluster."""
+    outdated_at: datetime | None = None
+    """Pods from up to this time have started with another cluster of that name, or with former credentials."""
     objects: dict[tuple[str, str], JsonObject] = field(default_factory=dict)
     set: SetFacts | None = None
     """StatefulSet of the version in the resource."""

@@ -9,8 +9,9 @@ def store_variables(backup: Backup) -> list[JsonObject]:
     return [{"name": "SEQUENCER_STORE", "value": " ".join(backup.stores)}]
 
 
-def store_credentials(backup: Backup | None) -> JsonObject:
+def store_credentials(backup: Backup | None, *, is_optional: bool = False) -> JsonObject:
     """Return the part of a container that takes the credentials from a Secret; empty if there are none."""
     if backup is None or backup.credentials_secret is None:
         return {}
-    return {"envFrom": [{"secretRef": {"name": backup.credentials_secret}}]}
+    optional = {"optional": True} if is_optional else {}
+    return {"envFrom": [{"secretRef": {"name": backup.credentials_secret, **optional}}]}

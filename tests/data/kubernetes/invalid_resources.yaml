@@ -33,6 +33,10 @@
 - {what: a restore without stores, kind: SequencerCluster, spec: {bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043}}}, says: so set backup}
 - {what: a restore up to a time without its zone, kind: SequencerCluster, spec: {backup: {stores: ["s3://bucket"]}, bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043, at: "2026-05-31T14:30:00"}}}, says: should match}
 - {what: a restore of a cluster that runs, kind: SequencerCluster, spec: {backup: {stores: ["s3://bucket"]}}, then: {bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043}}}, says: bootstrap cannot be changed}
+- {what: another point of a restore, kind: SequencerCluster, spec: {backup: {stores: ["s3://bucket"]}, bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043}}}, then: {backup: {stores: ["s3://bucket"]}, bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043, at: "4096"}}}, says: bootstrap cannot be changed}
+- {what: a copy that assumes a death, kind: SequencerCluster, spec: {backup: {stores: ["s3://bucket"]}, bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043, assumeDead: true}}}, says: so set replace}
+- {what: a drill that replaces, kind: SequencerCluster, spec: {backup: {stores: ["s3://bucket"]}, bootstrap: {restore: {cluster: 5b69402d-9d4e-44c9-ab83-0aa5b559c043, drill: true, replace: true}}}, says: a drill replaces no cluster}
+- {what: a recovery window without a unit, kind: SequencerCluster, spec: {backup: {stores: ["s3://bucket"], recoveryWindow: "30"}}, says: should match}
 - {what: an unknown deletion policy, kind: SequencerCluster, spec: {deletionPolicy: Forget}, says: 'supported values: "Retain", "Delete"'}
 - {what: no time to stop, kind: SequencerCluster, spec: {terminationGraceSeconds: 0}, says: should be greater than or equal to 5}
 - {what: a name too long for pods, kind: SequencerCluster, name: a-name-of-more-than-forty-characters-in-all, spec: {}, says: metadata.name must have at most 40 characters}

@@ -27,6 +27,7 @@ from sequencer_operator.plan.actions import (
     FinalizeVersion,
     MemberChange,
     PatchObject,
+    ReleaseStore,
     ServiceOrder,
     SetFinalizer,
     SwitchVersion,
@@ -42,6 +43,7 @@ from sequencer_operator.plan.facts import (
     Owner,
     PodFacts,
     SetFacts,
+    StoreSecret,
 )
 from sequencer_operator.plan.names import (
     CONFIG_ANNOTATION,
@@ -139,6 +141,11 @@ class World:
     commit: int = 1000
     without_data: set[int] = field(default_factory=set)
     """Members whose disk was emptied, so that their process ends at once."""
+    supported_version: int = 2
+    holds: set[str | None] = field(default_factory=set)
+    """Stores that hold the log; None is the hold that names no store."""
+    backup_pod: PodFacts | None = None
+    store_secret: StoreSecret | None = None
 
     def facts(self) -> ClusterFacts:
         """Return the facts that `observe` would read."""
@@ -191,6 +198,8 @@ class World:
                 for member, manifest in self.pulls.items()
             },
             backup=self.backup,
+            backup_pod=self.backup_pod,
+            store_secret=self.store_secret,
             writes=Writes(refusal=self.refusal),
             operator_namespace="sequencer-system",
         )
@@ -354,6 +363,9 @@ class World:
             case FinalizeVersion():
                 assert all(self.is_well(one) and self.pods[one].image != RELEASED for one in self.roster)
                 self.version = action.version
+            case ReleaseStore():
+                assert self.leader == action.leader
+                self.holds.discard(action.store)
             case SwitchVersion() | ServiceOrder():
                 raise AssertionError("a cluster has no versions of services")
             case _:
@@ -412,7 +424,9 @@ class World:
             commit=self.commit,
             members=dict(self.roster),
             cluster_version=self.version,
-            supported_version=1 if self.pods[member].image == RELEASED else 2,
+            supported_version=1 if self.pods[member].image == RELEASED else self.supported_version,
+            is_archived=bool(self.holds),
+            stores=tuple(sorted(filter(None, self.holds))),
             checkpoint=self.pods[member].checkpoint,
             takeover_ms=self.takeover_ms if is_leader else None,
         )
@@ -472,6 +486,8 @@ def words(action: Action) -> str:
             return "compare members"
         case FinalizeVersion():
             return f"finalize version {action.version}"
+        case ReleaseStore():
+            return f"release {action.store}"
         case SwitchVersion() | ServiceOrder():
             return f"order for service {action.service}"
         case SetFinalizer():

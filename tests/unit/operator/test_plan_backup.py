@@ -62,7 +62,7 @@ def test_members_of_a_restored_cluster_know_where_to_begin() -> None:
         assert variables["SEQUENCER_RESTORE_FROM"] == OLD
         assert variables["SEQUENCER_IGNORE_SERVICE"] == "a b"
         assert variables["SEQUENCER_STORE"] == STORES[0]
-        assert container["envFrom"] == [{"secretRef": {"name": "keys"}}]
+        assert container["envFrom"] == [{"secretRef": {"name": "keys", "optional": True}}]
 
 
 NEW = datetime(2026, 1, 1, 12, tzinfo=UTC)

@@ -16,6 +16,7 @@ _USUAL = {
     "Available": "True",
     "PlacementSatisfied": "True",
     "ChangesApplied": "True",
+    "Restored": "True",
     "Archiving": "True",
     "BackupReady": "True",
     "BackupVerified": "True",

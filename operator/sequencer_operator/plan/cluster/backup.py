@@ -6,6 +6,7 @@ copy continues where it ended. Two such pods at the same time do no harm.
 
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import timedelta
 from typing import Final
 
 from sequencer_operator.api.cluster import Backup
@@ -13,6 +14,8 @@ from sequencer_operator.api.cluster_status import BackupState
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, Reason
 from sequencer_operator.plan.cluster.health import committed
+from sequencer_operator.plan.cluster.stores import judge_credentials, judge_stores, without_backup
+from sequencer_operator.plan.cluster.window import cluster_window, describe_window, service_windows
 from sequencer_operator.plan.conditions import Claim, write_time
 from sequencer_operator.plan.facts import BackupFacts, ClusterFacts, Identity
 from sequencer_operator.plan.names import (
@@ -36,6 +39,8 @@ LATE_S: Final = 60.0
 _SECRET_PATH: Final = "/etc/sequencer-secret"  # noqa: S105  # a directory
 _CREDENTIALS: Final = "services"
 _MIB: Final = 1 << 20
+_SNAPSHOT_AGE_MAX: Final = timedelta(days=2)
+"""A service should have a snapshot after this time."""
 
 
 def plan_backup(facts: ClusterFacts, identity: Identity) -> list[Action]:
@@ -80,7 +85,9 @@ def backup_set(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
     """Build the StatefulSet."""
     owner, spec = facts.owner, facts.spec
     labels = {**cluster_labels(owner.name), PART_LABEL: "backup"}
-    of_backup = backup.model_dump(mode="json", exclude={"verify_schedule", "every_bytes"})
+    # A field that releases lack counts only if it is set, so that an upgrade of the operator restarts no pod.
+    unset = {"recovery_window"} if backup.recovery_window is None else set()
+    of_backup = backup.model_dump(mode="json", exclude={"verify_schedule", "every_bytes", *unset})
     fields = [spec.image, spec.image_pull_policy.value, of_backup, identity.is_ipv6]
     tls = pod_tls(spec.tls, identity)
     template = digest([*fields, tls] if tls else fields)
@@ -153,6 +160,11 @@ def _container(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
             {"name": "SEQUENCER_ADMIN", "valueFrom": from_cluster("admin")},
             *store_variables(backup),
             {"name": "SEQUENCER_KEEP_SNAPSHOTS", "value": str(backup.keep_snapshots)},
+            *(
+                []
+                if backup.recovery_window is None
+                else [{"name": "SEQUENCER_RECOVERY_WINDOW", "value": backup.recovery_window}]
+            ),
         ],
         **store_credentials(backup),
         "ports": [{"name": "metrics", "containerPort": STATUS_PORT, "protocol": "TCP"}],
@@ -173,14 +185,22 @@ def _container(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
 def backup_state(facts: ClusterFacts) -> BackupState | None:
     """Return the part of the status about the copies; None without object stores."""
     if facts.spec.backup is None:
-        return None
+        return without_backup(facts)
     before = facts.status.backup or BackupState()
     # An earlier release may have recorded the 0 of a pod that reached no member.
     final = None if facts.owner.deleted_at is None else before.final_position or committed(facts)
-    if facts.backup is None:
-        return before.model_copy(update={"final_position": final})
-    oldest = min((one.stored_at for one in facts.backup.snapshots), default=None)
-    return BackupState(snapshot_at=None if oldest is None else write_time(oldest), final_position=final)
+    snapshot_at = before.snapshot_at
+    if facts.backup is not None:
+        oldest = min((one.stored_at for one in facts.backup.snapshots), default=None)
+        snapshot_at = None if oldest is None else write_time(oldest)
+    return BackupState(
+        snapshot_at=snapshot_at,
+        window=cluster_window(facts.backup),
+        services=service_windows(facts.backup),
+        final_position=final,
+        stores=judge_stores(facts),
+        credentials=judge_credentials(facts),
+    )
 
 
 def is_wholly_stored(facts: ClusterFacts) -> bool:
@@ -237,11 +257,11 @@ def backup_claims(facts: ClusterFacts) -> Iterator[Claim]:
             "BackupReady",
             False,
             "SnapshotOverdue",
-            f"The newest stored snapshot is too old for {', '.join(overdue)}: a restore would take long. See the logs "
-            "of the replicas.",
+            f"The newest stored snapshot is missing or too old for {', '.join(overdue)}: a restore would take long. "
+            "Run `kubectl sequencer service snapshot NAME`; if that fails, see the logs of the replicas.",
         )
     else:
-        yield Claim("BackupReady", True, "Restorable", "The cluster can be restored from the stores.")
+        yield Claim("BackupReady", True, "Restorable", describe_window(found))
 
 
 def _stranded(facts: ClusterFacts, found: BackupFacts) -> list[str]:
@@ -273,4 +293,10 @@ def _stranded(facts: ClusterFacts, found: BackupFacts) -> list[str]:
 def _overdue(facts: ClusterFacts, backup: Backup) -> list[str]:
     assert facts.backup is not None  # noqa: S101  # the caller has looked
     most = 2 * backup.every_bytes + 64 * _MIB
-    return sorted(one.service for one in facts.backup.snapshots if one.lag_bytes > most)
+    late = {one.service for one in facts.backup.snapshots if one.lag_bytes > most}
+    late |= {
+        one.name
+        for one in facts.backup.services
+        if one.replay_bytes > most or facts.now - (one.replay_since or facts.now) > _SNAPSHOT_AGE_MAX
+    }
+    return sorted(late)

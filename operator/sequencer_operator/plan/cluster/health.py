@@ -18,7 +18,7 @@ class Health:
     reasons: dict[int, str]
     """Reason why each other member is unhealthy, as a clause."""
     voters: frozenset[int]
-    """Members that vote: those of the leader's list, or those with which the cluster begins."""
+    """Members that vote: those that the leader or else another member lists, or all that have begun or have data."""
     leader: int | None
     """Leader according to the healthy member with the highest term."""
     term: int
@@ -50,11 +50,12 @@ def judge_health(facts: ClusterFacts, identity: Identity) -> Health:
     reasons = {member.id: _why_unhealthy(facts, identity, member) for member in identity.members}
     healthy = frozenset(member for member, why in reasons.items() if not why)
     leading = max((facts.nodes[member] for member in healthy), key=lambda node: node.term, default=None)
-    present = roster(facts)
+    newest = max(facts.nodes.values(), key=lambda node: (node.commit, node.term), default=None)
+    present = roster(facts) or ({} if newest is None else newest.members)
     known = {one.id for one in identity.members}
     voters = frozenset(
         {member for member, votes in present.items() if votes and member in known}
-        or {one.id for one in identity.members if one.is_founder}
+        or {one.id for one in identity.members if one.is_founder or one.is_initialised}
         or known
     )
     return Health(
@@ -104,6 +105,8 @@ def _why_unhealthy(facts: ClusterFacts, identity: Identity, member: Member) -> s
         machine = next((one for one in facts.kube_nodes if one.name == pod.kube_node), None)
         if machine is not None and not machine.is_ready:
             return f"its Kubernetes node {machine.name} is not ready"
+        if member.id in facts.restoring:
+            return "it restores a backup"
         return "its admin endpoint does not answer"
     if node.data != member.data:
         return f"its data ({node.data}) is not the recorded data ({member.data})"

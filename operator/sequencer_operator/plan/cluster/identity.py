@@ -5,19 +5,22 @@
 2. The record is written before the first member starts, and is kept with the data. A later resource of the same name
    finds both.
 3. A lost record is restored from the status.
+4. A resource that restores the recorded cluster gets a new identity. Its members take higher ids, so they share no pod,
+   volume or directory with the old ones. Until one of them has data, a resource without the restore gets the old
+   identity back.
 """
 
 import json
 import uuid
 from dataclasses import replace
 
-from sequencer_operator.api.cluster import NetworkMode, Ports, SequencerClusterSpec
-from sequencer_operator.api.cluster_status import SequencerClusterStatus
+from sequencer_operator.api.cluster import NetworkMode, Ports, Restore, SequencerClusterSpec
+from sequencer_operator.api.cluster_status import RestoreState, SequencerClusterStatus
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsStatus
 from sequencer_operator.plan.cluster.placement import choose_ports, is_pinned
 from sequencer_operator.plan.facts import ClusterFacts, Identity, KubeNode, Member
-from sequencer_operator.plan.names import cluster_labels, member_name, members_name, peers_name
+from sequencer_operator.plan.names import cluster_labels, digest, member_name, members_name, peers_name
 from sequencer_operator.plan.node_config import bracketed, link_address
 from sequencer_operator.plan.permissions import next_state
 
@@ -25,15 +28,32 @@ FORMER_KEY = "former.json"
 """Key of the record for members that have left; present only if there are any."""
 FAMILY_KEY = "ipFamily"
 """Key of the record that tells services the address family; present only for `IPv6`."""
+_RESTORE_KEY = "restore.json"
+_ANCESTOR_KEY = "ancestor.json"
+
+
+def cluster_id_of(uid: str) -> str:
+    """Return the UUID of a cluster that begins with the resource of this uid."""
+    return str(uuid.uuid5(uuid.UUID(uid), "cluster"))
+
+
+def wanted_restore(facts: ClusterFacts) -> Restore | None:
+    """Return `spec.bootstrap.restore`."""
+    return None if facts.spec.bootstrap is None else facts.spec.bootstrap.restore
 
 
 def found_identity(facts: ClusterFacts) -> Identity | str:
     """Return the recorded identity, or a new one; or a sentence that explains why the members cannot be placed."""
-    if facts.identity is not None:
-        return facts.identity
-    told = identity_from_status(facts.spec, facts.status)
-    if told is not None:
-        return told
+    known, restore = facts.identity or identity_from_status(facts.spec, facts.status), wanted_restore(facts)
+    if known is None or (restore is not None and restore.cluster == known.cluster):
+        return _new_identity(facts, known)
+    if restore is None and known.ancestor is not None and not facts.sets:
+        return known.ancestor
+    return known
+
+
+def _new_identity(facts: ClusterFacts, ancestor: Identity | None) -> Identity | str:
+    first = 1 if ancestor is None else max(one.id for one in ancestor.members + ancestor.former) + 1
     machines: list[KubeNode | None] = [None] * facts.spec.replicas
     spec = facts.spec
     if is_pinned(spec):
@@ -49,10 +69,14 @@ def found_identity(facts: ClusterFacts) -> Identity | str:
             kube_node=machine.name if machine else "",
             host=host_of(facts, number, machine),
         )
-        for number, machine in enumerate(machines, start=1)
+        for number, machine in enumerate(machines, start=first)
     )
     return Identity(
-        cluster=str(uuid.uuid5(space, "cluster")), members=members, ports=_ports(spec), tls="Starting"
+        cluster=cluster_id_of(facts.owner.uid),
+        members=members,
+        ports=_ports(spec),
+        tls="Starting",
+        ancestor=None if ancestor is None else replace(ancestor, ancestor=None),
     )
 
 
@@ -85,12 +109,31 @@ def learnt(facts: ClusterFacts, identity: Identity) -> Identity:
         return replace(member, is_initialised=member.is_initialised or has_answered, host=host)
 
     is_ipv6 = any(":" in machine.address for machine in facts.kube_nodes) or identity.is_ipv6
+    members = tuple(update(member) for member in identity.members)
     return replace(
         identity,
-        members=tuple(update(member) for member in identity.members),
+        members=members,
+        restore=_restore_state(facts, identity),
+        ancestor=None if any(member.is_initialised for member in members) else identity.ancestor,
         is_ipv6=is_ipv6,
         tls=next_state(facts, identity),
     )
+
+
+def _restore_state(facts: ClusterFacts, identity: Identity) -> RestoreState | None:
+    """Follow the options of the restore while a founder still needs them, so that a later change restarts no member."""
+    restore, backup = wanted_restore(facts), facts.spec.backup
+    has_data = [one.is_initialised for one in identity.founders]
+    if restore is None or backup is None or all(has_data):
+        return identity.restore
+    if any(has_data) and (identity.restore is None or identity.restore.cluster != restore.cluster):
+        return identity.restore
+    options = [
+        restore.model_dump(mode="json", exclude_defaults=True),
+        backup.stores,
+        backup.credentials_secret,
+    ]
+    return RestoreState(cluster=restore.cluster, options=digest(options))
 
 
 def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
@@ -128,6 +171,10 @@ def identity_manifest(facts: ClusterFacts, identity: Identity) -> JsonObject:
             for one in identity.former
         ]
         data[FORMER_KEY] = json.dumps(former, indent=1)
+    if identity.restore is not None:
+        data[_RESTORE_KEY] = identity.restore.model_dump_json()
+    if (ancestor := identity.ancestor) is not None:
+        data[_ANCESTOR_KEY] = json.dumps(identity_manifest(with_ports(facts, ancestor), ancestor)["data"])
     if identity.is_ipv6:
         data[FAMILY_KEY] = "IPv6"
     for member in identity.members:
@@ -192,6 +239,8 @@ def parse_identity(data: dict[str, str]) -> Identity:
             ports=(int(ports[0][0]), int(ports[0][1])) if ports else None,
             is_ipv6=data.get(FAMILY_KEY) == "IPv6",
             tls=TlsStatus.model_validate({"state": data.get("tls", "Plain")}).state,
+            restore=RestoreState.model_validate_json(data[_RESTORE_KEY]) if _RESTORE_KEY in data else None,
+            ancestor=parse_identity(json.loads(data[_ANCESTOR_KEY])) if _ANCESTOR_KEY in data else None,
         )
     except (KeyError, TypeError) as error:
         raise ValueError(f"the ConfigMap with the record of the members lacks {error}") from error
@@ -227,4 +276,5 @@ def identity_from_status(spec: SequencerClusterSpec, status: SequencerClusterSta
         members=members,
         ports=(link, link + 1) if is_chosen else None,
         tls="Plain" if status.tls is None else status.tls.state,
+        restore=status.restore,
     )

@@ -51,7 +51,7 @@ def template_hash(spec: SequencerClusterSpec, identity: Identity, member: Member
     founders = [[one.id, one.data, one.host] for one in identity.founders]
     common = digest([member_fields(spec), identity.cluster, founders])
     if member is None or member.is_founder:
-        return common
+        return common if identity.restore is None else digest([common, identity.restore.options])
     return digest([common, member.id, member.data, member.host])
 
 
@@ -216,7 +216,7 @@ def _container(owner: Owner, spec: SequencerClusterSpec, member: Member) -> Json
         for name, port in (("link", spec.network.ports.link), ("admin", spec.network.ports.admin))
     ]
 
-    restore = _restore(spec)
+    restore = _restore(spec) if member.is_founder else []
 
     def probe(path: str, **timing: int) -> JsonObject:
         return {"httpGet": {"path": path, "port": "admin"}, **timing}
@@ -238,7 +238,8 @@ def _container(owner: Owner, spec: SequencerClusterSpec, member: Member) -> Json
             {"name": "SEQUENCER_READERS_SOCKET", "value": "1"},
             *restore,
         ],
-        **(store_credentials(spec.backup) if restore else {}),
+        # A member that has its log must start even if the Secret is gone by then.
+        **(store_credentials(spec.backup, is_optional=True) if restore else {}),
         "ports": ports,
         # A condition of the resource shows the last message of the process.
         "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -257,16 +258,21 @@ def _container(owner: Owner, spec: SequencerClusterSpec, member: Member) -> Json
 
 
 def _restore(spec: SequencerClusterSpec) -> list[JsonObject]:
-    """Return the variables by which a new member begins with a stored log. Members that have data ignore them."""
+    """Return the variables by which a founder begins with a stored log. Members that have data ignore them."""
     restore = None if spec.bootstrap is None else spec.bootstrap.restore
     if restore is None or spec.backup is None:
         return []
-    ignored = " ".join(restore.ignore_services or ())
+    optional = {
+        "SEQUENCER_IGNORE_SERVICE": " ".join(restore.ignore_services or ()),
+        "SEQUENCER_SKIP_STORE": " ".join(restore.skip_stores or ()),
+        "SEQUENCER_ASSUME_DEAD": "true" if restore.assume_dead else "",
+        "SEQUENCER_DRILL": "true" if restore.drill else "",
+    }
     return [
         {"name": "SEQUENCER_RESTORE", "value": restore.at},
         {"name": "SEQUENCER_RESTORE_FROM", "value": restore.cluster},
         {"name": "SEQUENCER_REPLACE", "value": str(restore.replace).lower()},
-        *([{"name": "SEQUENCER_IGNORE_SERVICE", "value": ignored}] if ignored else []),
+        *({"name": name, "value": value} for name, value in optional.items() if value),
         *store_variables(spec.backup),
     ]
 

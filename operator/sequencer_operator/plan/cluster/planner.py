@@ -9,7 +9,8 @@
 6. Pods are replaced in the order of `rollout`. A pod that has ended is deleted, so that its StatefulSet creates a new
    one.
 7. Configurations that no pod uses any more are deleted, and certificates are renewed; see `tls`.
-8. Members are compared, an upgrade is finalized, and volumes grow. A refusal ends a round, so these come last.
+8. Members are compared, an upgrade is finalized, former stores are released, and volumes grow. A refusal ends a
+   round, so these come last.
 
 Invariant: a plan may be interrupted after any action. Planning again from the state at that time leads to the same
 result.
@@ -40,6 +41,7 @@ from sequencer_operator.plan.cluster.objects import cluster_objects, config_mani
 from sequencer_operator.plan.cluster.operation import as_it_runs
 from sequencer_operator.plan.cluster.preparation import PREPARING, plan_clean_up
 from sequencer_operator.plan.cluster.rollout import is_outdated, plan_rollout
+from sequencer_operator.plan.cluster.stores import plan_stores
 from sequencer_operator.plan.cluster.tls import lacks_certificates, plan_tls
 from sequencer_operator.plan.cluster.volumes import plan_volumes
 from sequencer_operator.plan.facts import ClusterFacts, Identity
@@ -96,7 +98,12 @@ def plan_cluster(facts: ClusterFacts) -> list[Action]:
     actions += plan_tls(facts, identity)
     if UNCOMPARED in health.reasons.values() and health.leader is not None:
         actions.append(CompareMembers(leader=health.leader, reason=Reason.CHANGED))
-    return actions + plan_finalization(facts, identity, health) + plan_volumes(facts, identity)
+    return (
+        actions
+        + plan_finalization(facts, identity, health)
+        + plan_stores(facts)
+        + plan_volumes(facts, identity)
+    )
 
 
 def _finalizer(facts: ClusterFacts) -> list[Action]:

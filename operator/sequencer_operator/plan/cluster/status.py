@@ -31,6 +31,7 @@ from sequencer_operator.plan.cluster.operation import (
     judge_rejection,
 )
 from sequencer_operator.plan.cluster.preparation import PREPARING, why_unprepared
+from sequencer_operator.plan.cluster.restore import quorum_advice, restore_claims
 from sequencer_operator.plan.cluster.tls_status import tls_claims, tls_status
 from sequencer_operator.plan.conditions import Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity
@@ -77,6 +78,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         rejected=rejected,
         versions=judge_versions(facts, identity, health),
         backup=backup_state(facts),
+        restore=identity.restore,
         tls=tls_status(facts, identity),
         conditions=_conditions(facts, identity, health, operation, rejected),
     )
@@ -142,16 +144,7 @@ def _conditions(
     claims = [
         _ready(facts, health, operation, count, sick),
         _available(facts, health, count, sick),
-        Claim(
-            "QuorumLost",
-            health.quorum_is_lost,
-            "TooFewMembers" if health.quorum_is_lost else "MajorityWell" if health.is_formed else "NotFormed",
-            f"{count}, and a quorum needs {health.quorum}; {sick}. Restore the Kubernetes nodes of these members, or "
-            "fix the errors that their pods report. Their data is still there. The operator changes no running pod "
-            "until the cluster has a quorum."
-            if health.quorum_is_lost
-            else f"{count}.",
-        ),
+        _quorum(facts, identity, health, count, sick),
         Claim(
             "Progressing",
             operation is not None,
@@ -176,8 +169,19 @@ def _conditions(
     if facts.owner.deleted_at is not None:
         claims += _deletion(facts)
     else:
-        claims += [*backup_claims(facts), *tls_claims(facts, identity)]
+        claims += [
+            *restore_claims(facts, identity, health),
+            *backup_claims(facts),
+            *tls_claims(facts, identity),
+        ]
     return _merge(facts, claims)
+
+
+def _quorum(facts: ClusterFacts, identity: Identity, health: Health, count: str, sick: str) -> Claim:
+    if not health.quorum_is_lost:
+        return Claim("QuorumLost", False, "MajorityWell" if health.is_formed else "NotFormed", f"{count}.")
+    reason, advice = quorum_advice(facts, identity, health)
+    return Claim("QuorumLost", True, reason, f"{count}, and a quorum needs {health.quorum}; {sick}. {advice}")
 
 
 def _blocked(

@@ -17,6 +17,7 @@ from sequencer_operator.plan.actions import Action, ApplyObject, DeleteObject, D
 from sequencer_operator.plan.conditions import Claim
 from sequencer_operator.plan.facts import Lane, PodFacts, ServiceFacts
 from sequencer_operator.plan.names import TEMPLATE_LABEL
+from sequencer_operator.plan.service.rollout import is_outdated
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 
 _OFF = frozenset({"", "0", "false", "f", "no", "n", "off"})
@@ -62,7 +63,7 @@ def plan_gateway_canary(facts: ServiceFacts) -> list[Action]:
             reason=Reason.BROKEN if pod.is_finished else Reason.OUTDATED,
         )
         for pod in facts.canary_pods
-        if not pod.is_deleting and (pod.is_finished or pod.template != template)
+        if not pod.is_deleting and (pod.is_finished or is_outdated(facts, pod, template))
     ]
 
 

@@ -29,22 +29,27 @@ def is_well(facts: ServiceFacts, pod: PodFacts) -> bool:
     return pod.is_ready if facts.spec.kind is ServiceKind.MACHINE else pod.has_started
 
 
+def is_outdated(facts: ServiceFacts, pod: PodFacts, template: str) -> bool:
+    """Return whether a pod has another template, or has started with another cluster or other credentials."""
+    return pod.template != template or pod.is_older(facts.outdated_at)
+
+
 def plan_replacements(facts: ServiceFacts, template: str) -> list[Action]:
     """Choose the pods to delete now."""
+    outdated = [pod for pod in facts.pods if is_outdated(facts, pod, template)]
     broken = [
         pod
         for pod in facts.pods
-        if not pod.is_deleting and (pod.is_finished or (pod.trouble and pod.template != template))
+        if not pod.is_deleting and (pod.is_finished or (pod.trouble and pod in outdated))
     ]
     if broken:
         return [_delete(pod, Reason.BROKEN) for pod in broken]
-    outdated = [pod for pod in facts.pods if pod.template != template]
     if not outdated or len(facts.pods) < facts.spec.replicas or any(pod.is_deleting for pod in facts.pods):
         return []
     unwell = [pod for pod in outdated if not is_well(facts, pod)]
     if unwell:
         # The replica that was replaced before must have started, but need not be ready: it may be waiting for this one.
-        has_room = all(pod.has_started for pod in facts.pods if pod.template == template)
+        has_room = all(pod.has_started for pod in facts.pods if pod not in outdated)
         return [_delete(unwell[-1], Reason.OUTDATED)] if has_room else []
     if not all(is_well(facts, pod) and _is_steady(facts, pod) for pod in facts.pods):
         return []

@@ -62,9 +62,16 @@ def service_template_hash(facts: ServiceFacts) -> str:
         wanted = [wanted, write_lane(facts.lane)]
     if facts.tls:
         wanted = [wanted, facts.tls]
+    if restored := _restored_cluster(facts):
+        wanted = [wanted, restored]
     return digest(
         wanted if facts.backup is None else [wanted, _stores(facts.backup), store_credentials(facts.backup)]
     )
+
+
+def _restored_cluster(facts: ServiceFacts) -> str:
+    """Return the UUID of the cluster if it was restored, perhaps under the name of its ancestor; otherwise empty."""
+    return "" if facts.identity is None or facts.identity.restore is None else facts.identity.cluster
 
 
 def service_set(facts: ServiceFacts) -> JsonObject:
@@ -206,6 +213,9 @@ def _container(facts: ServiceFacts) -> JsonObject:
         {"name": "state", "mountPath": STATE_PATH},
         {"name": "scratch", "mountPath": "/tmp"},  # noqa: S108  # a volume of the pod's own
     ]
+    if spec.state.type is StateType.CLAIM and (restored := _restored_cluster(facts)):
+        # The volume may have snapshots of the ancestor, from behind the point of the restore.
+        mounts[1]["subPath"] = restored
     if copied_versions(facts):
         mounts.append({"name": "previous", "mountPath": CODE_PATH, "readOnly": True})
     if spec.config is not None:

@@ -1,0 +1,82 @@
+"""The condition `Restored`, and the advice for a cluster that needs its backup."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from sequencer_operator.api.cluster import Restore
+from sequencer_operator.plan.cluster.health import Health
+from sequencer_operator.plan.cluster.identity import cluster_id_of, wanted_restore
+from sequencer_operator.plan.conditions import Claim
+from sequencer_operator.plan.facts import ClusterFacts, Identity
+from sequencer_operator.plan.names import members_name
+
+_WAITING: Final = ("it waits for cluster ", "has not closed within")
+"""Parts of a founder's step, and of the error with which it ends after the time limit."""
+_NO_LOG: Final = "contains no log"
+
+
+def restore_claims(facts: ClusterFacts, identity: Identity, health: Health) -> Iterator[Claim]:
+    """Say how far `bootstrap.restore` has come, what it waits for, or why it was not used."""
+    restore = wanted_restore(facts)
+    if restore is None:
+        return
+    source = None if identity.restore is None else identity.restore.cluster
+    if source != restore.cluster and identity.cluster != cluster_id_of(facts.owner.uid):
+        yield Claim(
+            "Restored",
+            False,
+            "BootstrapUnused",
+            f"Nothing was restored, because the data of cluster {identity.cluster} exists under this name, and the "
+            "members continue with it. To restore that cluster, delete the resource, and apply it with this UUID in "
+            f"bootstrap.restore.cluster. To restore {restore.cluster} instead, delete the resource and the ConfigMap "
+            f"{members_name(facts.owner.name)}, and apply the resource again.",
+        )
+    elif health.is_formed:
+        yield Claim("Restored", True, "Restored", f"The log continues that of cluster {restore.cluster}.")
+    else:
+        yield Claim("Restored", False, *_progress(facts, identity, health, restore))
+
+
+def _progress(facts: ClusterFacts, identity: Identity, health: Health, restore: Restore) -> tuple[str, str]:
+    pending = [one.id for one in identity.members if one.is_founder and not one.is_initialised]
+    steps = {member: facts.restoring.get(member) or health.reasons.get(member, "") for member in pending}
+    if any(part in step for step in steps.values() for part in _WAITING):
+        waits = f"The members wait for cluster {restore.cluster} to close"
+        if restore.assume_dead:
+            return "WaitingForOldCluster", f"{waits}, for 15 s at most."
+        return (
+            "WaitingForOldCluster",
+            f"{waits}, so that none of its messages is lost. If it runs, check its condition Archiving. If it is "
+            "dead, set bootstrap.restore.assumeDead to true. To keep it instead, delete this resource, and run "
+            "`kubectl sequencer backup activate` for that cluster.",
+        )
+    said = "; ".join(f"member {member}: {step.rstrip('.')}" for member, step in steps.items())
+    ended = (facts.pods[one].trouble for one in pending if one in facts.pods and one not in facts.restoring)
+    if any(trouble.startswith("CrashLoopBackOff") for trouble in ended):
+        return (
+            "Failed",
+            f"The restore has failed, and is repeated; {said}. `kubectl logs --previous` has the whole message. You "
+            "can change spec.backup, and skipStores in bootstrap.restore. For another point or ignoreServices, "
+            "delete the resource, and apply it again.",
+        )
+    return "Restoring", f"The members restore cluster {restore.cluster}; {said}."
+
+
+def quorum_advice(facts: ClusterFacts, identity: Identity, health: Health) -> tuple[str, str]:
+    """Return the reason and the next steps for a cluster without a quorum."""
+    restore = (
+        "spec.backup is not set, so no backup can replace lost data."
+        if facts.spec.backup is None
+        else "If their data is lost for good, restore the backup: delete this resource, and apply it again with "
+        f"bootstrap.restore set to {{cluster: {identity.cluster}, replace: true, assumeDead: true}}. Its services "
+        "follow by themselves."
+    )
+    lost = sorted(member for member in health.voters if _NO_LOG in health.reasons.get(member, ""))
+    if len(health.voters) - len(lost) < health.quorum:
+        names = " and ".join(f"member {member}" for member in lost)
+        return "DataLost", f"No quorum can form without the data of {names}. {restore}"
+    return (
+        "TooFewMembers",
+        "Restore the Kubernetes nodes of these members, or fix the errors that their pods report. The operator "
+        f"changes no running pod until the cluster has a quorum. {restore}",
+    )
