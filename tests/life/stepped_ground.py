@@ -30,10 +30,10 @@ _NEVER = contextlib.nullcontext(types.SimpleNamespace(is_set=None))
 
 
 @functools.lru_cache(maxsize=512)
-def _load(source, surcharge):
+def _load(source, surcharge, name="bank"):
     """Return the state machine in a module that imports one release of the package `tariff`."""
     tariff = types.SimpleNamespace(SURCHARGE=surcharge, noise=lambda: next(_noise))
-    module = sys.modules["bank"] = types.ModuleType("bank")
+    module = sys.modules[name] = types.ModuleType(name)
     sys.modules["tariff"] = tariff
     exec(compile(source, "bank.py", "exec", dont_inherit=True), vars(module))  # noqa: S102  # our own source
     del sys.modules["tariff"]
@@ -52,8 +52,8 @@ class Replica:
         error: The sentence with which it has ended by itself.
     """
 
-    def __init__(self, ground, name, settings, machines, options):
-        self.name, self.error, self._ground = name, "", ground
+    def __init__(self, ground, name, module, settings, machines, options):
+        self.name, self.error, self._ground, self._module = name, "", ground, module
         self.program = ground.cluster.program(name)
         self.program.frames_per_event = ground.dice.choice(ground.setting.frames_per_event)
         self.program.may_sleep = True
@@ -98,6 +98,8 @@ class Replica:
         self.program.kill()
 
     def _turn(self):
+        # Snapshots find some classes by their names, and all releases have a module of this name.
+        sys.modules["bank"] = self._module
         try:
             self.host.turn()
         except Exception:
@@ -106,6 +108,7 @@ class Replica:
 
     @contextlib.contextmanager
     def _ending(self):
+        sys.modules["bank"] = self._module
         try:
             try:
                 yield
@@ -280,8 +283,11 @@ class SteppedGround:
         """Run the command line of a replica in the image of a release; `previous` has the releases in `--previous`."""
         started, surcharge = [], release.rules.surcharge
         machines = machines_of(release)
-        # The old code runs with the packages of the new image.
-        older = {one.version: [_load(one.source, surcharge).Bank] for one in previous}
+        # The old code runs with the packages of the new image, in a module with another name.
+        older = {
+            one.version: [_load(one.source, surcharge, f"bank_{one.digest[:8]}_{surcharge}").Bank]
+            for one in previous
+        }
 
         def run_service(settings, machines, *, is_stopping, on_start, **options):
             started.append((settings, machines, options))
@@ -309,5 +315,5 @@ class SteppedGround:
             ),
             mock.patch.multiple(saved_state, code_identity=lambda _: code),
         ):
-            self._replicas.append(Replica(self, name, *started[0]))
+            self._replicas.append(Replica(self, name, _load(release.source, surcharge), *started[0]))
         return self._replicas[-1]

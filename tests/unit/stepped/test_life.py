@@ -92,6 +92,14 @@ def test_the_status_advises_no_take_over_before_the_log_has_reached_the_switch()
     assert "take-over" not in outcome.story.partition("the end: advice")[0]
 
 
+def test_a_rollback_inside_the_process_takes_objects_of_a_class_that_both_versions_define():
+    words = (
+        "traffic, deploy:shape, promote:insist, jump, deploy:shape, promote:insist, retire, wait, rollback"
+    )
+    outcome = search.play_steps(*history(words, previous=1), tells=True)
+    assert not outcome.broken and "converted epoch=4 version=2 runner=3" in outcome.story, outcome.story
+
+
 @pytest.mark.parametrize("is_kubernetes", [False, True])
 def test_the_same_seed_gives_the_same_log(is_kubernetes):
     seed = next(one for one in range(1, 200) if plan(one)[0].is_kubernetes == is_kubernetes)

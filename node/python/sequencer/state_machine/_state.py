@@ -14,6 +14,7 @@ declared type; all others are plain values. Three rules keep this correct:
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from functools import cache
 from typing import Any, ClassVar, NamedTuple, get_origin
 
@@ -242,9 +243,30 @@ class StateCodec:
         self._migrate(made, migrate, unread)
         # The method may have assigned objects of the previous version's classes, or others that a snapshot changes.
         same = {name: found for name, found in moved.items() if vars(made).get(name) is found}
-        settled = self.decode(*self.keep(made, omitted=same))
+        try:
+            kept = self.keep(made, omitted=same)
+        except UnkeptStateError:
+            self._retype(made, (self.types.keys() & vars(made).keys()) - same.keys())
+            kept = self.keep(made, omitted=same)
+        settled = self.decode(*kept)
         vars(settled).update(same)
         return settled
+
+    def _retype(self, machine: StateMachine, names: Collection[str]) -> None:
+        """Replace objects of another version's classes by those of the declared ones, if these hold the same data.
+
+        No snapshot can name such a class, since a declared one has its name.
+        """
+        for name in sorted(names):
+            found = vars(machine)[name]
+            try:
+                self.keep_one(name, found)
+            except UnkeptStateError:
+                with suppress(msgspec.MsgspecError):
+                    data = self._plain(name, found) or b""
+                    typed = self._read_plain(name, data, self._initial.get(name))
+                    if self._plain(name, typed) == data:
+                        vars(machine)[name] = typed
 
     def _migrate(
         self, made: StateMachine, migrate: Callable[[StateMachine], None], unread: dict[str, str]
