@@ -114,6 +114,8 @@ def test_corrected_credentials_reach_all_pods_and_a_removed_backup_holds_no_log(
     bank.answers(1)
     resource.wait_for_condition("BackupReady", "True")
 
+    bank.resource.wait_for_condition("SnapshotsStored", "True")
+
     def archived() -> int | None:
         return cluster.admin(1).status().retention.archived
 

@@ -216,6 +216,15 @@ class NodeAdmin:
             logger.debug("the replica at %s answered with unknown schemas: %r", address, error)
             return {}
 
+    async def read_failed_uploads(self, address: str) -> tuple[str, ...] | None:
+        """Ask a replica or gateway why it cannot store snapshots; None if it does not answer, as earlier releases."""
+        found = await self._get(f"{address}/uploads", {})
+        try:
+            return None if found is None else tuple(str(one["why"]) for one in found["failures"])
+        except (KeyError, TypeError) as error:
+            logger.debug("the replica at %s answered with unknown uploads: %r", address, error)
+            return None
+
     async def read_role(self, address: str) -> tuple[bool | None, str]:
         """Ask a gateway whether it is the active one, or None if it does not say so, and what it waits for as a canary.
 

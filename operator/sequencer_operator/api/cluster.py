@@ -199,9 +199,9 @@ class Backup(Model):
     provider identifies the pods. If its content changes, the archiver and the replicas restart one by one."""
     every_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 50)] = 1 << 30
     """Amount of log between two stored snapshots of a service, in bytes."""
-    keep_snapshots: Annotated[int, Field(ge=0, le=10_000)] = 24
-    """Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. 0 keeps
-    all."""
+    keep_snapshots: Annotated[int, Field(ge=0, le=10_000)] | None = None
+    """Stored snapshots to keep of each version of a service: the newest ones, and a spread of older ones. 0 keeps all.
+    Without this field, all of the last week stay, one of each earlier day, and those of switches."""
     recovery_window: Annotated[str, Field(pattern=r"^[1-9][0-9]{0,5}[hd]$")] | None = None
     """Time back to which every moment can be restored, in hours or days, such as `30d`. The archiver deletes the log
     and the snapshots that this does not need. Without this field, the log is never deleted."""

@@ -107,10 +107,9 @@ async def observe_service(
             else cluster.status.tls.identities.get(own)
         )
         facts = replace(facts, tls=tls, awaits_permissions=known != digest(service_permissions(name, spec)))
-    if cluster is None or identity is None or spec.kind is not ServiceKind.MACHINE:
+    is_machine = spec.kind is ServiceKind.MACHINE
+    if cluster is None or identity is None or (not is_machine and facts.backup is None):
         return ObservedService(facts, "", {}, admin)
-    secret = await api.read("Secret", namespace, credentials_name(spec.cluster_ref))
-    token, endpoints = admin_token(secret), admin_endpoints(cluster, identity)
     certificate = await api.read("Secret", namespace, tls_name(spec.cluster_ref, OPERATOR))
     channel = Channel(
         spec.cluster_ref,
@@ -119,6 +118,12 @@ async def observe_service(
         identity,
         tls_secret(certificate) if certificate else None,
     )
+    if facts.backup is not None:
+        facts = await _with_uploads(admin.to(channel, own), facts, addresses)
+    if not is_machine:
+        return ObservedService(facts, "", {}, admin)
+    secret = await api.read("Secret", namespace, credentials_name(spec.cluster_ref))
+    token, endpoints = admin_token(secret), admin_endpoints(cluster, identity)
     client = admin.to(channel, MEMBERS)
     nodes = await client.read_all(endpoints if token else {}, token)
     # A leader that was replaced may not have noticed it yet.
@@ -179,6 +184,15 @@ async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[s
     )
     others = tuple(replace(one, reports=theirs) if one is active else one for one in facts.others)
     return replace(facts, reports=own, others=others)
+
+
+async def _with_uploads(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[str, str]) -> ServiceFacts:
+    """Ask the running pods of all versions whether their snapshots reach the stores."""
+    pods = (*facts.pods, *(pod for other in facts.others for pod in other.pods))
+    names = [pod.name for pod in pods if pod.has_started and addresses[pod.name]]
+    answers = await asyncio.gather(*(admin.read_failed_uploads(addresses[name]) for name in names))
+    found = {name: answer for name, answer in zip(names, answers, strict=True) if answer is not None}
+    return replace(facts, failed_uploads=found)
 
 
 async def _with_roles(

@@ -418,6 +418,8 @@ class ServiceFacts:
     """Directory on Kubernetes nodes with the data of its members; empty if they have volumes."""
     backup: Backup | None = None
     """Object stores of that cluster."""
+    failed_uploads: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """Why snapshots do not reach these stores, by the name of each pod that has answered."""
     outdated_at: datetime | None = None
     """Pods from up to this time have started with another cluster of that name, or with former credentials."""
     objects: dict[tuple[str, str], JsonObject] = field(default_factory=dict)

@@ -3,6 +3,7 @@
 Input: progress frames, snapshot files, and stores in directories; clocks are numbers.
 """
 
+import json
 import os
 from pathlib import Path
 
@@ -10,7 +11,7 @@ from sequencer._bodies import progress_body
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.hosting.downloads import Downloads
 from sequencer.hosting.snapshots import SnapshotDirectory
-from sequencer.hosting.uploads import PATIENCE_S, RETRY_S_MAX, Uploads
+from sequencer.hosting.uploads import PATIENCE_S, RETRY_S_MAX, Uploads, uploads_page
 from sequencer.object_store import ObjectStore
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._marker_uploads import MarkerUploads
@@ -68,6 +69,17 @@ def test_the_replica_that_wrote_the_digest_stores_the_snapshot_in_every_store(tm
     replica.turn(reported_at=AT)
     assert [next(store.newest()).position for store in stores] == [AT, AT]
     assert (set(replica.uploads.positions.values()), replica.links()) == ({AT}, [])
+
+
+def test_a_failed_upload_is_reported_until_an_attempt_succeeds(tmp_path):
+    replica = Replica(tmp_path, stores_in(tmp_path, "one", "two"))
+    with outage(tmp_path / "two"):
+        replica.mark(AT)
+        replica.turn(reported_at=AT)
+    (failure,) = json.loads(uploads_page(replica.uploads))["failures"]
+    assert failure["store"].endswith("/two") and failure["why"]
+    replica.turn(RETRY_S_MAX)
+    assert json.loads(uploads_page(replica.uploads)) == {"failures": []}
 
 
 def test_another_replica_waits_and_then_stores_what_is_missing(tmp_path):

@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 from sequencer_operator.api.cluster_status import SequencerClusterStatus
 from sequencer_operator.node_answers import backup_facts
-from sequencer_operator.plan import judge_cluster, plan_cluster, plan_service
+from sequencer_operator.plan import judge_cluster, judge_service, plan_cluster, plan_service
 from sequencer_operator.plan.actions import ApplyObject, DeletePod
 from sequencer_operator.plan.cluster.stores import credentials_changed_at
 from sequencer_operator.plan.facts import BackupFacts, PodFacts, StoreSecret
@@ -259,7 +259,8 @@ def test_a_removed_backup_holds_no_log_once_its_archiver_has_ended(hold):
 
 
 def test_a_recovery_window_reaches_the_archiver_and_no_other_pod():
-    world = settled(backup=BACKUP)
+    # The API server has stored the default of the releases in their resources.
+    world = settled(backup=BACKUP | {"keepSnapshots": 24})
     # Another hash would restart the pod at an upgrade of the operator.
     assert (
         world.objects["StatefulSet", "main-backup"]["metadata"]["annotations"][TEMPLATE_LABEL] == "5f63d677f5"
@@ -267,6 +268,18 @@ def test_a_recovery_window_reaches_the_archiver_and_no_other_pod():
     world.spec = spec(backup=BACKUP | {"recoveryWindow": "30d"})
     (action,) = world.plan()
     assert variables(action.manifest)["SEQUENCER_RECOVERY_WINDOW"] == "30d"
+    assert "SEQUENCER_KEEP_SNAPSHOTS" not in variables(action.manifest)
+
+
+@pytest.mark.parametrize(
+    ("answers", "expected"),
+    [({}, []), ({"till-0": ()}, ["True"]), ({"till-0": (), "till-1": ("Access is denied.",)}, ["False"])],
+)
+def test_a_failed_upload_of_any_replica_is_a_condition(answers, expected):
+    conditions = judge_service(replace(running(), failed_uploads=answers)).conditions
+    found = [one for one in conditions if one.type == "SnapshotsStored"]
+    assert [one.status for one in found] == expected
+    assert all(("Access is denied." in one.message) == (one.status == "False") for one in found)
 
 
 def reported(world, *windows, commit=900, **service):

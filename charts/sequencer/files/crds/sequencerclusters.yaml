@@ -475,12 +475,12 @@ spec:
                     minimum: 1048576
                     type: integer
                   keepSnapshots:
-                    default: 24
-                    description: 'Stored snapshots to keep of each version of a service: the newest ones, and a spread of
-                      older ones. 0 keeps all.'
                     maximum: 10000
                     minimum: 0
                     type: integer
+                    description: 'Stored snapshots to keep of each version of a service: the newest ones, and a spread of
+                      older ones. 0 keeps all. Without this field, all of the last week stay, one of each earlier day, and
+                      those of switches.'
                   recoveryWindow:
                     pattern: ^[1-9][0-9]{0,5}[hd]$
                     type: string

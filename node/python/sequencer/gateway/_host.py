@@ -31,6 +31,7 @@ from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import GatewaySnapshots, Reference
 from sequencer.gateway._states import GatewayState
 from sequencer.hosting.snapshots import SnapshotDirectory
+from sequencer.hosting.uploads import Uploads
 from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
@@ -105,6 +106,11 @@ class GatewayHost:
     def state(self) -> GatewayState:
         """State of the gateway."""
         return self.member.state
+
+    @property
+    def uploads(self) -> Uploads | None:
+        """Snapshots on their way to the stores; None without stores."""
+        return self._snapshots.uploads
 
     @property
     def may_speak(self) -> bool:

@@ -24,6 +24,7 @@ from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._versions import RELEASED, Versions, code_of
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory
+from sequencer.hosting.uploads import Uploads
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -186,9 +187,14 @@ class GatewaySnapshots:
         content = _Content(role.grant, role.address, state, self._code, role.versions, has_routes)
         return self._write(position, msgspec.msgpack.encode(content))
 
+    @property
+    def uploads(self) -> Uploads | None:
+        """Snapshots on their way to the stores; None without stores."""
+        return None if self._saved is None else self._saved.uploads
+
     async def keep_uploading(self) -> None:
         """Repeat failed uploads, and continue those of the previous process, until this task is cancelled."""
-        while self._saved is not None and (uploads := self._saved.uploads) is not None:
+        while (uploads := self.uploads) is not None:
             if uploads.is_pending:
                 await self._on_executor(uploads.turn)
             await asyncio.sleep(_UPLOADS_EVERY_S)

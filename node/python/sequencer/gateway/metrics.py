@@ -23,6 +23,7 @@ from prometheus_client.registry import Collector
 from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.gateway._host import GatewayHost
 from sequencer.gateway._states import DemoteReason, GatewayState
+from sequencer.hosting.uploads import uploads_page
 
 STILL_S_MAX: Final = 10.0
 """An event loop that has not run for this long is considered hung."""
@@ -121,4 +122,5 @@ def serve_metrics(host: GatewayHost, address: str) -> WSGIServer:
         facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
         return msgspec.json.encode({**facts, "waits_for": host.waits_for})
 
-    return serve_probes(registry, probes, address, {"/role": role}, tls=host.settings.tls)
+    pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads)}
+    return serve_probes(registry, probes, address, pages, tls=host.settings.tls)

@@ -11,11 +11,13 @@
 import logging
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
+
+import msgspec
 
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
@@ -68,6 +70,7 @@ class Uploads:
 
     Attributes:
         positions: Position of the newest snapshot that this host has found or written in each store, by URL.
+        failures: Why the last attempt has failed, by the URL of the store. Other threads may read it.
     """
 
     def __init__(
@@ -91,6 +94,7 @@ class Uploads:
         self._current: _Upload | None = None
         self._next: _Upload | None = None
         self.positions = {_url(store): Position(0) for store in stores}
+        self.failures: Mapping[str, str] = {}
         for link in sorted(directory.glob("upload-*")):
             if (found := _LINK.fullmatch(link.name)) is not None:
                 position, version, digest = Position(int(found[1])), int(found[2]), int(found[3], 16)
@@ -183,6 +187,9 @@ class Uploads:
                 self._postpone(transfer, current.facts.position, error)
             else:
                 current.transfers.remove(transfer)
+                self.failures = {
+                    url: why for url, why in self.failures.items() if url != _url(transfer.store)
+                }
         if not current.transfers:
             current.delete_link()
             self._current = None
@@ -190,6 +197,7 @@ class Uploads:
 
     def _postpone(self, transfer: _Transfer, position: Position, error: Exception) -> None:
         facts = {"store": _url(transfer.store), "position": position, "why": str(error)}
+        self.failures = {**self.failures, _url(transfer.store): str(error)}
         unexpected = None if isinstance(error, SequencerError) else error
         _LOG.warning("a snapshot could not be stored", extra={"facts": facts}, exc_info=unexpected)
         asked_s = error.retry_after_s if isinstance(error, RetryableError) else 0.0
@@ -213,6 +221,12 @@ class Uploads:
                 "the stored snapshot of this position has another digest", extra={"facts": where | digests}
             )
         return facts.position
+
+
+def uploads_page(uploads: Uploads | None) -> bytes:
+    """Return the answer to `GET /uploads`, from which the operator makes a condition."""
+    failures = {} if uploads is None else uploads.failures
+    return msgspec.json.encode({"failures": [{"store": url, "why": why} for url, why in failures.items()]})
 
 
 def _url(store: SnapshotStore) -> str:

@@ -19,6 +19,7 @@ _USUAL = {
     "Restored": "True",
     "Archiving": "True",
     "BackupReady": "True",
+    "SnapshotsStored": "True",
     "BackupVerified": "True",
     "ClusterFound": "True",
     "QuorumLost": "False",

@@ -123,6 +123,11 @@ class ReplicaSnapshots:
         """Position of the newest snapshot that this replica has found or written in each store, by URL."""
         return {} if self._storing is None else self._storing.uploads.positions
 
+    @property
+    def uploads(self) -> Uploads | None:
+        """Snapshots on their way to the stores; None without stores."""
+        return None if self._storing is None else self._storing.uploads
+
     def store_with(self, uploads: Uploads) -> None:
         """Pass the snapshots at markers to these uploads."""
         self._storing = MarkerUploads(uploads, service=self._settings.service, version=self._settings.version)

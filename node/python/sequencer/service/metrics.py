@@ -21,6 +21,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from sequencer._probes import ProbeAnswer, serve_probes
+from sequencer.hosting.uploads import uploads_page
 from sequencer.service._canary_page import canary_page
 from sequencer.service._host import Host
 from sequencer.service._processing_times import BUCKETS_S
@@ -187,8 +188,11 @@ def serve_metrics(host: Host, address: str) -> WSGIServer:
     def schemas(_: str) -> bytes:
         return msgspec.json.encode({"reads": host.reads})
 
-    server = serve_probes(
-        registry, probes, address, {"/canary": canary, "/schemas": schemas}, tls=host.settings.tls
-    )
+    pages = {
+        "/canary": canary,
+        "/schemas": schemas,
+        "/uploads": lambda _: uploads_page(host.snapshots.uploads),
+    }
+    server = serve_probes(registry, probes, address, pages, tls=host.settings.tls)
     host.metrics_port = server.server_port
     return server

@@ -141,6 +141,10 @@ def _container(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
     def probe(path: str, **timing: int) -> JsonObject:
         return {"httpGet": {"path": path, "port": "metrics"}, **timing}
 
+    optional = {
+        "SEQUENCER_KEEP_SNAPSHOTS": backup.keep_snapshots,
+        "SEQUENCER_RECOVERY_WINDOW": backup.recovery_window,
+    }
     return {
         "name": "backup",
         "image": facts.spec.image,
@@ -159,12 +163,7 @@ def _container(facts: ClusterFacts, backup: Backup, identity: Identity) -> JsonO
             {"name": "SEQUENCER_ADDRESSES", "valueFrom": from_cluster("addresses")},
             {"name": "SEQUENCER_ADMIN", "valueFrom": from_cluster("admin")},
             *store_variables(backup),
-            {"name": "SEQUENCER_KEEP_SNAPSHOTS", "value": str(backup.keep_snapshots)},
-            *(
-                []
-                if backup.recovery_window is None
-                else [{"name": "SEQUENCER_RECOVERY_WINDOW", "value": backup.recovery_window}]
-            ),
+            *({"name": name, "value": str(value)} for name, value in optional.items() if value is not None),
         ],
         **store_credentials(backup),
         "ports": [{"name": "metrics", "containerPort": STATUS_PORT, "protocol": "TCP"}],

@@ -155,7 +155,10 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     While a new version is on trial, the status describes the replicas of the active one.
     """
     canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
-    claims, outage = canary_claims(facts) + gateway_canary_claims(facts), _outage(facts)
+    claims, outage = (
+        canary_claims(facts) + gateway_canary_claims(facts) + _upload_claims(facts),
+        _outage(facts),
+    )
     facts = serving(facts) or facts
     template = service_template_hash(facts)
     current = [pod for pod in facts.pods if pod.template == template]
@@ -224,6 +227,22 @@ def _silence(facts: ServiceFacts) -> dict[str, Claim]:
             f"`{service_command(facts, 'status')}`."
         )
     return {name: Claim(name, False, NOT_ANSWERING, text) for name in ("Ready", "Available")}
+
+
+def _upload_claims(facts: ServiceFacts) -> list[Claim]:
+    """Return the condition `SnapshotsStored`; none while no pod answers."""
+    if not facts.failed_uploads:
+        return []
+    failed = [(name, whys[0]) for name, whys in sorted(facts.failed_uploads.items()) if whys]
+    if not failed:
+        return [
+            Claim("SnapshotsStored", True, "NoFailure", "No replica reports a failed upload of a snapshot.")
+        ]
+    text = (
+        f"{failed[0][0]} cannot store its snapshot, and tries again: {failed[0][1][:500]} Check the stores and the "
+        f"Secret in spec.backup of SequencerCluster {facts.spec.cluster_ref}."
+    )
+    return [Claim("SnapshotsStored", False, "UploadFails", text)]
 
 
 def _cluster_claim(facts: ServiceFacts) -> Claim:
