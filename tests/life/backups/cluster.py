@@ -57,7 +57,7 @@ class Cluster:
         self.teller = Teller(self._system, name, self.uuid)
         self.logs, self.replicas, self.archiver = [], {}, None
         self.is_alive, self.closed_at, self.acknowledged_from = False, None, 0
-        self.is_drill, self.reserved_in = False, None
+        self.is_copy, self.is_drill, self.reserved_in = False, False, None
 
     def __str__(self):
         return f"cluster {self.name}"

@@ -92,12 +92,12 @@ class Log:
             if part.end > max(first, one.start) and part.first < min(end, upto) and one.has(part)
         )
         for low, high in self.spans(first, end):
-            if (position := reach(having, low)) < high:
+            if (position := _reach(having, low)) < high:
                 return position
         return None
 
 
-def reach(spans, position):
+def _reach(spans, position):
     """Return how far sorted ranges cover the positions from one on."""
     for low, high in spans:
         if low <= position < high:

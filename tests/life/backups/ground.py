@@ -23,6 +23,8 @@ from support.stepped.cluster import SMALL_LIMITS
 
 COMMAND_S = 600.0
 """A command that takes longer hangs."""
+MERGED_BYTES, OPEN_PARTS = 16 << 10, 6
+"""Largest merged part, and least number of parts to merge. A short log would never reach the real limits."""
 
 
 class Ground:
@@ -55,14 +57,16 @@ class Ground:
             mock.patch("sequencer.hosting.garbage_collection.gc", nothing),
             mock.patch("sequencer._probes.make_server", self._listen),
             mock.patch("sequencer.service.program.load_machines", self._load_machines),
+            mock.patch("sequencer.replay._service_replay.load_machines", self._load_machines),
+            mock.patch.multiple(
+                "sequencer.backup._merging", PART_BYTES_MAX=MERGED_BYTES, _OPEN_MIN=OPEN_PARTS, _GROWTH=2
+            ),
             mock.patch.multiple(
                 _identity,
                 environment_digest=lambda _: "packages",
                 code_digest=lambda _: getattr(system.process.release, "digest", stamps.NAME),
             ),
-            mock.patch(
-                "sequencer.node.process.run_node", lambda *_, prepare, **__: prepare(lambda _doing: None)
-            ),
+            mock.patch("sequencer.node.process.run_node", lambda *_, prepare, **__: prepare(_nothing)),
             mock.patch.multiple(
                 "sequencer.local.setup",
                 free_ports=lambda count: list(range(7400, 7400 + count)),

@@ -1,313 +1,33 @@
-"""The steps of a history of backups: what clients, the person and bad luck do, and what each of them may expect."""
+"""The steps that check a backup or restore it, and the end of each history."""
 
 import json
 
-from life.backups import stamps
-from life.backups.cluster import RELEASES
-from life.backups.family import overlap, parts_among
-from life.backups.player import DAY_S, MARGIN_S, GameOver, nanoseconds
-from life.backups.restores import OVERRIDE, Order, Restores, time_text
+from life.backups.family import overlap
+from life.backups.operations import Operations
+from life.backups.player import GameOver, nanoseconds
+from life.backups.restores import OVERRIDE, Order, time_text
 from life.log_facts import NAME
 from life.story import require
-from sequencer.object_store import new_key
+from sequencer.cli.exits import ExitCode
 from sequencer.types import FrameKind
-from support.stepped.cluster import SMALL_LIMITS
 
 RECOVERY_S = 60.0
 """Time within which a backup is restorable again, once nothing is in its way."""
-_OBJECTS = {"part": ".frames", "state": ".state", "snapshot": ".data", "manifest": ".json"}
 
 
-class History(Restores):
-    """Each public method is a step. It takes the argument of the step, and a generator for its choices.
-
-    A step that does not apply to the present state does nothing.
-    """
-
-    # Clients and time.
-
-    def traffic(self, what, dice):
-        """Send some messages, or with `busy` so many that the archiver stores dozens of parts."""
-        teller = self.main.teller
-        if what == "busy":
-            with self.flowing(self.main, pause_s=0.1):
-                self.ground.run(4.0)
-        for _ in range(dice.randint(1, 3)):
-            if dice.random() < 0.2:
-                teller.hold("cy", dice.randint(1, 9), dice.choice((1, 3600)))
-            teller.deposit(dice.choice(("ann", "bob", "cy")), dice.randint(20, 60))
-        self.ground.run(dice.choice((0.0, 0.01, 0.1)))
-
-    def wait(self, *_):
-        """Let the time pass within which the archiver stores all messages."""
-        self.ground.run(self.setting.delay_s + MARGIN_S + 0.1)
-
-    def quiet(self, what, dice):
-        """Let hours, days or years pass in some jumps, with a rare deposit."""
-        self._retire()
-        span_s = {"hours": 3700, "days": 2 * DAY_S, "years": 200 * DAY_S}[what]
-        for _ in range(dice.randint(2, 5)):
-            self.system.jump(dice.uniform(1, 2) * span_s)
-            self.disturb(seconds=2.0)
-            self.ground.run(0.3)
-            if dice.random() < 0.4:
-                self.main.is_acknowledging()
-
-    # Services.
-
-    def new_service(self, *_):
-        """Start the second service."""
-        if 0 not in self.main.replicas:
-            self.main.start_replica(0, self.keys)
-            text = "a new service does not register"
-            require(self.ground.run(2.0, lambda: self.main.has_stamps), "a service comes back", text)
-            self._require_answers()
-
-    def snapshot(self, what, dice):
-        """Ask for a stored snapshot of one service, or of `all`."""
-        names = [NAME, *[stamps.NAME] * (0 in self.main.replicas)]
-        for name in names if what == "all" else [dice.choice(names)]:
-            self.command("service", "snapshot", name, "--wait", 2, *self.main.store_flags, *self.main.flags)
-
-    def promote(self, *_):
-        """Promote the next release of the bank, and stop the one before. Histories of versions judge a refusal."""
-        main = self.main
-        version = main.facts.books().release.version + 1
-        if version > len(RELEASES) or main.facts.pending is not None:
-            return
-        main.start_replica(version, self.keys)
-        for _ in range(3):
-            for _ in range(4):
-                self.ground.run(0.11)
-                main.teller.deposit()
-            words = ["--version", version, "--min-messages", 2, "--wait", 4, "--may-lose", "--no-way-back"]
-            if self.command("service", "canary", "promote", NAME, *words, *main.flags).code == 0:
-                self.counts["promotions"] += 1
-                break
-        if main.facts.read().pending is None:
-            main.wipe_replicas(version - (main.facts.books().release.version == version))
-
-    def lose_disk(self, *_):
-        """Lose the disks of all replicas. They must come back from the stores and the node."""
-        if not self.is_harmed and all(self.stores[url].is_sound for url in self.main.stores):
-            self.main.wipe_replicas()
-            self.main.start_replicas(self.keys)
-            self._require_answers()
-
-    def _require_answers(self):
-        if not self.main.answers():
-            is_sound = all(self.stores[url].is_sound for url in self.main.stores)
-            require(self.is_harmed or not is_sound, "a service comes back", "the services do not answer")
-            raise GameOver
-
-    # The node.
-
-    def trim(self, what, _):
-        """Fill a segment, and trim as much as the cluster allows: at once, or after the archiver had its time."""
-        main = self.main
-        self._fill()
-        if what != "now":
-            self.wait()
-        status = main.status()
-        floor = min(
-            status.positions.snapshot, getattr(status.retention.holder, "position", status.positions.end)
-        )
-        self.check()
-        if floor > status.retention.floor and self.command("trim", floor, *main.flags).code == 0:
-            self.ground.run(0.1)
-            self.counts["trims"] += main.status().positions.start > status.positions.start
-
-    def _fill(self):
-        """Write more than a segment, and wait until the node has saved a snapshot of its core."""
-        main = self.main
-        main.is_acknowledging()
-        for _ in range(SMALL_LIMITS.segment_bytes // SMALL_LIMITS.payload_bytes + 1):
-            main.teller.publish(bytes(SMALL_LIMITS.payload_bytes))
-            self.ground.run(0.05)
-
-    def restart_node(self, *_):
-        """Kill the node, and start it again."""
-        self.main.node.start()
-        self.main.wait_for_leader()
-        self.disturb(seconds=2.0)
-
-    def cut(self, *_):
-        """Cut all connections to the node."""
-        self.main.node.cut_connections()
-        self.disturb(seconds=2.0)
-
-    def lose_tail(self, _, dice):
-        """Put an image of the node's disk back, and write on beyond the end of the stored log."""
-        main, is_same_term, had_archiver = self.main, dice.random() < 0.5, self.main.is_archiving
-        self._retire()
-        self.ground.run(0.1)
-        image = main.image()
-        if is_same_term:
-            self.restart_node()
-        self.traffic("", dice)
-        if dice.random() < 0.3:
-            self.snapshot("", dice)
-        self.wait()
-        self.check()
-        main.kill_archiver()
-        main.wipe_replicas()
-        main.teller.close()
-        main.acknowledged_from, self.is_risky = len(main.teller.acknowledged), True
-        self.story.tell("the node starts from the image")
-        main.start(image, main.log)
-        main.start_replicas(self.keys)
-        for _ in range(dice.choice((0, 8, 8))):
-            main.teller.deposit("cy", 33)
-        self.ground.run(0.1)
-        if had_archiver:
-            self.restart_archiver()
-        self.counts["lost tails"] += 1
-        self._require_answers()
-
-    # The archiver, its stores and its keys.
-
-    def backup(self, *_):
-        """Give the cluster its stores, unless it has some, and start its archiver."""
-        main = self.main
-        if not main.stores:
-            main.stores = [self.new_store() for _ in range(self.setting.stores)]
-            self._restart_all()
-        elif not main.is_archiving:
-            self.restart_archiver()
-
-    def _restart_all(self):
-        main = self.main
-        main.kill_archiver()
-        main.start_replicas(self.keys)
-        self.restart_archiver()
-
-    def stop_archiver(self, *_):
-        """Stop the archiver in an orderly way."""
-        if self.main.archiver is not None:
-            self.ground.stop(self.main.archiver)
-            self.main.archiver = None
-
-    def restart_archiver(self, what="", dice=None):
-        """Kill the archiver, and start it again. With `twice`, a first one is killed at one of its requests."""
-        main = self.main
-        if what == "twice" and main.stores:
-            process = main.start_archiver(self.keys)
-            process.ambush = (*self._moment(dice), lambda: self.system.kill(process))
-            self.traffic("", dice)
-            self.ground.run(self.setting.delay_s + 0.3, lambda: not process.is_running)
-        if main.stores:
-            main.start_archiver(self.keys)
-            self.disturb(seconds=2.0)
-            self.ground.run(0.1)
-
-    @staticmethod
-    def _moment(dice):
-        return dice.choice((("request", dice.randint(1, 40)), *[("change", dice.randint(1, 6))] * 2))
-
-    def second_copy(self, what, dice):
-        """Run another archiver for a while: to the `same` stores, or to a new one while the first archiver is down."""
-        main = self.main
-        if not main.stores:
-            return
-        if what != "same":
-            self.stop_archiver()
-        urls = main.stores if what == "same" else [self.new_store()]
-        process = main.start_archiver(self.keys, urls)
-        self.traffic("", dice)
-        self.trim("", dice)
-        self.ground.stop(process)
-        if what != "same":
-            self._release(urls[0])
-        self.backup()
-
-    def change_stores(self, what, dice):
-        """`add` a store, `remove` one, or `move` to a new one."""
-        main = self.main
-        if not main.stores or (what == "remove" and len(main.stores) == 1):
-            return
-        self._retire()
-        removed = [] if what == "add" else [dice.choice(main.stores)]
-        added = [] if what == "remove" else [self.new_store()]
-        main.stores = [url for url in main.stores if url not in removed][-2:] + added
-        self.is_risky |= bool(removed)
-        self._restart_all()
-        if dice.random() < 0.7:
-            self.snapshot("all", dice)
-        for url in removed:
-            self._release(url)
-
-    def _release(self, url):
-        self.check()
-        self.holds.get(self.main, set()).discard(url)
-
-    def new_key(self, *_):
-        """Encrypt with a new key from now on, and keep the old ones."""
-        self._retire()
-        self.keys = f"{new_key()} {self.keys}".strip()
-        if self.main.stores:
-            self._restart_all()
-
-    def plain_replica(self, _, dice):
-        """Run the bank without the key for a while, and ask for a snapshot."""
-        main = self.main
-        if self.keys and main.stores and all(self.stores[url].is_sealed for url in main.stores):
-            main.start_replica(main.facts.books().release.version, "")
-            self.ground.run(0.2)
-            self.command("service", "snapshot", NAME, "--wait", 1, *main.flags)
-            self.ground.run(0.3)
-            main.start_replicas(self.keys)
-
-    # Faults of stores.
-
-    def outage(self, what, dice):
-        """Take one store `down`, or make it `flaky`, until a later step heals it."""
-        if self.main.stores:
-            store = self.stores[dice.choice(self.main.stores[: dice.choice((1, None))])]
-            self._break(store, what)
-
-    def _break(self, store, what):
-        if store.is_sound:
-            store.failed_s = self.system.time()
-        store.is_down, store.failing, store.unanswered = (
-            (True, 0, 0) if what == "down" else (False, 0.05, 0.4)
-        )
-        self.story.tell(f"{store} is {what}")
-
-    def damage(self, what, dice):
-        """Flip a bit in one object of a kind."""
-        self._harm(what, dice, removes=False)
-
-    def expire(self, what, dice):
-        """Remove one object of a kind, or the `oldest` parts of the log."""
-        self._harm(what, dice, removes=True)
-
-    def _harm(self, what, dice, *, removes):
-        if not self.main.stores:
-            return
-        store, suffix = self.stores[dice.choice(self.main.stores)], _OBJECTS.get(what, ".frames")
-        names = [one for one in sorted(store.objects) if one.endswith(suffix)]
-        names = [one for one in names if what != "manifest" or "/snapshots/" in one]
-        if what == "oldest":
-            names = sorted(names, key=lambda one: parts_among([one])[0].first)[: dice.randint(1, 3)]
-        elif names:
-            names = [dice.choice(names)]
-        if names:
-            self.story.tell(f"{store} {'loses' if removes else 'damages'} {', '.join(names)}")
-            store.harm(names, removes=removes)
-            self.counts["harmed objects"] += len(names)
-
-    # Checks and restores.
+class History(Operations):
+    """Each public method is a step, as in `Operations`."""
 
     def probe(self, what, dice):
         """Ask `status`, `verify` or the `archiver` what can be restored, and restore exactly that."""
+        what, _, only_new = what.partition(" with the ")
         source = self.main if what == "archiver" else self._source(dice)
         if not source.stores:
             return
         store = self.stores[dice.choice(source.stores)]
-        keys = (
-            self.keys.split()[0] if " " in self.keys and what != "archiver" and dice.random() < 0.5 else None
-        )
+        keys = self.keys.split()[0] if only_new and " " in self.keys else None
         order = Order(source, [store.url], by_node=dice.random() < 0.3, keys=keys, claim=what)
+        order.mode = dice.choice(("copy", "drill"))
         if store.is_sound and (point := getattr(self, f"_ask_{what}")(order, store, dice)) is not None:
             order.point = str(point)
             self.counts[f"claims of {what}"] += 1
@@ -352,6 +72,29 @@ class History(Restores):
         is_stale = store.harmed_s is not None and store.harmed_s >= nanoseconds(claim["checked_at"]) / 1e9
         return None if is_stale else claim["position"]
 
+    def drill(self, _, dice):
+        """Test the backup of the bank with its code."""
+        main, release = self.main, self.main.facts.books().release
+        if not main.stores:
+            return
+        self.wait()
+        order = Order(main, [dice.choice(main.stores)])
+        words = ["backup", "drill", "bank:Bank", "--service", NAME, "--version", release.version]
+        words += ["--store", *order.urls, "--cluster", main.uuid, "--scratch", self.ground.directory]
+        is_excused = (
+            self._excuse(order)
+            or not main.is_archiving
+            or self.calm_since_s(order.urls[0]) > order.began_s - 2
+        )
+        result = self.ground.wait_for(self.ground.start("drill", words, self.keys, release))
+        require(result.code != ExitCode.DIFFERENT, "books are right", f"the drill differs: {result.text}")
+        require(
+            is_excused or result.code == 0,
+            "a whole backup restores",
+            f"nothing is missing, but: {result.text}",
+        )
+        self.counts["drills that pass"] += result.code == 0
+
     def _source(self, dice):
         stored = {part.folder for store in self.stores.values() for part in store.ever}
         return dice.choice([self.main, self.main, *(one for one in self.clusters if one.uuid in stored)])
@@ -362,10 +105,13 @@ class History(Restores):
         frames = log.frames[first : log.inherited if where == "inherited" and log.inherited > first else None]
         frame = dice.choice(frames)
         points = {
-            "latest": ["latest"],
-            "wrong": [time_text(log.frames[0].timestamp_ns - 10**9), frame.end - 8, log.end + (1 << 20)],
+            **{one: ["latest"] for one in ("latest", "killed", "all stores", "same address")},
+            "oldest": [log.frames[first].end],
+            "too early": [time_text(log.frames[0].timestamp_ns - 10**9)],
+            "wrong": [frame.end - 8, log.end + (1 << 20)],
         }.get(where, [frame.end, time_text(frame.timestamp_ns)])
         urls = dice.choice((source.stores, source.stores, source.stores[::-1], source.stores[:1]))
+        urls = source.stores if where == "all stores" else urls
         return Order(source, list(urls), str(dice.choice(points)), mode, by_node=dice.random() < 0.4)
 
     def _interrupt(self, order, dice):
@@ -379,10 +125,14 @@ class History(Restores):
         """Restore a copy of any cluster, look at it, and delete it."""
         source = self._source(dice)
         if source.stores:
-            order = self._order(source, what, dice, "copy")
+            order = self._order(source, what, dice, dice.choice(("copy", "copy", "drill")))
             if dice.random() < 0.3:
                 self._interrupt(order, dice)
             if (cluster := self.restore(order)) is not None:
+                if cluster.is_drill:
+                    self.command("backup", "activate", *cluster.store_flags, *cluster.flags)
+                    is_off = cluster.status().retention.are_gateways_off
+                    require(is_off, "one cluster acts", f"the drill {cluster} was activated")
                 cluster.destroy()
 
     def race(self, _, dice):
@@ -402,14 +152,57 @@ class History(Restores):
         self._retire()
         order = self._order(main, what, dice, "replace")
         with self.flowing(main, pause_s=0.1):
-            if dice.random() < 0.4:
+            if what == "killed":
+                process = self.launch(order)
+                process.ambush = ("change", len(order.urls) + 1, lambda: self.system.kill(process))
+                self.ground.wait_for(process)
+                order = Order(main, order.urls, mode="replace", has_begun=True)
+            elif what != "all stores" and dice.random() < 0.4:
                 self._interrupt(order, dice)
                 if dice.random() < 0.3 and getattr(self.ground.wait_for(order.process), "code", 1) != 0:
                     self._reopen(main, dice)
                     return
             cluster = self.restore(order)
+        self._hand_over(order, cluster, dice)
+
+    def contest(self, what, dice):
+        """Suspend a replacement at one of its requests, for a `rival`, a second `founder`, or a `withdrawal`."""
+        main = self.main
+        if not main.stores:
+            return
+        self._retire()
+        order = self._order(main, "latest", dice, "replace")
+        order.by_node |= what == "founder"
+        process, second, cluster = self.launch(order), None, None
+        process.ambush = (*self._moment(dice), lambda: self.system.suspend(process))
+        self.ground.run(20.0, lambda: process.is_paused or not process.is_running)
+        self.traffic("", dice)
+        if what == "withdrawal":
+            result = self.command("backup", "activate", *main.store_flags, *main.flags)
+            is_warned = "has replaced this one" in result.text
+            self.traffic("", dice)
+        else:
+            second = Order(main, order.urls[::-1], mode="replace", by_node=order.by_node, excuse="a rival")
+            second.uuid = order.uuid if what == "founder" else second.uuid
+            cluster = self.restore(second)
+        process.is_paused = False
+        has_succeeded = self.ground.wait_for(process).code == 0
+        if has_succeeded and cluster is not None:
+            require(what == "founder", "one cluster acts", f"two clusters replace {main}")
+            states = [
+                sorted(name for name in self.files_of(one) if name[0].isdigit()) for one in (order, second)
+            ]
+            require(states[0] == states[1], "one meaning", f"the founders begin with the files {states}")
+        elif has_succeeded and not (what == "withdrawal" and is_warned):
+            cluster, second = self.begin(order), order
+        order.has_begun = True
+        self._hand_over(order if cluster is None else second, cluster, dice)
+
+    def _hand_over(self, order, cluster, dice):
+        """Go on with the replacement, or without one with the old cluster."""
+        main = self.main
         if cluster is None:
-            if main.status().retention.is_replaced or order.flags:
+            if main.status().retention.is_replaced or order.has_begun:
                 self._reopen(main, dice)
             return
         if OVERRIDE in order.flags or not main.status().retention.is_replaced:
@@ -421,7 +214,17 @@ class History(Restores):
             main.closed_at = main.log.end
         require(not main.is_acknowledging(0.2), "one cluster acts", f"{main} acknowledges a message")
         self.previous = main
-        self._adopt(cluster)
+        self._adopt(cluster, order)
+
+    def replace_again(self, _, dice):
+        """Try to replace the cluster that `main` has replaced."""
+        if self.previous is not None:
+            order = self._order(self.previous, "latest", dice, "replace")
+            order.excuse = "it is replaced"
+            has_met = set(order.urls) & self.main.reserved_in
+            if (cluster := self.restore(order)) is not None:
+                require(order.flags and not has_met, "one cluster acts", f"{cluster} acts beside {self.main}")
+                cluster.destroy()
 
     def disaster(self, what, dice):
         """Lose the cluster, and restore it: as a replacement, or as a copy that the person activates."""
@@ -432,22 +235,28 @@ class History(Restores):
         self.check()
         main.destroy()
         order = self._order(main, what, dice, dice.choice(("copy", "replace")))
+        order.node = main.node if what == "same address" else None
         if dice.random() < 0.3:
             self._interrupt(order, dice)
         cluster = self.restore(order)
+        if cluster is not None and order.node is not None:
+            main.teller.deposit()
+            is_told = self.ground.run(3.0, lambda: "restored" in main.teller.refusals)
+            require(is_told, "clients are told", f"a client of {main} only sees {main.teller.refusals}")
+            main.teller.close()
         if cluster is None and what != "latest":
             self.heal()
             order = self._order(main, "latest", dice, order.mode)
             cluster = self.restore(order)
         if cluster is None:
             raise GameOver
-        self._adopt(cluster)
-        if order.mode == "copy":
-            self._activate(cluster, order)
+        self._adopt(cluster, order)
 
-    def _adopt(self, cluster):
+    def _adopt(self, cluster, order):
         self.main = cluster
         self.restart_archiver()
+        if cluster.status().retention.are_gateways_off:
+            self._activate(cluster, order)
 
     def _activate(self, cluster, order):
         skipped = [word for word in order.flags if word != OVERRIDE]

@@ -45,7 +45,7 @@ class Player:
         )
         self.counts, self.stores, self.clusters = Counter(), {}, []
         self.keys = new_key() if self.setting.is_encrypted else ""
-        self.holds, self.calm_s, self.is_risky = {}, {None: 0.0}, False
+        self.holds, self.calm_s, self.is_risky, self.has_gateway = {}, {None: 0.0}, False, False
         self._names, self._floors = iter(a + b for a in ("", *"ABC") for b in string.ascii_uppercase), {}
         self.main, self.previous = self.add_cluster(self.new_name(), make_config(uuid4(), uuid4())), None
 

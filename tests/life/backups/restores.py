@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
-from uuid import uuid4
+from uuid import UUID, uuid4
 
 from life.backups.cluster import ANSWER_S, Cluster, make_config
 from life.backups.player import DAY_S, Player, nanoseconds
@@ -30,7 +30,11 @@ class Order:
         by_node: Whether `sequencer node --restore` does it, instead of `sequencer backup restore`.
         claim: Who has called the point restorable; empty if nobody has.
         flags: The consents that its refusals have advised.
+        excuse: Why it may be refused, if only the step knows that.
+        uuid: With `by_node`, the UUID of the new cluster.
+        node: The stepped node of a lost cluster, if the new one gets its address.
         floor: `latest` must lie here or later.
+        has_begun: Whether an attempt may have changed a store.
     """
 
     source: Cluster
@@ -41,7 +45,12 @@ class Order:
     keys: str | None = None
     claim: str = ""
     flags: list = field(default_factory=list)
+    excuse: str = ""
+    uuid: UUID = field(default_factory=uuid4)
+    node: Any = None
     name: str = ""
+    has_begun: bool = False
+    began_s: float = 0.0
     floor: int = 0
     process: Any = None
 
@@ -65,7 +74,7 @@ class Restores(Player):
         directory = self.ground.directory / order.name
         if order.by_node and is_new:
             directory.mkdir()
-            config = make_config(uuid4(), uuid4(), directory / "node-1")
+            config = make_config(order.uuid, uuid4(), directory / "node-1")
             (directory / "node-1.toml").write_text(config_to_toml(config))
         words = ["backup", "restore", "--into", directory, "--nodes", 1, "--at", order.point, "--cluster"]
         if order.by_node:
@@ -86,11 +95,12 @@ class Restores(Player):
         for _ in range(5):
             stores = [self.stores[url] for url in order.used]
             is_flaky = any(not (one.is_sound or one.is_down) for one in stores)
-            excuse, deletions = self._excuse(order), [one.counts["delete"] for one in stores]
+            excuse, deletions = order.excuse or self._excuse(order), [one.counts["delete"] for one in stores]
             if order.process is None:
                 self.launch(order)
             process, order.process = order.process, None
             result = self.ground.wait_for(process)
+            order.has_begun |= hasattr(process, "changes")
             if result is not None and result.code == 0:
                 return self.begin(order)
             if result is None or is_flaky or getattr(process, "ambush", None):
@@ -124,6 +134,8 @@ class Restores(Player):
         skipped = [
             url for url in re.findall(r"--skip-store (s3://store-\d+)", text) if url not in order.flags
         ]
+        if "--skip-store." in text:
+            skipped += [url for url in order.used if self.stores[url].is_down]
         if not set(order.used) - set(skipped):
             return False
         order.flags += [word for url in dict.fromkeys(skipped) for word in ("--skip-store", url)]
@@ -167,7 +179,7 @@ class Restores(Player):
             one.end for url in order.used for one in self.stores[url].parts if one.folder == order.source.uuid
         ]
 
-    def begin(self, order, node=None):
+    def begin(self, order):
         """Start the cluster that a restore has written, and check that it continues the right log."""
         config = replace(
             read_config(self.ground.directory / order.name / "node-1.toml"), listen=ADDRESS, peers=()
@@ -192,16 +204,15 @@ class Restores(Player):
         require(is_right, "the point is right", f"{what}, behind {count} frames instead of {wanted}")
         if order.point.isdigit():
             require(position == int(order.point), "the point is right", what)
-        cluster = self.add_cluster(order.name, config, order.used, node)
-        cluster.is_drill, cluster.reserved_in, cluster.parent = order.mode == "drill", set(order.used), source
-        files = self.ground.directory / order.name / "node-1" / "log"
-        cluster.start({one.name: one.read_bytes() for one in sorted(files.iterdir())}, log, position)
+        cluster = self.add_cluster(order.name, config, order.used, order.node)
+        cluster.is_drill, cluster.reserved_in = order.mode == "drill", set(order.used)
+        cluster.start(self.files_of(order), log, position)
         require(
             cluster.log.start > source.log.end, "one meaning", f"{cluster} begins within the log of {source}"
         )
-        is_off = cluster.status().retention.are_gateways_off
+        cluster.is_copy = is_off = cluster.status().retention.are_gateways_off
         require(
-            is_off == (order.mode != "replace"),
+            is_off == (order.mode != "replace") or (is_off and source.is_copy),
             "one cluster acts",
             f"the gateways of {cluster} are off: {is_off}",
         )
@@ -210,6 +221,11 @@ class Restores(Player):
             self._check_replacement(order, position)
         self._start_services(order, cluster, keys)
         return cluster
+
+    def files_of(self, order):
+        """Return the files of the log that a restore has written."""
+        folder = self.ground.directory / order.name / "node-1" / "log"
+        return {one.name: one.read_bytes() for one in sorted(folder.iterdir())}
 
     def _check_replacement(self, order, position):
         source = order.source

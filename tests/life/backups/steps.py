@@ -29,11 +29,22 @@ class Setting(NamedTuple):
 
 PROBES = ("probe:status", "probe:verify", "probe:archiver")
 FAULTS = ("restart_node", "cut", "restart_archiver", "restart_archiver:twice", "outage:flaky", "lose_disk")
-CHORES = ("traffic", "wait", "snapshot", "promote", "new_service", "trim", "quiet:hours", "heal", *PROBES)
+CHORES = (
+    "traffic",
+    "wait",
+    "snapshot",
+    "promote",
+    "new_service",
+    "trim",
+    "quiet:hours",
+    "heal",
+    "drill",
+    *PROBES,
+)
 
 
 def _point(dice):
-    return dice.choice(("latest", "latest", "earlier", "wrong"))
+    return dice.choice(("latest", "latest", "latest", "earlier", "earlier", "wrong", "too early"))
 
 
 def _harm(dice):
@@ -42,14 +53,16 @@ def _harm(dice):
         ("expire:oldest", "expire:oldest", *(f"{how}:{one}" for how in ("damage", "expire") for one in kinds))
     )
     before = dice.choice((["wait"], ["snapshot:all", "traffic", "wait"]))
-    after = dice.choice(([], ["restart_archiver", "traffic", "wait"]))
+    after = dice.choice(([], ["tidy"], ["restart_archiver", "traffic", "wait"]))
     return [*before, harm, *after, dice.choice((*PROBES, "probe:verify", "copy:latest", "replace:latest"))]
 
 
 def _outage(dice):
-    during = dice.choice((["trim"], ["wait"], ["snapshot"], ["replace:latest"], ["copy:latest"]))
+    during = dice.choice(
+        (["trim"], ["wait"], ["snapshot"], ["replace:latest"], ["replace:all stores"], ["copy:latest"])
+    )
     return [
-        f"outage:{dice.choice(('down', 'down', 'flaky'))}",
+        f"outage:{dice.choice(('down', 'first', 'flaky'))}",
         "traffic",
         *during,
         "heal",
@@ -67,7 +80,14 @@ def _other_stores(dice):
 def _keys(dice):
     return dice.choice(
         (
-            ["wait", "new_key", "traffic", "snapshot:all", "wait", dice.choice(PROBES[:2])],
+            [
+                "wait",
+                "new_key",
+                "traffic",
+                "snapshot:all",
+                "wait",
+                f"{dice.choice(PROBES[:2])} with the new key",
+            ],
             ["wait", "plain_replica"],
         )
     )
@@ -75,21 +95,43 @@ def _keys(dice):
 
 def _replacement(dice):
     before = dice.choice(([], ["wait"], ["wait"], ["wait", "stop_archiver"]))
-    return [*before, f"replace:{_point(dice)}", "traffic", *dice.choice(([], [], ["regret", "traffic"]))]
+    return [
+        *before,
+        f"replace:{dice.choice((_point(dice), _point(dice), 'killed'))}",
+        "traffic",
+        *dice.choice(([], ["replace_again"], ["regret", "traffic"])),
+    ]
+
+
+def _contest(dice):
+    again = dice.choice(([], [], ["regret", "replace:latest"]))
+    return ["wait", f"contest:{dice.choice(('rival', 'founder', 'withdrawal'))}", "traffic", *again]
 
 
 def _disaster(dice):
-    return ["traffic", "wait", f"disaster:{_point(dice)}", "traffic"]
+    return ["traffic", "wait", f"disaster:{dice.choice((_point(dice), 'same address'))}", "traffic"]
 
 
 def _generations(dice):
     first = dice.choice(("disaster:latest", "replace:latest"))
-    again = dice.choice(("copy:inherited", "disaster:inherited", "replace:inherited"))
+    again = dice.choice(("copy:oldest", "copy:inherited", "disaster:inherited", "replace:inherited"))
     return ["traffic", "snapshot:all", "traffic", "wait", first, "traffic", "wait", again]
 
 
 def _twice(dice):
     return ["wait", *dice.choice((["copy:latest", f"copy:{_point(dice)}"], ["race"]))]
+
+
+def _namesake(dice):
+    return [
+        "snapshot",
+        "traffic",
+        "gateway",
+        "traffic",
+        "gateway",
+        "traffic",
+        dice.choice(("drill", "lose_disk")),
+    ]
 
 
 def _lost_tail(dice):
@@ -117,13 +159,50 @@ def _lost_replica(dice):
 
 EPISODES = (
     *(_harm, _harm, _outage, _other_stores, _keys, _replacement, _replacement, _disaster),
-    *(_generations, _twice, _lost_tail, _age, _age, _lost_replica),
+    *(_generations, _twice, _lost_tail, _age, _age, _lost_replica, _contest, _namesake),
 )
+
+
+KNOWN = {
+    -1: ("traffic, backup, traffic, wait, traffic, trim, stop_archiver, expire:middle, copy:latest", {}),
+    -2: ("backup, traffic, wait, copy:too early", {}),
+    -3: ("trim:now, promote, trim:now, new_service, backup, trim, lose_disk", {}),
+    -4: ("backup, traffic, wait, second_copy", {}),
+    -5: ("backup, wait, outage:down, traffic, wait, traffic, wait, wait", {}),
+    -6: ("backup, traffic:busy, copy:latest", {}),
+    -7: ("backup, traffic:busy, quiet:hours, quiet:hours", {}),
+    -8: ("backup, traffic, wait, copy:latest, race", {}),
+    -9: ("backup, wait, replace:latest", {}),
+    -10: ("backup, wait, outage:first, replace:all stores", {"stores": 2}),
+    -11: ("backup, wait, replace:killed", {}),
+    -12: ("backup, wait, replace:latest, regret", {}),
+    -13: (
+        "backup, traffic, wait, traffic, wait, damage:oldest, restart_archiver, wait, traffic, wait, wait",
+        {},
+    ),
+    -14: ("backup, traffic, wait, lose_tail, traffic, wait", {}),
+    -15: ("backup, traffic, snapshot, traffic, wait, disaster:latest, wait, disaster:oldest", {}),
+    -16: (
+        "backup, traffic, wait, new_key, snapshot, wait, probe:verify with the new key",
+        {"is_encrypted": True},
+    ),
+    -17: ("backup, wait, change_stores:move", {}),
+    -18: ("backup, traffic, trim, expire:oldest, new_service", {}),
+    -19: ("trim:now, promote, trim:now, backup", {}),
+    -20: ("backup, wait, disaster:same address", {}),
+    -21: ("backup, snapshot, wait, damage:manifest, tidy", {}),
+    -22: ("backup, trim, expire:oldest, gateway", {}),
+    -100: ("backup, traffic, wait, lose_tail:hastily", {}),
+}
+"""Steps and setting of the negative seeds: a short history for each fault that backups once had."""
 
 
 def plan(seed):
     """Return the setting and the steps of a seed."""
     dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    if seed in KNOWN:
+        words, setting = KNOWN[seed]
+        return Setting(seed, **setting), [parse(word, dice.getrandbits(32)) for word in words.split(", ")]
     setting = Setting(
         seed,
         stores=dice.choice((1, 1, 2)),
@@ -132,10 +211,13 @@ def plan(seed):
         is_locked=dice.random() < 0.1,
         is_encrypted=dice.random() < 0.3,
         delay_s=dice.choice((0.1, 0.1, 0.5)),
-        window_days=0 * dice.choice((0, 0, 3, 30)),
+        window_days=dice.choice((0, 0, 3, 30)),
     )
     extras, extra_share = dice.sample(FAULTS, 2) + dice.sample(CHORES, 4), dice.choice((0.05, 0.15, 0.3))
-    late = (["promote", "trim"], ["promote", "trim", "new_service", "backup", "trim"])
+    late = (
+        ["trim:now", "promote", "trim:now"],
+        ["trim:now", "promote", "trim:now", "new_service", "backup", "trim"],
+    )
     words = ["traffic", *dice.choice(([], [], [], ["new_service"], *late)), "backup", "traffic"]
     for episode in dice.choices(EPISODES, k=dice.randint(1, 2)):
         for word in episode(dice):

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from life.backups.family import parts_among, reach
+from life.backups.family import parts_among
 from life.story import require
 from support.fakes.faulty_store import FaultyStore
 
@@ -56,11 +56,10 @@ class Store(FaultyStore):
             self.damage(name)
 
     def check_deletions(self, logs, window_s):
-        """Check that each deleted part was damaged, or merged, or older than the recovery window."""
+        """Check that each deleted part was damaged, or merged, or moved, or older than the recovery window."""
         for part, deleted_s, left in self.deleted:
-            spans = sorted((one.first, one.end) for one in left if one.folder == part.folder)
-            if (position := reach(spans, part.first)) < part.end:
-                log = next(one for one in logs if one.has(part))
+            log = next(one for one in logs if one.has(part))
+            if (position := log.missing(left, part.first, part.end)) is not None:
                 age_s = deleted_s - log.frames[log.count_before(part.end) - 1].timestamp_ns / 1e9
                 text = f"the only copy of the log from {position} to {part.end} in {self} was deleted"
                 require(window_s and age_s >= window_s, "stored log stays", f"{text}, {age_s:.0f} s old")

@@ -103,6 +103,11 @@ class System(Clock, Transport):
         else:
             self.check_alive()
 
+    def suspend(self, process):
+        """Send SIGSTOP to the running process. It continues once `is_paused` is false."""
+        process.is_paused = True
+        self.sleep(0)
+
     def close(self):
         """Kill all processes."""
         for thread in list(self._threads):

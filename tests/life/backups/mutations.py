@@ -1,0 +1,134 @@
+"""Faults that backups once had, planted again in the way of `life.mutations`. The histories must find each one."""
+
+from functools import partial
+
+from life import mutations
+from life.backups.search import play
+from life.backups.steps import plan
+from life.mutations import SEEDS
+
+__all__ = ["MUTATIONS", "SEEDS", "hunt", "planted"]
+
+_BACKUP, _ARCHIVING = "sequencer.backup", "sequencer.archiving"
+_STATE_AT = f"{_BACKUP}._restorable:StoredCluster.state_at"
+_READER = "sequencer.service._log_reader:LogReader"
+
+
+def _mutation(hint, *edits):
+    return mutations.Mutation(hint, "", tuple(mutations.Edit(*one) for one in edits))
+
+
+MUTATIONS = {
+    # A restore gives less than it says.
+    "restore-stops-at-a-gap": _mutation(
+        -1,
+        (_STATE_AT, "state.position < limit:", "state.position < limit and point.position is not None:"),
+        (_STATE_AT, "if state.position == 0:", "if False:"),
+    ),
+    "time-before-the-log-restores-nothing": _mutation(
+        -2, (_STATE_AT, "if state.position == 0:", "if False:")
+    ),
+    "later-snapshot-of-an-ancestor-is-loaded": _mutation(
+        -15,
+        (
+            f"{_BACKUP}._origin:line_of",
+            "origin.position if end is None else min(end, origin.position)",
+            "origin.position",
+        ),
+    ),
+    "two-restores-get-the-same-positions": _mutation(
+        -8,
+        (f"{_BACKUP}._family:Family.next_start", "", "return CoreState.restored_start(end)"),
+        (f"{_BACKUP}._family:Family.reserve", "", "return start"),
+    ),
+    "publishers-are-not-told": _mutation(
+        -20, (f"{_BACKUP}._restore_steps:Restore.decide", "ancestor=self.source", "ancestor=None")
+    ),
+    # A replacement is no fence.
+    "replacement-does-not-wait": _mutation(
+        -9, (f"{_BACKUP}._replacement:is_closed_for_good", "", "return True")
+    ),
+    "first-store-hides-the-replacement": _mutation(
+        -10,
+        (
+            f"{_ARCHIVING}.monitoring:BackupMonitor.look_for_replacement",
+            "",
+            "replacement_of(self._stores[0], self._cluster)",
+        ),
+    ),
+    "unfinished-replacement-blocks-the-next": _mutation(
+        -11, (f"{_BACKUP}._replacement:_take_over", "next_of(holder)", "None")
+    ),
+    "reopened-cluster-closes-again": _mutation(
+        -12, (f"{_BACKUP}._replacement:forget_replacement", "", "return")
+    ),
+    # The archiver loses log, or stops.
+    "stores-share-one-hold": _mutation(-4, (f"{_ARCHIVING}._mender:Mender.name", "", "return 's3://all'")),
+    "release-frees-nothing": _mutation(-17, ("sequencer._bodies:store_body", "", "record = 'store_added'")),
+    "commit-stands-still-in-an-outage": _mutation(
+        -5,
+        (f"{_ARCHIVING}.monitoring:BackupMonitor.status", "0 if newest is None else newest.position", "0"),
+    ),
+    "damaged-part-ends-the-copy": _mutation(
+        -13,
+        (f"{_ARCHIVING}._followed_state:FollowedState.compute", "state = newest\n", "raise\n"),
+    ),
+    "two-histories-share-a-folder": _mutation(
+        -14,
+        (
+            f"{_ARCHIVING}._archiver:Archiver._leave_lost_log",
+            "",
+            "self._last_frame, self._ended = b'', None\n"
+            "self.position = self._nodes.commit()\nself._unstored = Unstored(self.position, self._delay_s)\nreturn",
+        ),
+    ),
+    "busy-copy-never-finds-a-state": _mutation(
+        -19,
+        (f"{_ARCHIVING}._archiver:Archiver._seek_state", "", "self._sought_s = self._clock(); return"),
+    ),
+    "parts-are-never-merged": _mutation(-7, (f"{_BACKUP}._merging:Merger.merge", "", "return False")),
+    # A replica does not come back.
+    "archive-is-opened-at-position-0": _mutation(
+        -3,
+        (f"{_READER}.find_beginning", "open(Position(registered_at), start)", "open(Position(0), start)"),
+    ),
+    "new-service-reads-the-whole-archive": _mutation(
+        -18,
+        (
+            f"{_READER}.bridge",
+            "if has_state:",
+            "if has_state or self._settings.stores:",
+        ),
+    ),
+    "replica-waits-before-each-part": _mutation(
+        -6,
+        (
+            f"{_READER}.read_stored",
+            "",
+            "import sequencer.environment as world; world.SYSTEM.clock.sleep(0.1)",
+        ),
+    ),
+    "gateway-and-service-share-snapshots": _mutation(
+        -22, (f"{_BACKUP}._snapshots:_is_gateway", "", "return False")
+    ),
+    # A check misses the fault.
+    "verify-reads-only-snapshots": _mutation(
+        -16,
+        (
+            f"{_BACKUP}._verification:verify_log",
+            "",
+            "return LogCheck(cluster=archive.cluster, store=str(archive.store.location), error=None, warning=None)",
+        ),
+    ),
+    "damaged-manifest-cannot-be-deleted": _mutation(
+        -21,
+        (
+            f"{_BACKUP}._snapshots:SnapshotStore.delete_at",
+            "self._delete(",
+            "self._read(position, version); self._delete(",
+        ),
+    ),
+}
+
+planted = partial(mutations.planted, mutations=MUTATIONS)
+hunt = partial(mutations.hunt, mutations=MUTATIONS, plan=plan, play=play)
