@@ -138,7 +138,7 @@ CASES = {
         ["member_tls_fails"],
     ),
     "store a moment behind": (observed(store=BEHIND | {"waiting_since_s": NOW.timestamp() - 2}), []),
-    "store behind": (observed(store=BEHIND | {"waiting_since_s": NOW.timestamp() - 90}), ["store_lags"]),
+    "store behind": (observed(store=BEHIND | {"waiting_since_s": NOW.timestamp() - 150}), ["store_lags"]),
     "lag that cannot be read": (observed(store=BEHIND), ["store_lag_unknown"]),
     "store before the trim": (observed(store={"runs": ((0, 500),)}), ["store_left_behind"]),
     "store of no archiver": (

@@ -21,7 +21,7 @@ class Thresholds(Struct, frozen=True, kw_only=True):
         member_lag_bytes: Committed log that a member lacks.
         sync_mean_s: Mean duration of a node's recent syncs.
         sync_longest_s: Duration of one sync.
-        store_lag_s: Age of the oldest committed frame that a store lacks.
+        store_lag_s: Age of the oldest committed frame that a store lacks. Idle log may wait for a minute.
         certificate_left: Part of its lifetime that a certificate must have left, unless that is over 30 days.
     """
 
@@ -29,7 +29,7 @@ class Thresholds(Struct, frozen=True, kw_only=True):
     member_lag_bytes: int = 64 << 20
     sync_mean_s: float = 0.1
     sync_longest_s: float = 2.0
-    store_lag_s: float = 60.0
+    store_lag_s: float = 120.0
     certificate_left: float = 0.2
 
 
