@@ -25,7 +25,7 @@ from sequencer.cli.app import run
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import LogFullError, NotAuthorizedError, SequencerError
-from sequencer.object_store import ObjectStore
+from sequencer.object_store import ObjectStore, new_key
 from sequencer.types import FrameKind, Position
 from support.environment import outage
 from support.logs.stored import damage
@@ -203,6 +203,34 @@ def test_a_damaged_part_that_the_nodes_have_trimmed_comes_from_the_other_store(b
     damage(backup.path("one", at))
     one, _ = backup.start("one", "two")
     backup.cluster.run_until(lambda: is_intact(backup.path("one", at)) and one.is_restorable)
+
+
+@pytest.mark.parametrize("index", [1, 2])
+def test_a_damaged_header_of_an_encrypted_part_does_not_end_the_copy(backup, monkeypatch, index):
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    backup.start("one")
+    places = [backup.publish() for _ in range(3)]
+    backup.program.kill()
+    path = backup.path("one", places[index])
+    data = bytearray(path.read_bytes())
+    data[8] ^= 1
+    path.write_bytes(data)
+    (archiver,) = backup.start("one")
+    backup.publish()
+    backup.cluster.run_until(lambda: archiver.is_restorable)
+
+
+def test_an_archiver_with_the_wrong_key_stores_nothing(backup, monkeypatch):
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    backup.start("one")
+    backup.publish()
+    backup.program.kill()
+    before = sorted(backup.directory.rglob("*.frames"))
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    backup.start("one")
+    with pytest.raises(ProgramFailedError, match="is encrypted with the key"):
+        backup.publish()
+    assert sorted(backup.directory.rglob("*.frames")) == before
 
 
 def test_a_store_that_was_emptied_moves_its_hold_back(backup):

@@ -5,6 +5,7 @@ deposit is answered once by the right version, the store has the log, and the sa
 """
 
 import contextlib
+import shutil
 import socket
 import threading
 from dataclasses import replace
@@ -93,6 +94,7 @@ def play(directory, seed):
     assert (
         b"".join(piece.frames for piece in archive.read(0, archive.parts()))[:end] == cluster.log.data[:end]
     )
+    shutil.rmtree(directory)
     return cluster.log.data
 
 
@@ -102,7 +104,8 @@ def test_the_same_seed_gives_the_same_log(tmp_path, monkeypatch):
     monkeypatch.setattr(
         socket.socket, "connect", lambda _, address: pytest.fail(f"a socket connects to {address}")
     )
-    first, again, other = (play(tmp_path / str(run), seed) for run, seed in enumerate((1, 1, 2)))
+    # The log names the store, so all runs use one directory.
+    first, again, other = (play(tmp_path / "run", seed) for seed in (1, 1, 2))
     assert first == again != other
     # An object store reads the parts of one object in threads, while its caller waits.
     assert threads <= {"download_0"}

@@ -68,6 +68,7 @@ class Archiver:
 
     Attributes:
         archive: The log in the store.
+        check: Its last check.
         position: The store has the log up to here.
         commit: Commit position of the log when the archiver last read. It stands still while the store is down.
         suspects: Spans of the stored log in which the archiver has noticed a gap or damage, for somebody to repair.
@@ -100,7 +101,7 @@ class Archiver:
         self.suspects = deque[Span](maxlen=64)
         self._core = FollowedState(archive, core_bytes, saved_state, self.suspects.append)
         self._sought_s = -math.inf
-        self._check = RestoreCheck(archive, lambda: self._core.state, environment)
+        self.check = RestoreCheck(archive, lambda: self._core.state, environment)
         self._worker = environment.executor("store", 1)
         self._task: Future[None] | None = None
         self._retry_at_s = -math.inf
@@ -162,12 +163,12 @@ class Archiver:
     @property
     def obstacle(self) -> str:
         """Why no cluster can be restored from the end of the copy; empty if one can."""
-        return self._check.obstacle if self._has_end else "The store has not been read yet."
+        return self.check.obstacle if self._has_end else "The store has not been read yet."
 
     @property
     def checked_at(self) -> datetime | None:
         """Time of the check that `obstacle` reports; None before the first one."""
-        return self._check.checked_at
+        return self.check.checked_at
 
     @property
     def waiting_s(self) -> float:
@@ -180,7 +181,7 @@ class Archiver:
     def note_repair(self) -> None:
         """Judge the store again, because its log was repaired. Any thread may call this."""
         self._sought_s = -math.inf
-        self._check.wake()
+        self.check.wake()
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Continue the copy until asked to stop, and then store the rest that was read.
@@ -220,7 +221,7 @@ class Archiver:
         if not self.trouble:
             self._healthy_s = self._clock()
         if self._has_end:
-            self._check.turn()
+            self.check.turn()
         if self.upkeep is not None and self.copied is not None and not self._is_comparing:
             self.upkeep.turn(self.position)
 
@@ -366,18 +367,26 @@ class Archiver:
             archive.store.delete(empty)
             _LOG.warning("empty parts of the log are stored again", extra={"facts": {"objects": empty}})
         position, self._last_frame = end, b""
+        lacking_key: ConfigError | None = None
         for part in newest_parts(archive, end):
             try:
                 frames = archive.fetch(part)
-            except (CorruptionError, StorageError):
+            except (ConfigError, CorruptionError, StorageError) as error:
+                # A damaged header looks like a missing key. Only an intact part before it shows that the key is right.
+                if isinstance(error, ConfigError):
+                    if lacking_key is not None:
+                        raise
+                    lacking_key = error
                 position = part.first
                 self.suspects.append(Span(part.first, part.end))
             else:
                 position, self._last_frame = part.end, frames[_native.survey_frames(frames)[1] :]
                 break
+        if lacking_key is not None and not self._last_frame:
+            raise lacking_key
         self.position, self._unstored = position, Unstored(position, self._delay_s)
         self._core.compute(position)
-        self._check.wake()
+        self.check.wake()
         self._has_end = True
 
     def _leave_lost_log(self) -> None:
@@ -411,7 +420,7 @@ class Archiver:
         self._core.seek(self.position)
         # A repair may have ended meanwhile, and asked for another attempt.
         self._sought_s = min(self._sought_s, self._clock())
-        self._check.wake()
+        self.check.wake()
 
     def _store(self, part: Unstored) -> None:
         frames = b"".join(piece.frames for piece in part.pieces)

@@ -6,7 +6,7 @@ from typing import Final
 
 from sequencer import _native
 from sequencer.backup import CoreStates, LogArchive, LogPoint, Span, core_state_at, newest_state
-from sequencer.errors import CorruptionError, SequencerError, StorageError, UnsupportedError
+from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError, UnsupportedError
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -50,22 +50,22 @@ class FollowedState:
         """Compute the state at a position from the store.
 
         Raises:
-            UnavailableError, NotAuthorizedError, ConfigError: The store does not answer, or needs another key.
+            UnavailableError, NotAuthorizedError: The store does not answer.
         """
         stores, cluster, point = [self._archive.store], self._archive.cluster, LogPoint(position=position)
         self.state = None
-        newest = newest_state(stores, cluster, point)
-        self._saved, self._saved_ns, self._has_news = (
-            newest.position,
-            newest.time_ns,
-            newest.position < position,
-        )
+        state = _native.CoreState()
         try:
+            state = newest_state(stores, cluster, point)
+            self._saved, self._saved_ns, self._has_news = (
+                state.position,
+                state.time_ns,
+                state.position < position,
+            )
             state = core_state_at(stores, cluster, point)
-        except (CorruptionError, StorageError, UnsupportedError) as error:
-            # A damaged part is like a gap: it must not keep newer log from being stored.
+        except (ConfigError, CorruptionError, StorageError, UnsupportedError) as error:
+            # A damaged object, or one whose key is gone, is like a gap: it must not keep newer log from being stored.
             _LOG.error("the stored log is damaged", extra={"facts": {**self._facts, "why": str(error)}})
-            state = newest
         if state.position == position:
             self.state = state
         else:
