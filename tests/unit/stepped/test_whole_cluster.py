@@ -57,7 +57,8 @@ def play(directory, seed):
         Bank(directory, cluster, is_registered=False),
         Admin(cluster.connection, cluster.environment),
     )
-    archive = LogArchive(ObjectStore(str(directory / "store")), cluster=cluster.connection.cluster)
+    store = ObjectStore(str(directory / "store"), environment=cluster.environment)
+    archive = LogArchive(store, cluster=cluster.connection.cluster)
     archiver, deposits = start_archiver(cluster, str(directory / "store")), []
 
     def deposit(*amounts):
@@ -107,8 +108,7 @@ def test_the_same_seed_gives_the_same_log(tmp_path, monkeypatch):
     # The log names the store, so all runs use one directory.
     first, again, other = (play(tmp_path / "run", seed) for seed in (1, 1, 2))
     assert first == again != other
-    # An object store reads the parts of one object in threads, while its caller waits.
-    assert threads <= {"download_0"}
+    assert not threads
 
 
 def test_the_age_of_a_report_file_follows_the_clock_of_the_cluster(tmp_path):
