@@ -164,9 +164,7 @@ class ByHand:
     def differences(self, release):
         """Return whether the status of a canary shows that it differs from the active version."""
         result = self.run("canary", "status", NAME, "--version", release.version, "--output", "json")
-        return result.code == 0 and any(
-            "differ" in one or "other" in one for one in json.loads(result.text)["unmet"]
-        )
+        return result.code == 0 and shell.names_difference(json.loads(result.text)["unmet"])
 
     def answering_version(self):
         """Return the version that answers, if the status says that the service is up; otherwise None."""

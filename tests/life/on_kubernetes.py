@@ -243,9 +243,7 @@ class OnKubernetes:
     def differences(self, release):
         """Return whether the status of the resource shows that the canary differs from the active version."""
         canary = self._resource.get("status", {}).get("canary", {})
-        return canary.get("version") == release.version and any(
-            "other" in one or "differ" in one for one in canary.get("unmet", ())
-        )
+        return canary.get("version") == release.version and shell.names_difference(canary.get("unmet", ()))
 
     def answering_version(self):
         """Return the version that answers, if the resource is `Ready`; otherwise None."""

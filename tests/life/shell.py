@@ -65,6 +65,11 @@ def remedies(text):
     return ways
 
 
+def names_difference(unmet):
+    """Return whether the unmet conditions of a canary include a difference from the active version."""
+    return any(re.search(r"differ|\bother\b", one) for one in unmet)
+
+
 def option(words, flag):
     """Return the value of an option in a command line; None if it is not there."""
     return words[words.index(flag) + 1] if flag in words else None
