@@ -268,6 +268,7 @@ class History(Player):
             or active.rules.halts
             or self.canary
             or self.log.runner(self.releases) != active
+            or self.log.awaits_end
         ):
             return
         status = self.ground.service_status(NAME)
