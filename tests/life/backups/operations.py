@@ -189,12 +189,13 @@ class Operations(Restores):
         main.kill_archiver()
         main.wipe_replicas()
         main.teller.close()
-        main.acknowledged_from, self.is_risky = len(main.teller.acknowledged), True
+        main.acknowledged_from = len(main.teller.acknowledged)
         self.story.tell("the node starts from the image")
         main.start(image, main.log)
         lost = main.stores if self.setting.is_locked else []
         # Such a store cannot move the lost log away, and the archiver advises another one.
         main.stores = [self.new_store()] if lost else main.stores
+        self.is_risky |= bool(lost)
         if not what:
             self._delete_snapshots_behind(main.log.start)
         main.start_replicas(self.keys)
@@ -207,6 +208,7 @@ class Operations(Restores):
             self._release(url)
         self.counts["lost tails"] += 1
         self._require_answers()
+        self.is_risky = True
 
     def _delete_snapshots_behind(self, position):
         self.heal()

@@ -1,0 +1,35 @@
+"""The machinery of `make life-backups`: a seed repeats its history, a failure shrinks, and all mutations fit."""
+
+import ast
+from pathlib import Path
+
+from life.backups import family, mutations, search
+
+
+def test_the_same_seed_gives_the_same_logs():
+    seed = mutations.MUTATIONS["two-restores-get-the-same-positions"].hint
+    first, again = search.play(seed), search.play(seed)
+    assert (first.broken, first.log) == ("", again.log)
+    assert first.counts["restores: copy"] > 1
+
+
+def test_a_failing_history_shrinks_to_a_story_that_fails_in_the_same_way():
+    name = "two-restores-get-the-same-positions"
+    with mutations.planted(name):
+        found = search.play(mutations.MUTATIONS[name].hint)
+        short = search.shrink(found, tries=3)
+    assert short.broken == found.broken == "one meaning"
+    assert len(short.kept) < len(found.kept)
+    assert "$ sequencer backup archiver" in short.story
+
+
+def test_each_mutation_fits_the_product():
+    for name in mutations.MUTATIONS:
+        with mutations.planted(name):
+            pass
+
+
+def test_the_oracle_imports_nothing_of_the_product():
+    body = ast.parse(Path(family.__file__).read_text()).body
+    imports = [ast.unparse(one) for one in body if isinstance(one, ast.Import | ast.ImportFrom)]
+    assert not any("sequencer" in one or "life" in one for one in imports)
