@@ -46,6 +46,9 @@ STREAM_SEEDS ?= 300
 # Options of `make life`, such as LIFE=--story. By default it also plants the known faults.
 LIFE ?= --mutations
 LIFE_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
+# Without FIRST, the histories of backups are those that are known to pass.
+BACKUP_FIRST := $(if $(filter file,$(origin FIRST)),16,$(FIRST))
+BACKUP_SEEDS := $(if $(filter file,$(origin SEEDS)),50,$(SEEDS))
 SOAK_LIFE_SEEDS ?= 5000
 SOAK_SEEDS ?= 50000
 SOAK_FUZZ_SECONDS ?= 600
@@ -68,7 +71,7 @@ BENCH ?= compare
 K ?=
 
 .PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations life sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-programs e2e-down images audit clean
+	second-opinion sim-mutations life life-backups sim-teeth bench-core soak replay run demo story demo-down bench e2e e2e-programs e2e-down images audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -151,6 +154,10 @@ sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the si
 
 life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life --first $(FIRST) --seeds $(LIFE_SEEDS) $(LIFE)
+	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.backups --first 16 --seeds 50 $(LIFE))
+
+life-backups: setup  ## Play SEEDS=50 histories of backups and restores against an oracle, and plant the known faults. `make life` includes these; FIRST=1 plays others.
+	PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(BACKUP_FIRST) --seeds $(BACKUP_SEEDS) $(LIFE)
 
 sim-teeth: sim-mutations  ## Old name of sim-mutations.
 
