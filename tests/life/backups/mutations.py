@@ -71,7 +71,7 @@ MUTATIONS = {
     ),
     "damaged-part-ends-the-copy": _mutation(
         -13,
-        (f"{_ARCHIVING}._followed_state:FollowedState.compute", "state = newest\n", "raise\n"),
+        (f"{_ARCHIVING}._followed_state:FollowedState.compute", "_LOG.error(", "raise; _LOG.error("),
     ),
     "two-histories-share-a-folder": _mutation(
         -14,

@@ -62,7 +62,11 @@ class Operations(Restores):
 
     def _check_size(self, store, old):
         """Check that few of the parts from before a quiet time are left."""
+        hour_ago_s = self.system.time() - 3600
+        # The sources of a merged part stay for an hour.
+        young = parts_among(name for name, (_, at) in store.objects.items() if at.timestamp() > hour_ago_s)
         left = [one for one in store.parts if one in old and one.folder == self.main.uuid]
+        left = [one for one in left if not any(it.first <= one.first < it.end for it in young)]
         most = 2 * OPEN_PARTS + 3 * sum(one.end - one.first for one in left) // MERGED_BYTES
         is_small = len(left) <= most or store.forbids_deletion or not store.is_sound
         require(is_small, "the archive stays small", f"{store} still has {len(left)} old parts")

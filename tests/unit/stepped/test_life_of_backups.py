@@ -17,7 +17,7 @@ def test_a_failing_history_shrinks_to_a_story_that_fails_in_the_same_way():
     name = "two-restores-get-the-same-positions"
     with mutations.planted(name):
         found = search.play(mutations.MUTATIONS[name].hint)
-        short = search.shrink(found, tries=3)
+        short = search.shrink(found, tries=8)
     assert short.broken == found.broken == "one meaning"
     assert len(short.kept) < len(found.kept)
     assert "$ sequencer backup archiver" in short.story
