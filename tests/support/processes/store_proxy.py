@@ -48,6 +48,8 @@ class StoreProxy:
     def _serve(self, client: socket.socket) -> None:
         loses = threading.Event()
         with suppress(OSError), client, socket.create_connection(self._server) as server:
+            for one in (client, server):
+                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             back = threading.Thread(target=self._answer, args=(server, client, loses), daemon=True)
             back.start()
             while data := client.recv(1 << 16):

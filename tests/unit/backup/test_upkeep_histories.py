@@ -25,6 +25,7 @@ from sequencer.backup import (
     _merging,
     _retention,
     _thinning,
+    read_cut,
     restore_cluster,
 )
 from sequencer.backup._manifests import short_hash
@@ -212,6 +213,10 @@ class History:
         self.aged.clock.sleep(-skew_s)
         memory.before_request = lambda *_: None
         del memory.lose
+        if (cut := read_cut(self.aged.store, OLD)) is not None:
+            assert self.times_ns[cut.point] <= self.aged.state.time_ns - self.window_s * 1e9, (
+                f"seed {self.seed}"
+            )
 
     def run_jobs(self, number):
         for job in self.archivers[number]:
