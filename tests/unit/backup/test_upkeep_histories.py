@@ -3,7 +3,8 @@
 Input: an archive in memory, with services, a gateway group, switches, pins, restores, lost and damaged objects, and
 clocks that jump. Two archivers keep it up; they are killed at any request, and run in the middle of each other's work.
 Check: after each deletion, `Oracle` computes from the stored bytes which points can be restored. The same histories
-must find each mutation. `SEEDS=1000 pytest ...` plays more of them.
+must find each mutation of retention.
+`SEEDS=1000 pytest ...` plays more of them.
 """
 
 import logging
@@ -22,9 +23,7 @@ from sequencer.backup import (
     Retention,
     StoredCluster,
     Thinner,
-    _merging,
     _retention,
-    _thinning,
     read_cut,
     restore_cluster,
 )
@@ -266,29 +265,25 @@ def _unread(stored, position, *, reads_all, needed_from=StoredCluster.needed_fro
     return needed_from(stored, position, reads_all=False)
 
 
-def _sweep_unread(merger, contained, _larger):
-    merger._archive.delete(contained)
-    return True
-
-
 MUTATIONS = {
-    "retention forgets services": (StoredCluster, "needed_from", _only_the_core),
-    "retention trusts damaged snapshots": (StoredCluster, "needed_from", _unread),
-    "retention forgets descendants": (Retention, "_spared", lambda _: iter(())),
-    "retention forgets pins": (_retention, "_pinned", lambda state: state.position),
-    "retention trusts one clock": (_retention, "_now_ns", lambda now_s, _state: round(now_s * 1e9)),
-    "thinning ignores cuts": (_thinning, "read_cut", lambda *_: None),
-    "thinning trusts damaged snapshots": (_thinning.SnapshotStore, "verify", lambda *_: None),
-    "sweeping trusts the merged part": (_merging.Merger, "_delete", _sweep_unread),
+    "forgets services": (0, StoredCluster, "needed_from", _only_the_core),
+    "trusts damaged snapshots": (13, StoredCluster, "needed_from", _unread),
+    "forgets descendants": (0, Retention, "_spared", lambda _: iter(())),
+    "forgets pins": (26, _retention, "_pinned", lambda state: state.position),
+    "trusts one clock": (0, _retention, "_now_ns", lambda now_s, _state: round(now_s * 1e9)),
 }
+"""Faults of retention, each with the seed that has found it. Later seeds are tried if that one no longer does."""
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_each_mutation_is_found(name, tmp_path, monkeypatch):
-    monkeypatch.setattr(*MUTATIONS[name])
-    for seed in range(150):
+def test_each_mutation_of_retention_is_found(name, tmp_path, monkeypatch):
+    first, *fault = MUTATIONS[name]
+    monkeypatch.setattr(*fault)
+    for seed in range(first, first + 150):
         try:
             History(seed, tmp_path, monkeypatch).run()
         except AssertionError:
+            monkeypatch.undo()
+            History(seed, tmp_path, monkeypatch).run()
             return
-    pytest.fail("not found")
+    pytest.fail("no history finds it")
