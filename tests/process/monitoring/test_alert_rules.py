@@ -188,6 +188,12 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "The backup of cluster trading/main lacks a recent snapshot, so a restore would fail or take long.",
     ),
     (
+        "SequencerBackupHasGap",
+        {series("sequencer_backup_window_gaps", sequencer_cluster="main", store="s3://a"): f"1 2+0x{STEPS}"},
+        CLUSTER,
+        "The backup of cluster trading/main has a new gap: it cannot be restored to some points in time.",
+    ),
+    (
         "SequencerDrillFailed",
         changed("BackupVerified", "DrillFailed", 0, *RISK),
         {"namespace": "trading", "name": "risk"},

@@ -77,6 +77,10 @@ class AgedArchive:
         """Return the names of the objects in a folder of the cluster."""
         return sorted(name for name in self.memory.objects if name.startswith(f"clusters/{OLD}/{folder}/"))
 
+    def forget_keys(self):
+        """Remove the notes about keys, as if a release before 0.3.0 had written the encrypted objects."""
+        self.memory.lose([name for name in self.memory.objects if name.startswith("encryption/")])
+
     def damage(self, name):
         """Flip one bit of an object."""
         data, time = self.memory.objects[name]

@@ -119,6 +119,7 @@ def test_merging_goes_around_gaps_damage_and_lost_keys(aged):
     plain, aged.archive.store = aged.store, aged.memory.open(sealing=Sealing([bytes(32)]))
     sealed = aged.store_part()
     aged.archive.store = plain
+    aged.forget_keys()
     parts += [aged.store_part() for _ in range(60)]
     aged.archive.delete([parts[10]])
     aged.damage(f"clusters/{OLD}/log/{parts[20].name}")

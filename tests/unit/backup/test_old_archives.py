@@ -85,14 +85,16 @@ def test_starts_and_checks_neither_list_nor_read_the_whole_archive(aged):
     costs = {}
     for hours in (40, 600):
         live(aged, hours)
-        for work in (start_archiver, start_replica):
+        for work in (start_archiver, check, restore, start_replica):
             aged.memory.counts.clear()
             work(aged)
             costs.setdefault(work, []).append(aged.memory.counts.copy())
     for work, (young, old) in costs.items():
         # The archive has become 16 times as large.
-        assert old["names"] < 2.5 * young["names"], work.__name__
-        assert old["list"] < 2.5 * young["list"], work.__name__
+        # Checks and restores consist of searches, whose cost grows with the logarithm.
+        most = 3.5 if work in {check, restore} else 2.5
+        assert old["names"] < most * young["names"], work.__name__
+        assert old["list"] < most * young["list"], work.__name__
         assert (old["get"], old["head"]) == (young["get"], young["head"]), work.__name__
     assert costs[start_replica][1]["head"] == 0
 

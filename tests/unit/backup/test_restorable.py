@@ -244,6 +244,8 @@ def test_a_service_needs_the_key_of_its_newest_snapshot(stored, monkeypatch):
     with pytest.raises(ConfigError, match="is encrypted with the key"):
         StoredCluster([stored.store], OLD).obstacle(stored.state(PARTS))
     assert reached(stored, LogPoint(position=stored.at[3])) == stored.at[3]
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    stored.store = ObjectStore(stored.url)
     restore_cluster([stored.store], cluster=NEW, ignored=["bank"])
     stored.save_snapshot(5)
     assert reached(stored, LogPoint()) == stored.log.end

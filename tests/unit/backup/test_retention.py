@@ -83,6 +83,7 @@ def test_nothing_goes_while_the_needs_of_a_gateway_are_unknown(aged):
     plain, aged.store = aged.store, aged.memory.open(sealing=Sealing([bytes(32)]))
     aged.store_snapshot("door", is_gateway=True)
     aged.store = plain
+    aged.forget_keys()
     aged.live(60, "bank")
     with pytest.raises(ConfigError, match="is encrypted with the key"):
         cut(aged)

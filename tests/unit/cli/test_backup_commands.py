@@ -143,7 +143,7 @@ def test_the_points_that_status_and_a_refusal_print_are_restored_exactly(backup,
         first, last, start, end = re.search(
             r"from (\S+) to (\S+), or position from (\d+) to (\d+)", said
         ).groups()
-        assert int(end) == stored.at[4 if number == 0 else -1]
+        assert int(end) == stored.at[4]
         for at, position in ((first, start), (last, end), (start, start), (end, end)):
             code, done = restore(backup, f"{number}-{at}", "--at", at, "-o", "json")
             assert code == ExitCode.OK, done

@@ -87,7 +87,7 @@ def test_an_error_keeps_its_code_and_reason(status, code, kind, advice):
 
 def test_a_bucket_with_object_lock_gets_checksums(tmp_path):
     def answer(request):
-        if "x-amz-checksum-sha256" in request.headers:
+        if request.command == "GET" or "x-amz-checksum-sha256" in request.headers:
             return 200, "", ""
         return 400, "InvalidRequest", "Object Lock needs Content-MD5 or x-amz-checksum-"
 
@@ -96,14 +96,14 @@ def test_a_bucket_with_object_lock_gets_checksums(tmp_path):
         store = ObjectStore(server.url)
         store.upload("a", tmp_path / "file")
         assert store.create("b", b"2") == b"2"
-    assert [data for _, _, data in server.requests] == [b"1", b"1", b"2"]
+    assert [data for _, _, data in server.requests if data] == [b"1", b"1", b"2"]
 
 
 def test_the_url_names_server_and_folder_whatever_the_environment_says(monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL_S3", NOBODY)
     with serving() as server:
         ObjectStore(server.url.replace("main", "C%23/why%3F")).create("a", b"")
-    assert server.requests[0][0] == "/books/C%23/why%3F/a"
+    assert server.requests[-1][0] == "/books/C%23/why%3F/a"
 
 
 def test_line_ends_around_variables_are_ignored(monkeypatch):

@@ -248,6 +248,18 @@ groups:
             restore would fail or take long.
           runbook_url: docs/guides/alerts.md#sequencerbackupincomplete
 
+      - alert: SequencerBackupHasGap
+        expr: |
+          max by (namespace, sequencer_cluster) (
+            sequencer_backup_window_gaps{service=""} > min_over_time(sequencer_backup_window_gaps{service=""}[1d])
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The backup of cluster {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} has a new gap: it
+            cannot be restored to some points in time.
+          runbook_url: docs/guides/alerts.md#sequencerbackuphasgap
+
       - alert: SequencerDrillFailed
         expr: max by (namespace, name) (sequencer_operator_problem{type="BackupVerified"}) == 1
         labels: {severity: warning}

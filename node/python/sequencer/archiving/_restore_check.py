@@ -3,13 +3,25 @@
 import logging
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NamedTuple
+
+import msgspec
 
 from sequencer import _native
-from sequencer.backup import CoreStates, LogArchive, StoredCluster
+from sequencer.backup import (
+    CoreStates,
+    LogArchive,
+    RestorableRange,
+    ServiceWindow,
+    StoredCluster,
+    Window,
+    read_cut,
+    time_of,
+)
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _UNCHECKED: Final = "The store has not been checked yet."
@@ -19,11 +31,51 @@ _NO_STATE: Final = (
 )
 _PAUSE_S: Final = {True: 5.0, False: 2.0}
 _PAUSE_FACTOR: Final = {True: 100, False: 10}
-"""A check lists the whole stored log, so the pause behind it grows with its duration. By result of the check."""
+"""The pause behind a check grows with its duration. By result of the check."""
+_PAUSE_S_MAX: Final = {True: 300.0, False: 30.0}
+"""A check that has hung, as in an outage, must not delay the next one for long."""
+_SURVEY_PAUSE_S_MAX: Final = 6 * 3600.0
+_SURVEY_PAUSE_S: Final = 900.0
+_SURVEY_RETRY_S: Final = 30.0
+_SURVEY_PAUSE_FACTOR: Final = 100
+"""A survey lists the whole stored log."""
+
+
+class _Check(NamedTuple):
+    """Result of the check of the newest point."""
+
+    followed: _native.CoreState | None
+    """State object of the archiver. It takes another one behind each gap."""
+    obstacle: str
+    state: _native.CoreState | None = None
+    """Copy of the state that was checked; None if the check could not run."""
+    services: tuple[ServiceWindow, ...] = ()
+    cut: int = 0
+    """Oldest point that retention has left."""
+
+    def is_like(self, other: "_Check") -> bool:
+        """Return whether the same things are restorable in both checks, and no gap or cut lies between them."""
+        stranded = [
+            {(it.name, it.is_gateway, it.replay_from is None) for it in one.services} for one in (self, other)
+        ]
+        return self.followed is other.followed and (not self.obstacle, self.cut, stranded[0]) == (
+            not other.obstacle,
+            other.cut,
+            stranded[1],
+        )
+
+
+class Survey(NamedTuple):
+    """All points of a store that can be restored."""
+
+    window: Window
+    began_at: datetime
 
 
 class RestoreCheck:
-    """Result of the last check of one store.
+    """What can be restored from one store.
+
+    Frequent *checks* look at the newest point only. A rare *survey* finds all older ones.
 
     Args:
         state: Returns the state of the core at the end of the stored log; None if it is unknown.
@@ -40,7 +92,12 @@ class RestoreCheck:
     ) -> None:
         self._archive = archive
         self._state = state
-        self._result: tuple[_native.CoreState | None, str] = (None, _UNCHECKED)
+        self._result = _Check(None, _UNCHECKED)
+        self._judged: _Check | None = None
+        """Last check that could run."""
+        self._surveyed: tuple[_Check, Survey] | None = None
+        self._times: dict[Position, datetime] = {}
+        self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
         self._clock = environment.clock
         self._checks = RecurringTask("check", self._check_and_choose_pause, environment)
         self.checked_at: datetime | None = None
@@ -51,24 +108,79 @@ class RestoreCheck:
 
         A result counts only for the state object that was checked. The archiver takes another one behind each gap.
         """
-        (checked, obstacle), state = self._result, self._state()
+        result, state = self._result, self._state()
         if state is None:
             return _NO_STATE
-        return obstacle if checked is state else _UNCHECKED
+        return result.obstacle if result.followed is state else _UNCHECKED
+
+    @property
+    def services(self) -> tuple[ServiceWindow, ...]:
+        """From where each service and gateway group computed its state at the last check, without their windows."""
+        return self._result.services if self._result.followed is self._state() else ()
+
+    @property
+    def survey(self) -> Survey | None:
+        """The last survey, continued up to the last check; None if a check has found a change since."""
+        now = self._result
+        if self._surveyed is None or now.state is None or now.followed is not self._state():
+            return None
+        then, (window, began_at) = self._surveyed
+        if then.state is None or not now.is_like(then):
+            return None
+        surveyed_to, end, last = then.state.position, now.state.position, time_of(now.state.time_ns)
+
+        def continued(ranges: tuple[RestorableRange, ...], works: bool) -> tuple[RestorableRange, ...]:
+            if not works or not ranges or ranges[-1].end != surveyed_to:
+                return ranges
+            return (*ranges[:-1], msgspec.structs.replace(ranges[-1], end=end, last=last))
+
+        older = {(one.name, one.is_gateway): one.window for one in window.services}
+        services = tuple(
+            msgspec.structs.replace(
+                one, window=continued(older.get((one.name, one.is_gateway), ()), one.replay_from is not None)
+            )
+            for one in now.services
+        )
+        ranges = continued(window.ranges, not now.obstacle)
+        return Survey(Window(ranges=ranges, services=services, obstacle=now.obstacle), began_at)
 
     def wake(self) -> None:
-        """End the pause."""
+        """End the pauses."""
         self._checks.wake()
+        self._surveys.wake()
+
+    def _survey_again(self) -> None:
+        self._surveyed = None
+        self._surveys.wake()
 
     def turn(self) -> None:
-        """Start a check on the executor if one is due."""
+        """Start a check and a survey on their executors if they are due."""
         self._checks.turn()
+        if self._result.state is not None and self._result.followed is self._state():
+            self._surveys.turn()
+
+    def _survey_and_choose_pause(self) -> float:
+        checked, began_s = self._result, self._clock.monotonic()
+        began_at, store = datetime.fromtimestamp(self._clock.time(), UTC), self._archive.store
+        try:
+            if checked.state is not None:
+                window = StoredCluster([store], self._archive.cluster).window(checked.state)
+                self._surveyed = checked, Survey(window, began_at)
+        except Exception as error:  # noqa: BLE001  # the log must be copied, whatever happens to its status
+            self._surveyed = None
+            facts = {"store": str(store.location), "why": str(error)}
+            unexpected = None if isinstance(error, SequencerError) else error
+            _LOG.warning("the restorable points are unknown", extra={"facts": facts}, exc_info=unexpected)
+            return _SURVEY_RETRY_S
+        pause_s = _SURVEY_PAUSE_FACTOR * (self._clock.monotonic() - began_s)
+        return min(max(_SURVEY_PAUSE_S, pause_s), _SURVEY_PAUSE_S_MAX)
 
     def _check_and_choose_pause(self) -> float:
         began_s = self._clock.monotonic()
         self.check()
         is_good = not self.obstacle
-        return max(_PAUSE_S[is_good], _PAUSE_FACTOR[is_good] * (self._clock.monotonic() - began_s))
+        pause_s = _PAUSE_FACTOR[is_good] * (self._clock.monotonic() - began_s)
+        return min(max(_PAUSE_S[is_good], pause_s), _PAUSE_S_MAX[is_good])
 
     def check(self) -> None:
         """Check once. A check that cannot run has failed."""
@@ -77,23 +189,31 @@ class RestoreCheck:
         began_at = datetime.fromtimestamp(self._clock.time(), UTC)
         try:
             # The archiver goes on changing its state.
-            obstacle = self._judge(_native.CoreState(state.encode()))
+            result = self._judge(state, _native.CoreState(state.encode()))
         except SequencerError as error:
-            obstacle = str(error)
+            result = _Check(state, str(error))
         except Exception as error:  # noqa: BLE001  # the last result must not outlive this check
             _LOG.exception("the check of a store failed")
-            obstacle = f"The check of the store failed: {error!r}."
-        before, self._result, self.checked_at = self._result[1], (state, obstacle), began_at
+            result = _Check(state, f"The check of the store failed: {error!r}.")
+        previous, self._result, self.checked_at = self._result, result, began_at
+        if result.state is not None:
+            if self._judged is not None and not result.is_like(self._judged):
+                self._survey_again()
+            self._judged = result
+        before, obstacle = previous.obstacle, result.obstacle
         facts = {"store": str(self._archive.store.location), "position": state.position}
         if obstacle != before and not obstacle:
             _LOG.info("clusters can be restored from here on", extra={"facts": facts})
         elif obstacle != before and state.position > 0:
             _LOG.warning("no cluster can be restored", extra={"facts": {**facts, "why": obstacle}})
 
-    def _judge(self, state: _native.CoreState) -> str:
+    def _judge(self, followed: _native.CoreState, state: _native.CoreState) -> _Check:
         store, cluster = self._archive.store, self._archive.cluster
         stored = StoredCluster([store], cluster)
         if not stored.has_core(state.position):
             # Something was deleted from the store. With this state, the core needs none of it.
             CoreStates(store, cluster=cluster).save(state.encode(), state.position)
-        return stored.obstacle(state)
+            self._survey_again()
+        obstacle, cut = stored.obstacle(state), read_cut(store, cluster)
+        services = tuple(stored.replays(state, self._times))
+        return _Check(followed, obstacle, state, services, 0 if cut is None else cut.point)

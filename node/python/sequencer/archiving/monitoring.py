@@ -23,7 +23,7 @@ from prometheus_client.registry import Collector
 from sequencer._probes import ProbeAnswer, serve_probes
 from sequencer.archiving._archiver import Archiver
 from sequencer.archiving._commit_watch import SILENT_S, Commit, CommitWatch
-from sequencer.backup import StoredSnapshot, replacement_of, snapshot_stores
+from sequencer.backup import RestorableRange, ServiceWindow, StoredSnapshot, replacement_of, snapshot_stores
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
@@ -56,6 +56,13 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Why the store takes nothing, or gets nothing; otherwise empty."""
     upkeep_trouble: dict[str, str] = {}
     """Why merging, thinning or retention has failed the last time, by the name of that job."""
+
+    window: tuple[RestorableRange, ...] | None = None
+    """Points that can be restored, oldest first, with gaps between the ranges; None while they are unknown."""
+    surveyed_at: datetime | None = None
+    """Time at which the points before the last check were checked."""
+    services: tuple[ServiceWindow, ...] = ()
+    """Each service and gateway group, also those without a snapshot. Their windows are empty while `window` is None."""
 
 
 class ServiceBackup(msgspec.Struct, frozen=True, kw_only=True):
@@ -141,7 +148,7 @@ class BackupMonitor(Collector):
             trouble = (
                 trouble or f"no leader answers, so the end of the log is unknown ({self._watch.why_silent})"
             )
-        obstacle = archiver.obstacle
+        obstacle, survey = archiver.obstacle, archiver.check.survey
         return StoreStatus(
             store=archiver.store,
             position=position,
@@ -149,6 +156,9 @@ class BackupMonitor(Collector):
             is_restorable=not obstacle,
             obstacle=obstacle,
             checked_at=archiver.checked_at,
+            window=None if survey is None else survey.window.ranges,
+            surveyed_at=None if survey is None else survey.began_at,
+            services=archiver.check.services if survey is None else survey.window.services,
             trouble=trouble,
             upkeep_trouble={} if archiver.upkeep is None else archiver.upkeep.trouble,
         )
@@ -241,6 +251,50 @@ class BackupMonitor(Collector):
             position.add_metric([service.name], service.position)
             age.add_metric([service.name], service.stored_at.timestamp())
         yield from (position, age)
+        yield from _store_metrics(status.stores)
+
+
+def _store_metrics(stores: Iterable[StoreStatus]) -> Iterable[Metric]:
+    restorable = GaugeMetricFamily(
+        "sequencer_backup_is_restorable",
+        "Whether the newest point in the store can be restored.",
+        labels=["store"],
+    )
+    failing = GaugeMetricFamily(
+        "sequencer_backup_failing_jobs",
+        "Jobs of merging, thinning and retention whose last run failed.",
+        labels=["store"],
+    )
+    first, last, gaps, replay = (
+        GaugeMetricFamily(f"sequencer_backup_{name}", text, labels=["store", "service"])
+        for name, text in (
+            (
+                "window_start_time_seconds",
+                "Oldest time to which a service can be restored, or the cluster if `service` is empty; in seconds "
+                "since the Unix epoch.",
+            ),
+            ("window_end_time_seconds", "Newest such time."),
+            ("window_gaps", "Gaps between these two times."),
+            (
+                "replay_bytes",
+                "Log that a service replays after a restore, from its snapshot, base or registration.",
+            ),
+        )
+    )
+    for store in stores:
+        restorable.add_metric([store.store], store.is_restorable)
+        failing.add_metric([store.store], len(store.upkeep_trouble))
+        # Of a service and a gateway group of one name, the service counts.
+        named = {one.name: one for one in reversed(store.services)}
+        for name, window in {"": store.window, **{name: one.window for name, one in named.items()}}.items():
+            if window:
+                first.add_metric([store.store, name], window[0].first.timestamp())
+                last.add_metric([store.store, name], window[-1].last.timestamp())
+                gaps.add_metric([store.store, name], len(window) - 1)
+        for name, one in named.items():
+            if one.replay_from is not None:
+                replay.add_metric([store.store, name], max(0, store.position - one.replay_from))
+    return restorable, failing, first, last, gaps, replay
 
 
 def _recurring(

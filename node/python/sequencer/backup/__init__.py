@@ -9,6 +9,7 @@ from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._branches import branch_off, newest_parts
 from sequencer.backup._core_log import core_state_at, newest_state
 from sequencer.backup._core_states import CoreStates
+from sequencer.backup._encryption import Encrypted
 from sequencer.backup._exports import export_name, hash_of
 from sequencer.backup._family import without_skipped
 from sequencer.backup._fetching import (
@@ -18,6 +19,7 @@ from sequencer.backup._fetching import (
     fetch_snapshots,
     snapshot_folder,
 )
+from sequencer.backup._keys import KeyUse
 from sequencer.backup._log_archive import LogArchive, log_archives
 from sequencer.backup._log_parts import LogPart, LogPiece, chain_from, unbroken_runs
 from sequencer.backup._merging import Merger
@@ -26,15 +28,16 @@ from sequencer.backup._origin import Origin, line_of, read_origin
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._repair import Repair, Span, repair_log
 from sequencer.backup._replacement import forget_replacement, replacement_of
-from sequencer.backup._restorable import RestorableRange, StoredCluster
+from sequencer.backup._restorable import StoredCluster
 from sequencer.backup._restoring import Restored, describe_losses, only_cluster, restore_cluster
 from sequencer.backup._retention import Retention
 from sequencer.backup._snapshots import SnapshotFacts, SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.backup._store_names import store_name
-from sequencer.backup._stores import BackupStores, DeletedSnapshot, FetchedBackup, StoredRange
+from sequencer.backup._stores import BackupStores, DeletedSnapshot, FetchedBackup, Repaired, StoredRange
 from sequencer.backup._summary import Summary, summarize
 from sequencer.backup._thinning import Thinner
 from sequencer.backup._verification import LogCheck, SnapshotCopy, Verification
+from sequencer.backup._window import RestorableRange, ServiceWindow, Window
 
 __all__ = [
     "ArchivedLog",
@@ -42,8 +45,10 @@ __all__ = [
     "CoreStates",
     "Cut",
     "DeletedSnapshot",
+    "Encrypted",
     "FetchedBackup",
     "FetchedLog",
+    "KeyUse",
     "LogArchive",
     "LogCheck",
     "LogPart",
@@ -52,9 +57,11 @@ __all__ = [
     "Merger",
     "Origin",
     "Repair",
+    "Repaired",
     "RestorableRange",
     "Restored",
     "Retention",
+    "ServiceWindow",
     "SnapshotCopy",
     "SnapshotFacts",
     "SnapshotStore",
@@ -66,6 +73,7 @@ __all__ = [
     "Summary",
     "Thinner",
     "Verification",
+    "Window",
     "branch_off",
     "chain_from",
     "core_state_at",

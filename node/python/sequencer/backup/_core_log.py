@@ -135,14 +135,22 @@ def newest_state(stores: Sequence[ObjectStore], cluster: str, point: LogPoint) -
     """
     listed, count, best = stored_states(stores, cluster, point.position), 1, None
     while best is None and (batch := list(islice(listed, count))):
-        count = min(2 * count, _BATCH_MAX)
+        count, locked = min(2 * count, _BATCH_MAX), None
         while batch:
             index = len(batch) - 1 if best is None else len(batch) // 2
             stored, states = batch[index]
-            if (state := states.load_intact(stored)) is None:
+            try:
+                state = states.load_intact(stored)
+            except ConfigError as error:
+                # The search may have gone too far back, to a key that the point does not need.
+                locked, batch = error, batch[:index]
+                continue
+            if state is None:
                 del batch[index]
             elif point.time_ns is None or state.time_ns <= point.time_ns:
                 best, batch = state, batch[:index]
             else:
                 batch = batch[index + 1 :]
+        if best is None and locked is not None:
+            raise locked
     return best or CoreState()

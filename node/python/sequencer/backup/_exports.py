@@ -121,10 +121,10 @@ def export_problem(stores: Sequence[ObjectStore], cluster: str, export: BaseExpo
             name = export_name(owner, export.service, record)
             if end is not None and end <= record.request:
                 break
-            if any(one.name == name for one in store.list(name.rpartition("/")[0])):
-                if not reads or _is_intact(store, name, record):
+            for listed in (one for one in store.list(name.rpartition("/")[0]) if one.name == name):
+                if _is_intact(store, name, record) if reads else not store.lacks_key(listed):
                     return ""
-                problem = "is damaged in"
+                problem = "is damaged in" if reads else "needs a missing key in"
     places = ", ".join(str(store.location) for store in stores)
     file = export_name("CLUSTER", export.service, record)
     return (

@@ -1,20 +1,28 @@
 """Decodes the JSON objects that describe what is stored, and stores objects whose names contain their hash."""
 
 import hashlib
+import re
 from contextlib import suppress
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
-from sequencer.errors import CorruptionError, StorageError, UnsupportedError
+from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 T = TypeVar("T")
+_CHECK: Final = re.compile(rb',"check":"([0-9a-f]{32})"}$')
 
 
 class _Versioned(msgspec.Struct):
     format: int
+
+
+def encode_manifest(manifest: msgspec.Struct) -> bytes:
+    """Encode an object, with a last field `check`: the hash of the bytes before it. Earlier releases ignore it."""
+    body = msgspec.json.encode(manifest)[:-1]
+    return b'%s,"check":"%s"}' % (body, short_hash(body).encode())
 
 
 def decode_manifest(data: bytes, wanted: type[T], what: str, *, newest_format: int, position: int = 0) -> T:
@@ -35,8 +43,10 @@ def decode_manifest(data: bytes, wanted: type[T], what: str, *, newest_format: i
                 f"{what} was written by a newer release. Upgrade this one to read it.",
                 position=Position(position),
             )
+        if (check := _CHECK.search(data)) and short_hash(data[: check.start()]).encode() != check[1]:
+            raise CorruptionError(f"{what} is damaged: its hash does not match.", position=Position(position))
         return msgspec.json.decode(data, type=wanted)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise CorruptionError(f"{what} is damaged: {error}.", position=Position(position)) from error
 
 
@@ -52,9 +62,14 @@ def create_hashed(store: ObjectStore, name: str, data: bytes) -> None:
         StorageError: The store still returns other content.
         UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
     """
-    with suppress(CorruptionError):
-        if store.create(name, data) == data == store.read(name):
-            return
+    try:
+        with suppress(CorruptionError):
+            if store.create(name, data) == data == store.read(name):
+                return
+    except ConfigError as error:
+        # A damaged header looks like a missing key.
+        if error.path != "SEQUENCER_STORE_KEY":
+            raise
     store.replace(name, data)
     with suppress(CorruptionError):
         if store.read(name) == data:

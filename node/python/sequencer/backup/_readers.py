@@ -4,12 +4,13 @@ Invariant: a service with a base starts from a snapshot behind that base, or fro
 registration, would need code that the service no longer has.
 """
 
+import copy
 import heapq
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
-from itertools import islice
+from itertools import islice, takewhile
 from typing import NamedTuple, TypeAlias
 
 from sequencer._native import CoreState, decode_version
@@ -17,10 +18,10 @@ from sequencer._switch_records import Base
 from sequencer.backup._exports import BaseExport, export_problem, find_base_export
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import line_of
-from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.backup._snapshots import NEWEST_KEPT, SnapshotStore, StoredSnapshot, snapshot_stores
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
-from sequencer.types import Position, service_id
+from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 HasLog: TypeAlias = Callable[[Position], bool]
@@ -32,6 +33,7 @@ class Reader(NamedTuple):
 
     name: str
     is_gateway: bool
+    id: int
 
     def __str__(self) -> str:
         return f"{'gateway group' if self.is_gateway else 'service'} {self.name}"
@@ -68,6 +70,14 @@ class Readers:
         self._exports: dict[tuple[int, Base], BaseExport] = {}
         self.lost: dict[tuple[int, Base], LostBase] = {}
 
+    def only(self, reader: Reader) -> "Readers":
+        """Return the service and the gateway group with the name of a reader, with what is known about them so far."""
+        other = copy.copy(self)
+        other._is_ignored = reader.name.__ne__
+        other._folders = [(place, end) for place, end in self._folders if place.service == reader.id]
+        other.lost = {key: one for key, one in self.lost.items() if one.name == reader.name}
+        return other
+
     @cached_property
     def _folders(self) -> list[tuple[SnapshotStore, Position | None]]:
         """Folders with snapshots of the cluster and its ancestors, each with the position up to which they count."""
@@ -89,6 +99,12 @@ class Readers:
         ]
         return heapq.merge(*each, key=lambda one: one[0].position, reverse=True)
 
+    def snapshot_at(self, reader: Reader, position: Position) -> StoredSnapshot | None:
+        """Return the snapshot of a reader at a position; None if it has none there."""
+        found = (one for one, _ in self._snapshots(reader.id, position))
+        same = takewhile(lambda one: one.position == position, found)
+        return next((one for one in same if one.is_gateway == reader.is_gateway), None)
+
     def newest_behind(self, position: Position) -> StoredSnapshot | None:
         """Return the newest snapshot of all, if it lies behind a position."""
         services = {
@@ -103,7 +119,7 @@ class Readers:
         found = (
             at
             for place, end in self._folders
-            if place.service == service_id(reader.name)
+            if place.service == reader.id
             for at, _ in islice(place.places(position + 1), 1)
             if end is None or at <= end
         )
@@ -111,10 +127,13 @@ class Readers:
 
     def _gateways(self, state: CoreState, position: Position) -> Iterator[Reader]:
         """Yield the gateway groups that have stored a snapshot up to a position."""
+        groups = set(state.groups())
         for service in sorted({place.service for place, _ in self._folders}):
-            found = (one.name for one, _ in self._snapshots(service, position) if one.is_gateway)
+            # A service of the same name may have stored any number of snapshots since.
+            newest = islice(self._snapshots(service, position), None if service in groups else NEWEST_KEPT)
+            found = (one.name for one, _ in newest if one.is_gateway)
             if (name := next(found, None)) is not None:
-                yield Reader(name, is_gateway=True)
+                yield Reader(name, is_gateway=True, id=service)
 
     def check_keys(self, state: CoreState, *, of_all: bool = False) -> None:
         """Refuse if the key of a service's newest snapshot is missing: its replicas then use no older one.
@@ -127,16 +146,18 @@ class Readers:
             if isinstance(newest := next(place.newest(at_most=at_most), None), UnsupportedError):
                 raise newest
         for service, name, _ in state.services():
-            for store in () if self._is_ignored(name) else self._stores:
-                found = SnapshotStore(store, cluster=self._cluster, service=service).usable(
-                    at_most=state.position
-                )
-                try:
-                    next((one for one in found if isinstance(one, StoredSnapshot)), None)
-                except ConfigError as error:
-                    raise ConfigError(
-                        f"Replicas of service {name} would not start. {error}", path=error.path
-                    ) from error
+            if not self._is_ignored(name) and (error := self._missing_key(service, state.position)):
+                raise ConfigError(f"Replicas of service {name} would not start. {error}", path=error.path)
+
+    def _missing_key(self, service: int, position: Position) -> ConfigError | None:
+        """Return the error if the key of a service's newest snapshot up to a position is missing."""
+        try:
+            for store in self._stores:
+                found = SnapshotStore(store, cluster=self._cluster, service=service).usable(at_most=position)
+                next((one for one in found if isinstance(one, StoredSnapshot)), None)
+        except ConfigError as error:
+            return error
+        return None
 
     def starts(
         self, state: CoreState, has_log: HasLog, position: Position, *, reads_all: bool = False
@@ -149,13 +170,14 @@ class Readers:
         bases = bases_of(state)
         starts: dict[Reader, Position | None] = {}
         for service, name, registered_at in state.services():
-            reader, base = Reader(name, is_gateway=False), bases.get(service)
+            reader, base = Reader(name, is_gateway=False, id=service), bases.get(service)
             if self._is_ignored(name):
                 continue
             start = next(self.usable(reader, base, has_log, position, reads_all=reads_all), None)
-            if start is None and base is None:
+            replays = start is None and not self._missing_key(service, position)
+            if replays and base is None:
                 start = registered_at if has_log(registered_at) else None
-            elif start is None and base is not None and has_log(base.position):
+            elif replays and base is not None and has_log(base.position):
                 has_export = self._has_export(service, name, base, state.position, reads=reads_all)
                 start = base.position if has_export else None
             starts[reader] = start
@@ -169,10 +191,10 @@ class Readers:
         self, reader: Reader, base: Base | None, has_log: HasLog, end: Position, *, reads_all: bool = False
     ) -> Iterator[Position]:
         """Yield the positions of the snapshots from which one can start, from `end` backwards."""
-        for one, place in self._snapshots(service_id(reader.name), end):
+        for one, place in self._snapshots(reader.id, end):
             if (base is not None and one.position < base.position) or not has_log(Position(one.position)):
                 return
-            if (one.name, one.is_gateway) != reader:
+            if (one.name, one.is_gateway) != (reader.name, reader.is_gateway):
                 continue
             # At the position of a transfer, both versions may have a snapshot.
             is_current = (

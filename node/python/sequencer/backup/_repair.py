@@ -13,8 +13,9 @@ from sequencer.backup._archived_log import ArchivedLog
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._log_parts import PART_BYTES_MAX, LogPart, LogPiece
 from sequencer.backup._manifests import short_hash
+from sequencer.backup._notes import read_cut
 from sequencer.backup._origin import read_origin
-from sequencer.errors import CorruptionError, SequencerError, StorageError
+from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -47,7 +48,7 @@ def repair_log(
     reads: bool = True,
     extends: bool = True,
 ) -> Repair:
-    """Fill the gaps in a span of a cluster's own log, and store its damaged parts again.
+    """Fill the gaps in a span of a cluster's own log, and store its damaged parts again, but none before a cut.
 
     Args:
         nodes: Reads the log from the cluster.
@@ -61,6 +62,8 @@ def repair_log(
     """
     origin = read_origin(archive.store, archive.cluster)
     position = span.first if origin is None else max(span.first, Position(origin.start))
+    if (cut := read_cut(archive.store, archive.cluster)) is not None:
+        position = max(position, cut.start)
     from_nodes: list[ReadLog] = [] if nodes is None else [nodes]
     sources: list[ReadLog] = [*from_nodes, partial(_read_stores, others)] if others else from_nodes
     oldest = None if extends else next(archive.parts_from(Position(0)), None)
@@ -96,7 +99,8 @@ def repair_log(
 def _is_intact(archive: LogArchive, part: LogPart) -> bool:
     try:
         archive.fetch(part)
-    except (CorruptionError, StorageError):
+    except (ConfigError, CorruptionError, StorageError):
+        # A damaged header looks like a missing key.
         return False
     return True
 

@@ -1,7 +1,7 @@
 """Decides to which points a stored cluster can be restored.
 
-Restores, `show`, `verify`, drills and the status of the archiver all ask `StoredCluster`. Invariant: it accepts a point
-only if
+Restores, `status`, `verify`, drills and the status of the archiver all ask `StoredCluster`. Invariant: it accepts a
+point only if
 
 1. the core has a stored state, or the start of the log, and log without a gap from there to exactly that point; and
 2. each service has a stored snapshot, or its registration, and log without a gap from there to the point, in one store.
@@ -13,54 +13,29 @@ only if
 snapshot is not known here: a drill tests that.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
-from functools import cached_property, partial
-from itertools import takewhile
-from typing import NamedTuple
+from functools import partial
 
 import msgspec
 
 from sequencer._native import CoreState, decode_frames
 from sequencer.backup._archived_log import ArchivedLog
-from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress, stored_states
+from sequencer.backup._core_log import OnProgress, follow_log, newest_state, no_progress
 from sequencer.backup._log_archive import LogArchive
-from sequencer.backup._notes import oldest_point
 from sequencer.backup._points import LogPoint, time_of, write_time
 from sequencer.backup._readers import Reader, Readers, bases_of
+from sequencer.backup._window import RestorableRange, ServiceWindow, Window, WindowFinder
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
 
-class RestorableRange(msgspec.Struct, frozen=True, order=True):
-    """Points to which a cluster can be restored; both ends are included."""
-
-    start: int
-    end: int
-    first: datetime
-    last: datetime
-
-    def __str__(self) -> str:
-        return (
-            f"any time from {write_time(self.first)} to {write_time(self.last)}, or position from {self.start} to "
-            f"{self.end}"
-        )
-
-
-class _Run(NamedTuple):
-    """Parts in one store that follow each other without a gap."""
-
-    archive: LogArchive
-    first: Position
-    end: Position
-
-
 class StoredCluster:
     """What some stores contain of one cluster, up to the end that they had when this object was created.
 
-    All methods block. Only `ranges` and the text of a refusal list the whole log.
+    All methods block. Only `ranges`, `window` and the text of a refusal list the whole log.
 
     Args:
         cluster: UUID of the cluster.
@@ -91,6 +66,7 @@ class StoredCluster:
         if self.end == 0:
             places = ", ".join(str(store.location) for store in stores)
             raise ConfigError(f"There is no log of cluster {cluster} in {places}.", path="source")
+        self._window = WindowFinder(self._archives, self.end)
 
     def state_at(
         self,
@@ -126,7 +102,7 @@ class StoredCluster:
         if point.time_ns is not None and state.position > 0:
             # Times are shown rounded up, and a shown time must work.
             is_at_time = is_at_time or point.time_ns - state.time_ns < 1000
-        if point != LogPoint() and (limit if point.time_ns is None else state.position) < self._oldest:
+        if point != LogPoint() and (limit if point.time_ns is None else state.position) < self._window.oldest:
             raise self._outside("That point is older than the recovery window, so retention has given it up.")
         if damage is not None and not is_at_time:
             raise self._damaged(damage, state.position) from damage
@@ -206,33 +182,65 @@ class StoredCluster:
         Args:
             upto: Newest position of interest.
         """
-        found = set[RestorableRange]()
-        for run in self._runs:
-            with suppress(CorruptionError, StorageError):
-                end = run.end if upto is None else min(run.end, upto)
-                if (whole := self._range(run, end)) is not None:
-                    found.update(self._without_lost_bases(run, whole))
-        return sorted(
-            one
-            for one in found
-            if not any(other != one and other.start <= one.start <= one.end <= other.end for other in found)
+        return self._window.ranges(self._readers, upto)
+
+    def runs(self) -> list[tuple[Position, Position]]:
+        """Return start and end of each stretch of log that a store has without a gap, restorable or not."""
+        return [(run.first, run.end) for run in self._window.runs]
+
+    def window(self, known: CoreState | None = None) -> Window:
+        """Return all points that can be restored, of the cluster and of each service and gateway group.
+
+        Args:
+            known: State at the newest position of interest. Otherwise the log behind the newest stored state is read.
+        """
+        state, damage = known, None
+        if state is None:
+            state = newest_state(self._stores, self._cluster, LogPoint(position=self.end))
+            state, _, damage = follow_log(state, self._archives, self._reach(state.position, self.end), None)
+        upto = state.position if known is not None or damage is not None else None
+        try:
+            obstacle = self.obstacle(state)
+        except ConfigError as error:
+            obstacle = str(error)
+        if known is None and state.position < self.end:
+            obstacle = self._gap(state.position) if damage is None else str(damage)
+        registered = {
+            Reader(name, is_gateway=False, id=service): at for service, name, at in state.services()
+        }
+        services = []
+        for reader, start in sorted(self._starts(state, state.position).items()):
+            ranges = self._window.ranges(self._readers.only(reader), upto, registered.get(reader, 0))
+            services.append(msgspec.structs.replace(self._replay(reader, start, {}), window=tuple(ranges)))
+        return Window(ranges=tuple(self.ranges(upto)), services=tuple(services), obstacle=obstacle)
+
+    def replays(self, state: CoreState, times: dict[Position, datetime]) -> list[ServiceWindow]:
+        """Return from where each service and gateway group would compute its state; their windows are left empty.
+
+        Args:
+            times: Times of positions that an earlier call has read from the log. This call adds to them.
+        """
+        starts = self._starts(state, state.position)
+        return [self._replay(reader, start, times) for reader, start in sorted(starts.items())]
+
+    def _replay(
+        self, reader: Reader, start: Position | None, times: dict[Position, datetime]
+    ) -> ServiceWindow:
+        snapshot = since = None
+        if start is not None:
+            snapshot = self._readers.snapshot_at(reader, start)
+            since = snapshot.stored_at if snapshot else times.get(start) or self._time_behind(start)
+            if snapshot is None and since is not None:
+                times[start] = since
+        return ServiceWindow(
+            name=reader.name,
+            is_gateway=reader.is_gateway,
+            replay_from=start,
+            replay_since=since,
+            has_snapshot=snapshot is not None,
         )
 
     # The log.
-
-    @cached_property
-    def _runs(self) -> list[_Run]:
-        return [
-            _Run(archive, first, min(end, self.end))
-            for archive in self._archives
-            for first, end in archive.runs()
-            if first < self.end
-        ]
-
-    @cached_property
-    def _oldest(self) -> Position:
-        """Oldest point that retention has left in any store."""
-        return min(oldest_point(store, self._cluster) for store in self._stores)
 
     def _reach(self, position: Position, upto: Position) -> Position:
         """Return how far one store has the log from a position on, but at most `upto`."""
@@ -251,69 +259,18 @@ class StoredCluster:
             reach = max(reach, found)
         return reach
 
-    def _has_log(self, start: Position, end: Position) -> bool:
-        return start >= end or self._reach(start, end) >= end
-
-    def _begin(self, position: Position) -> Position:
-        """Return from where on one store has the log up to a position."""
-        return min((run.first for run in self._runs if run.first <= position <= run.end), default=position)
-
-    def _range(self, run: _Run, end: Position) -> RestorableRange | None:
-        """Return the points of a run that can be restored, up to `end`."""
-        for state in self._states_in(run, end):
-            start: Position | None = state.position
-            while start is not None and start <= end:
-                starts = self._readers.starts(state, self._begin(start).__le__, start)
-                stranded = [one for one, at in starts.items() if at is None]
-                if not stranded:
-                    first, last = (_time_at(run, state, position) for position in (start, end))
-                    return RestorableRange(start, end, first, last)
-                start = self._readers.next_snapshot(stranded[0], start)
+    def _time_behind(self, position: Position) -> datetime | None:
+        """Return the time of the frame at a position; None if no store can tell it."""
+        for archive in self._archives:
+            with suppress(ConfigError, CorruptionError, StorageError):
+                if frames := (piece := next(archive.pieces(position, Position(position + 1)))).frames:
+                    return time_of(
+                        decode_frames(frames, at=piece.at, previous_term=piece.term_before)[0].timestamp_ns
+                    )
         return None
 
-    def _without_lost_bases(self, run: _Run, whole: RestorableRange) -> Iterator[RestorableRange]:
-        """Yield the parts of a range in which no service depends on an export that is missing."""
-        readers, end = self._readers, Position(whole.end)
-        state = newest_state(self._stores, self._cluster, LogPoint(position=end))
-        readers.find_lost(state, run.first)
-        if not readers.lost:
-            yield whole
-            return
-        if state.position >= run.first:
-            state = follow_log(state, [run.archive], end, None).state
-            readers.find_lost(state, run.first)
-        ranges = [(whole.start, whole.end)]
-        for (service, base), lost in readers.lost.items():
-            # A later snapshot replaces the export, and so does a later base, at the latest at the end.
-            repairs = list(readers.usable(Reader(lost.name, is_gateway=False), base, lambda _: True, end))
-            repairs += [end] if state.position == end and bases_of(state).get(service) != base else []
-            repaired = min(repairs, default=end + 1)
-            halves = [
-                ((first, min(last, lost.since)), (max(first, repaired), last)) for first, last in ranges
-            ]
-            ranges = [(first, last) for both in halves for first, last in both if first <= last]
-        for first, last in ranges:
-            began = whole.first if first == whole.start else _time_at(run, state, Position(first))
-            yield RestorableRange(first, last, began, _time_at(run, state, Position(last)))
-
-    def _states_in(self, run: _Run, end: Position) -> Iterator[CoreState]:
-        """Yield the states with which a range may begin, oldest first."""
-        state = None
-        if run.first == self._oldest == 0 < end:
-            with suppress(CorruptionError, StorageError):
-                frames = next(run.archive.pieces(run.first, Position(1))).frames
-                state = CoreState()
-                state.follow(frames[: decode_frames(frames, at=run.first, previous_term=state.term)[0].end])
-                yield state
-        listed, first = stored_states(self._stores, self._cluster, end), max(run.first, self._oldest)
-        for stored, states in reversed(list(takewhile(lambda one: one[0].position >= first, listed))):
-            if (loaded := states.load_intact(stored)) is not None:
-                yield (state := loaded)
-        if state is not None and state.position < end:
-            # A service that has no snapshot may have been deleted since.
-            state = follow_log(state, [run.archive], end, None).state
-            if state.position == end:
-                yield state
+    def _has_log(self, start: Position, end: Position) -> bool:
+        return start >= end or self._reach(start, end) >= end
 
     # Services and gateways.
 
@@ -345,7 +302,7 @@ class StoredCluster:
     # Refusals.
 
     def _gap(self, position: Position) -> str:
-        resumes = min((run.first for run in self._runs if run.first > position), default=None)
+        resumes = min((run.first for run in self._window.runs if run.first > position), default=None)
         return (
             f"The stored log has a gap at {position}{'' if resumes is None else f', up to {resumes}'}, and no state "
             "of the core lies between the gap and the point to restore."
@@ -361,7 +318,7 @@ class StoredCluster:
             if not reader.is_gateway and reader.name in lost:
                 return f"{lost[reader.name].problem} Copy it from another store if one has it. {_lacking([reader])}"
         return (
-            f"The stored log has a gap before {self._begin(state.position)}. {_lacking(stranded)}"
+            f"The stored log has a gap before {self._window.begin(state.position)}. {_lacking(stranded)}"
             if stranded
             else None
         )
@@ -385,19 +342,6 @@ class StoredCluster:
         if not ranges:
             return "No other point can be restored either."
         return f"It can be restored to {'; or to '.join(map(str, ranges))}."
-
-
-def _time_at(run: _Run, state: CoreState, position: Position) -> datetime:
-    """Return the time of the last frame before a position that is not before the state."""
-    while run.first < position != state.position:
-        part = next(run.archive.chain(Position(position - 1), position), None)
-        if part is None:
-            raise StorageError(f"{run.archive.store.location} no longer lists the log before {position}.")
-        if part.hash:
-            frames = decode_frames(run.archive.fetch(part), at=part.first, previous_term=part.term_before)
-            return time_of(max(frame.timestamp_ns for frame in frames if frame.at < position))
-        position = part.first
-    return time_of(state.time_ns)
 
 
 def _lacking(readers: Sequence[Reader]) -> str:

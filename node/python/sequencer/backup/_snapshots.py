@@ -30,7 +30,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from sequencer.backup._listing import Listed, newest_first, oldest_first
-from sequencer.backup._manifests import decode_manifest
+from sequencer.backup._manifests import decode_manifest, encode_manifest
 from sequencer.backup._origin import line_of
 from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
 from sequencer.object_store import ObjectStore
@@ -145,7 +145,20 @@ class SnapshotStore:
             stored_at=datetime.fromtimestamp(self.store.environment.clock.time(), UTC),
         )
         key = self._key(facts.position, facts.version)
-        return self._decode(self.store.create(f"{key}.json", msgspec.json.encode(manifest)), facts.position)
+        return self._decode(self.store.create(f"{key}.json", encode_manifest(manifest)), facts.position)
+
+    def put_back(self, snapshot: StoredSnapshot, path: Path) -> None:
+        """Store the verified copy of a snapshot from another store, in the place of a damaged or missing one.
+
+        Raises:
+            CorruptionError, StorageError: The store returned other bytes than it received.
+            UnavailableError, NotAuthorizedError, ConfigError: The store does not take the snapshot.
+        """
+        self.store.upload(self._data_name(snapshot.position, snapshot.version, snapshot.hash), path)
+        self.verify(snapshot)
+        self.store.replace(
+            f"{self._key(snapshot.position, snapshot.version)}.json", encode_manifest(snapshot)
+        )
 
     def find(self, position: Position, version: int) -> StoredSnapshot | None:
         """Return the manifest of one snapshot; None if it is not stored.

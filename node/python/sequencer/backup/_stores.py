@@ -1,17 +1,21 @@
 """What an administrator does with the stores of a backup. None of it needs a running cluster."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 
 import msgspec
 
 from sequencer.backup._core_log import OnProgress, no_progress
+from sequencer.backup._encryption import Encrypted, encrypt_store
 from sequencer.backup._fetching import fetch_log, fetch_snapshots
+from sequencer.backup._keys import needed_keys
 from sequencer.backup._log_archive import LogArchive, log_archives
-from sequencer.backup._origin import line_of
+from sequencer.backup._origin import line_of, read_origin
+from sequencer.backup._repair import ReadLog
 from sequencer.backup._restoring import only_cluster
 from sequencer.backup._snapshots import SnapshotStore, snapshot_stores
+from sequencer.backup._store_repair import repair_cluster
 from sequencer.backup._summary import Summary, summarize
 from sequencer.backup._verification import (
     LogCheck,
@@ -49,6 +53,14 @@ class DeletedSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     position: int
     stores: tuple[str, ...]
     kept: tuple[str, ...]
+
+
+class Repaired(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that `BackupStores.repair` has stored again."""
+
+    cluster: str
+    store: str
+    repaired: str
 
 
 class FetchedBackup(msgspec.Struct, frozen=True, kw_only=True):
@@ -120,14 +132,16 @@ class BackupStores:
         ignored: Collection[str] = (),
         on_snapshots: OnProgress = no_progress,
         on_log: OnProgress = no_progress,
+        on_keys: OnProgress = no_progress,
     ) -> Verification:
         """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 
         Args:
-            service: Read only the snapshots of this service, and no log.
+            service: Read only the snapshots of this service, and neither log nor keys.
             ignored: Services and gateway groups that need not be restorable.
             on_snapshots: Called with the bytes of snapshots that were read, and with all their bytes.
             on_log: The same for each log.
+            on_keys: The same for the search for the keys of each store.
         """
         snapshots = verify_snapshots(self._folders(service, cluster), on_snapshots)
         logs = [
@@ -137,7 +151,63 @@ class BackupStores:
         ]
         used = {one.store for one in snapshots} | {one.store for one in logs}
         empty = [url for store in self.stores if (url := str(store.location)) not in used]
-        return Verification(snapshots=tuple(snapshots), logs=tuple(logs), empty_stores=tuple(empty))
+        keys = [
+            key
+            for store in (self.stores if service is None else ())
+            for key in needed_keys(store, cluster, on_keys)
+        ]
+        return Verification(
+            snapshots=tuple(snapshots), logs=tuple(logs), empty_stores=tuple(empty), keys=tuple(keys)
+        )
+
+    def repair(
+        self, cluster: str | None = None, *, nodes: Mapping[str, ReadLog] | None = None
+    ) -> list[Repaired]:
+        """Store again what is damaged or missing in one store, as far as another store or the nodes have it.
+
+        `verify` afterwards tells what is left.
+
+        Args:
+            cluster: Repair only this cluster and its ancestors.
+            nodes: Functions that read the log of running clusters, by their UUIDs.
+        """
+        found = []
+        for store in self.stores:
+            others = [one for one in self.stores if one is not store]
+            wanted = [one for one in _with_objects(store) if cluster in {None, one}]
+            # The list grows by each ancestor, whose name may be known only after the repair of an origin.
+            for one in wanted:
+                repaired = repair_cluster(store, one, others, (nodes or {}).get(one))
+                found += [
+                    Repaired(cluster=one, store=str(store.location), repaired=what) for what in repaired
+                ]
+                if (origin := read_origin(store, one)) is not None and origin.cluster not in wanted:
+                    wanted.append(origin.cluster)
+        return found
+
+    def encrypt(self, *, is_off: bool = False, on_progress: OnProgress = no_progress) -> list[Encrypted]:
+        """Store all objects again under the first key of SEQUENCER_STORE_KEY, and refuse writers with other keys.
+
+        This takes 20 s at least for each store. It may be interrupted and repeated.
+
+        Args:
+            is_off: Store them as plain text instead.
+            on_progress: Called with the bytes of a store that are done, and with all its bytes.
+
+        Raises:
+            ConfigError: There is no key, or a store has no backup. Nothing was changed.
+            StorageError: A store returns other data than it has received.
+        """
+        for store in self.stores:
+            if not store.sealing.is_on:
+                raise ConfigError(
+                    "SEQUENCER_STORE_KEY has no key. Set it to the new key, followed by all keys that the store has "
+                    "used. `sequencer backup new-key` creates a key.",
+                    path="SEQUENCER_STORE_KEY",
+                )
+            if not store.folders("clusters"):
+                raise ConfigError(f"There is no backup in {store.location}. Check the URL.", path="store")
+        return [encrypt_store(one.only_decrypting() if is_off else one, on_progress) for one in self.stores]
 
     def verify_logs(self, cluster: str | None = None) -> list[LogCheck]:
         """Check each stored log like `verify`, but read only those snapshots that a restore needs."""
@@ -217,3 +287,10 @@ class BackupStores:
             for one in snapshot_stores(store, cluster=cluster)
             if service is None or one.service == service_id(service) or str(one.service) == service
         ]
+
+
+def _with_objects(store: ObjectStore) -> list[str]:
+    """Return the clusters that have stored log or snapshots. The folder of an unfinished restore has neither."""
+    return sorted(
+        {one.cluster for one in log_archives(store)} | {one.cluster for one in snapshot_stores(store)}
+    )

@@ -6,7 +6,8 @@ import msgspec
 
 from sequencer.backup._log_archive import LogArchive
 from sequencer.backup._origin import read_origin
-from sequencer.backup._restorable import RestorableRange, StoredCluster
+from sequencer.backup._restorable import StoredCluster
+from sequencer.backup._window import RestorableRange, ServiceWindow
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,6 +30,10 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """End of the stored log. `latest` can be restored only if the newest range ends here."""
     stored: tuple[tuple[int, int], ...] = ()
     """Start and end of each stored range of the log without a gap, whether it can be restored or not."""
+    obstacle: str = ""
+    """Why `latest` cannot be restored; otherwise empty."""
+    services: tuple[ServiceWindow, ...] = ()
+    """The points of each service and gateway group that exists at the end."""
 
 
 def summarize(archive: LogArchive) -> Summary:
@@ -40,8 +45,8 @@ def summarize(archive: LogArchive) -> Summary:
         UnavailableError, NotAuthorizedError: The store does not answer.
     """
     stored = StoredCluster([archive.store], archive.cluster)
-    ranges = stored.ranges()
-    newest = ranges[-1] if ranges else None
+    window = stored.window()
+    newest = window.ranges[-1] if window.ranges else None
     origin = read_origin(archive.store, archive.cluster)
     return Summary(
         cluster=archive.cluster,
@@ -52,7 +57,9 @@ def summarize(archive: LogArchive) -> Summary:
         last=None if newest is None else newest.last,
         restored_from=None if origin is None else origin.cluster,
         restored_at=None if origin is None else origin.position,
-        ranges=tuple(ranges),
+        ranges=window.ranges,
         log_end=stored.end,
-        stored=tuple(archive.runs()),
+        stored=tuple(stored.runs()),
+        obstacle=window.obstacle,
+        services=window.services,
     )

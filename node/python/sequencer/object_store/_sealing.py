@@ -24,6 +24,8 @@ HEADER_BYTES: Final = 24
 EXTRA_BYTES: Final = 16
 """Bytes that encryption adds to each part."""
 VARIABLE: Final = "SEQUENCER_STORE_KEY"
+PLAIN: Final = "plain"
+"""Stands for the id of a key where there is no encryption."""
 _MAGIC: Final = b"SQSEALED"
 _KEY_BYTES: Final = 32
 _LAST: Final = 1 << 31
@@ -39,10 +41,12 @@ class Sealing:
 
     Args:
         keys: The first one encrypts; all of them decrypt. Without any, objects are stored as they are.
+        encrypts: If false, the keys only decrypt.
     """
 
-    def __init__(self, keys: Iterable[bytes] = ()) -> None:
+    def __init__(self, keys: Iterable[bytes] = (), *, encrypts: bool = True) -> None:
         self._keys = {hashlib.sha256(key).digest()[:8]: key for key in keys}
+        self._encrypts = encrypts
 
     @classmethod
     def from_environment(cls) -> Self:
@@ -68,7 +72,21 @@ class Sealing:
     @property
     def is_on(self) -> bool:
         """Whether new objects are encrypted."""
-        return bool(self._keys)
+        return self._encrypts and bool(self._keys)
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """Ids of the keys, in their order. An id is the start of the key's SHA-256 hash, and no secret."""
+        return tuple(key_id.hex() for key_id in self._keys)
+
+    @property
+    def writing_id(self) -> str:
+        """Id of the key for new objects, or `PLAIN`."""
+        return self.ids[0] if self.is_on else PLAIN
+
+    def only_decrypting(self) -> Self:
+        """Return the same keys for a writer of plain text."""
+        return type(self)(self._keys.values(), encrypts=False)
 
     def seal(self, name: str, data: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the encrypted object: the header, then its parts.
@@ -99,7 +117,7 @@ class Sealing:
         Raises:
             ConfigError: Its key is missing.
         """
-        if len(header) < HEADER_BYTES or not header.startswith(_MAGIC):
+        if key_id_in(header) == PLAIN:
             return None
         key = self._keys.get(header[8:16])
         if key is None:
@@ -125,6 +143,11 @@ class OpenedObject:
             CorruptionError: It was changed, or is another part.
         """
         return _native.unseal(self._key, _nonce(self._header, number, is_last=is_last), data, self._bound)
+
+
+def key_id_in(header: bytes) -> str:
+    """Return the id of the key that the start of an object names, or `PLAIN`."""
+    return header[8:16].hex() if len(header) >= HEADER_BYTES and header.startswith(_MAGIC) else PLAIN
 
 
 def sealed_bytes(size: int) -> int:

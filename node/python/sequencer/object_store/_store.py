@@ -5,19 +5,21 @@ may leave invisible parts in a bucket; a lifecycle rule of the provider deletes 
 """
 
 import contextlib
+import copy
 import os
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Executor, Future
 from functools import cached_property
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import IO, Final, Self, TypeVar
 
 from sequencer._store_provider import (
     PAGE_NAMES,
     PARTS_AT_ONCE,
     READS_AT_ONCE,
     RETRY_AFTER_S,
+    Content,
     Provider,
     StoredObject,
 )
@@ -25,13 +27,16 @@ from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError, UnavailableError
 from sequencer.object_store._bucket import Bucket
 from sequencer.object_store._directory import Directory
+from sequencer.object_store._key_notes import FOLDER, KeyNotes
 from sequencer.object_store._location import Location
 from sequencer.object_store._sealing import (
     EXTRA_BYTES,
     HEADER_BYTES,
     PART_BYTES,
+    PLAIN,
     OpenedObject,
     Sealing,
+    key_id_in,
     sealed_bytes,
 )
 
@@ -47,6 +52,8 @@ class ObjectStore:
 
     Opening a store creates nothing. A missing directory counts as empty, and the first write creates it.
 
+    The first write with a key marks the store as encrypted. From then on, writes without a key raise `ConfigError`.
+
     Args:
         url: URL of the store, such as `s3://bucket/folder`; see `Location`.
         sealing: Keys that encrypt the objects; by default those in SEQUENCER_STORE_KEY.
@@ -56,6 +63,7 @@ class ObjectStore:
     Attributes:
         location: The parsed URL.
         environment: Clock and executor for everything that works with this store.
+        sealing: Its keys.
 
     Raises:
         ConfigError: The URL names no store, the provider rejects a setting, a key is invalid, or the directory
@@ -72,12 +80,55 @@ class ObjectStore:
     ) -> None:
         self.location = Location.parse(url)
         self.environment = environment
-        self._sealing = Sealing.from_environment() if sealing is None else sealing
+        self.sealing = Sealing.from_environment() if sealing is None else sealing
         self._provider: Provider = environment.transport.open_store(url) or (
             Directory(Path(self.location.folder), must_exist=must_exist)
             if self.location.scheme == "file"
             else Bucket(self.location)
         )
+
+    @cached_property
+    def key_notes(self) -> KeyNotes:
+        """What the store says about its keys."""
+
+        def add(name: str) -> None:
+            with self._errors(f"{name} cannot be written to"):
+                self._provider.put(name, lambda: self._sealed(name, b""), may_replace=False)
+
+        def names() -> Iterator[str]:
+            return (one.name for one in self.scan(FOLDER))
+
+        return KeyNotes(str(self.location), self.sealing.writing_id, names, add, self.environment)
+
+    def only_decrypting(self) -> Self:
+        """Return the same store for a writer of plain text that can read with the present keys."""
+        other = copy.copy(self)
+        other.sealing = self.sealing.only_decrypting()
+        vars(other).pop("key_notes", None)
+        return other
+
+    def key_of(self, stored: StoredObject) -> str | None:
+        """Return the id of the key of a listed object, or `plain`; None if it was deleted meanwhile.
+
+        Raises:
+            UnavailableError, NotAuthorizedError: The store does not return it.
+        """
+        if stored.bytes < HEADER_BYTES:
+            return PLAIN
+        with contextlib.suppress(StorageError):
+            return key_id_in(self._range(stored.name, 0, HEADER_BYTES))
+        return None
+
+    def lacks_key(self, stored: StoredObject) -> bool:
+        """Return whether a listed object has a key that this process lacks. Raises as `key_of`."""
+        return self.key_of(stored) not in {None, PLAIN, *self.sealing.ids}
+
+    def _put(self, name: str, content: Content, *, may_replace: bool) -> bool:
+        self.key_notes.admit()
+        with self._errors(f"{name} cannot be written to"):
+            is_written = self._provider.put(name, content, may_replace=may_replace)
+        self.key_notes.admit()
+        return is_written
 
     def upload(self, name: str, path: Path) -> None:
         """Store the content of a file under a name, and replace an object of that name.
@@ -88,17 +139,38 @@ class ObjectStore:
         """
         if not path.is_file():
             raise StorageError(f"{path} cannot be stored in {self.location}: the file does not exist.")
-        with path.open("rb") as file, self._errors(f"{name} cannot be written to"):
+        with path.open("rb") as file:
+            self.write_from(name, file)
 
-            def content() -> bytes | Iterator[bytes]:
-                file.seek(0)
-                parts = iter(lambda: file.read(PART_BYTES), b"")
-                if self._sealing.is_on:
-                    return self._sealing.seal(name, parts)
+    def write_from(self, name: str, file: IO[bytes]) -> None:
+        """Store the whole content of an open file, as `upload` does."""
+
+        def content() -> bytes | Iterator[bytes]:
+            size = file.seek(0, os.SEEK_END)
+            file.seek(0)
+            if size <= PART_BYTES:
                 # Parts need three requests at least.
-                return parts if os.fstat(file.fileno()).st_size > PART_BYTES else file.read()
+                return self._sealed(name, file.read())
+            parts = iter(lambda: file.read(PART_BYTES), b"")
+            return self.sealing.seal(name, parts) if self.sealing.is_on else parts
 
-            self._provider.put(name, content, may_replace=True)
+        self._put(name, content, may_replace=True)
+
+    def read_parts(self, name: str) -> Iterator[bytes]:
+        """Yield the content of an object of any size, without reading ahead.
+
+        Raises:
+            StorageError, CorruptionError: It is missing, or cannot be decrypted.
+            UnavailableError, NotAuthorizedError: The store does not return it.
+        """
+        found = self._size(name)
+        if found <= sealed_bytes(PART_BYTES):
+            yield self._unsealed(name, self._range(name, 0, found)) if found else b""
+            return
+        opened = self.sealing.opened(name, self._range(name, 0, HEADER_BYTES))
+        first, step = (0, PART_BYTES) if opened is None else (HEADER_BYTES, PART_BYTES + EXTRA_BYTES)
+        for number in range(len(range(first, found, step))):
+            yield self._part(name, opened, number, found)
 
     def create(self, name: str, data: bytes) -> bytes:
         """Store a small object, unless one of that name exists.
@@ -114,15 +186,15 @@ class ObjectStore:
             retry_after_s=RETRY_AFTER_S,
         )
         try:
-            with self._errors(f"{name} cannot be written to"):
-                if self._provider.put(name, lambda: self._sealed(name, data), may_replace=False):
-                    return data
+            if self._put(name, lambda: self._sealed(name, data), may_replace=False):
+                return data
         except UnavailableError as error:
             # The store may have created the object, and only the answer was lost.
             failure = error
         found = self.read(name)
         if found is None:
             raise failure
+        self.key_notes.admit()
         return found
 
     def replace(self, name: str, data: bytes) -> None:
@@ -131,8 +203,7 @@ class ObjectStore:
         Raises:
             UnavailableError, NotAuthorizedError, ConfigError: The store does not take it.
         """
-        with self._errors(f"{name} cannot be written to"):
-            self._provider.put(name, lambda: self._sealed(name, data), may_replace=True)
+        self._put(name, lambda: self._sealed(name, data), may_replace=True)
 
     def read(self, name: str) -> bytes | None:
         """Return the content of a small object, with one request; None if there is none of that name.
@@ -145,17 +216,18 @@ class ObjectStore:
         return None
 
     def _sealed(self, name: str, data: bytes) -> bytes:
-        if not self._sealing.is_on:
+        if not self.sealing.is_on:
             return data
         parts = (data[start : start + PART_BYTES] for start in range(0, len(data), PART_BYTES))
-        return b"".join(self._sealing.seal(name, parts))
+        return b"".join(self.sealing.seal(name, parts))
 
     def _unsealed(self, name: str, data: bytes) -> bytes:
-        opened = self._sealing.opened(name, data[:HEADER_BYTES])
+        opened = self.sealing.opened(name, data[:HEADER_BYTES])
         if opened is None:
             return data
         step = PART_BYTES + EXTRA_BYTES
-        starts = range(HEADER_BYTES, len(data), step)
+        # An object that ends behind its header has lost its only part.
+        starts = range(HEADER_BYTES, len(data) + (len(data) == HEADER_BYTES), step)
         return b"".join(
             opened.part(number, data[start : start + step], is_last=start + step >= len(data))
             for number, start in enumerate(starts)
@@ -168,14 +240,9 @@ class ObjectStore:
             StorageError: The object is missing, or its size differs.
             UnavailableError, NotAuthorizedError: The store does not return it.
         """
-        with self._errors(f"{name} cannot be read from"):
-            try:
-                found = self._provider.size(name)
-            except FileNotFoundError:
-                raise StorageError(f"{self.location} has no object {name}.") from None
-        opened = None
+        found, opened = self._size(name), None
         if found == sealed_bytes(size):
-            opened = self._sealing.opened(name, self._range(name, 0, HEADER_BYTES))
+            opened = self.sealing.opened(name, self._range(name, 0, HEADER_BYTES))
         if opened is None and found != size:
             raise StorageError(f"{name} in {self.location} has {found} bytes instead of {size}.")
         yield from self.read_ahead(
@@ -236,6 +303,13 @@ class ObjectStore:
         start = HEADER_BYTES + number * (PART_BYTES + EXTRA_BYTES)
         end = min(start + PART_BYTES + EXTRA_BYTES, stored_bytes)
         return opened.part(number, self._range(name, start, end), is_last=end == stored_bytes)
+
+    def _size(self, name: str) -> int:
+        with self._errors(f"{name} cannot be read from"):
+            try:
+                return self._provider.size(name)
+            except FileNotFoundError:
+                raise StorageError(f"{self.location} has no object {name}.") from None
 
     def _range(self, name: str, start: int, end: int) -> bytes:
         with self._errors(f"{name} cannot be read from"):

@@ -2,6 +2,7 @@
 
 from sequencer.cli.backup.cluster import activate, archiver, release_hold
 from sequencer.cli.backup.drill import drill
+from sequencer.cli.backup.keys import encrypt
 from sequencer.cli.backup.restore import fetch, restore
 from sequencer.cli.backup.snapshots import delete, list_snapshots
 from sequencer.cli.backup.stores import make_key
@@ -25,6 +26,7 @@ app.command("list", epilog=EPILOG)(list_snapshots)
 app.command("delete", epilog=EPILOG)(delete)
 app.command("release-hold", epilog=EPILOG)(release_hold)
 app.command("new-key", epilog=EPILOG)(make_key)
+app.command("encrypt", epilog=EPILOG)(encrypt)
 
 app.old_command("log", now="sequencer backup archiver")(archiver)
 app.old_command("end", now="sequencer backup release-hold")(release_hold)

@@ -1,5 +1,6 @@
 """`sequencer backup status` and `verify`: find out what can be restored."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
@@ -11,6 +12,7 @@ from sequencer.cli.backup.snapshots import ServiceNameArgument, snapshot_record
 from sequencer.cli.backup.stores import (
     IgnoreOption,
     OldClusterOption,
+    cluster_uuid,
     given_cluster,
     open_stores,
     require_log,
@@ -27,17 +29,17 @@ from sequencer.cli.output import (
     print_text,
 )
 from sequencer.cli.progress import byte_progress
-from sequencer.errors import FailedError
+from sequencer.errors import FailedError, SequencerError
 
 if TYPE_CHECKING:
-    from sequencer.backup import Summary, Verification
+    from sequencer.backup import BackupStores, RestorableRange, ServiceWindow, Summary, Verification
 
 
 def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
-    """Show the positions and times to which each stored cluster can be restored.
+    """Show the positions and times to which each stored cluster, and each of its services, can be restored.
 
-    This relies on the listing of each store, so it is fast; `verify` also reads what is listed. --cluster selects one
-    of the stored clusters.
+    This reads the listing of each store and its newest log, so it is fast; `verify` reads everything. --cluster selects
+    one of the stored clusters.
 
     Example: sequencer backup status --store s3://backups/main
     """
@@ -63,11 +65,36 @@ def _print_summaries(found: "list[Summary]") -> None:
                 f"  stored log: {', '.join(f'{start} to {end}' for start, end in one.stored) or 'none'}"
             )
         if not one.ranges or one.end < one.log_end:
+            why = one.obstacle or "`sequencer backup verify` says why"
+            print_text(f"  cannot be restored to its end at {one.log_end}: {why}")
+        _print_window("  ", one.ranges)
+        for service in one.services:
             print_text(
-                f"  cannot be restored to its end at {one.log_end}: `sequencer backup verify` says why"
+                f"  {'gateway group' if service.is_gateway else 'service'} {service.name}: {_replay(service)}"
             )
-        for points in one.ranges:
-            print_text(f"  can be restored to {points}")
+            if not all(
+                any(it.start <= own.start and own.end <= it.end for it in one.ranges)
+                for own in service.window
+            ):
+                _print_window("    alone, it ", service.window)
+
+
+def _print_window(start: str, ranges: "Sequence[RestorableRange]") -> None:
+    from sequencer.backup import write_time
+
+    for before, points in zip((None, *ranges), ranges, strict=False):
+        if before is not None:
+            print_text(f"{start}has a gap between {write_time(before.last)} and {write_time(points.first)}")
+        print_text(f"{start}can be restored to {points}")
+
+
+def _replay(service: "ServiceWindow") -> str:
+    if service.replay_from is None:
+        return "its newest state would be lost"
+    since = "" if service.replay_since is None else f" ({service.replay_since:%Y-%m-%d %H:%M} UTC)"
+    if service.has_snapshot:
+        return f"starts from its snapshot at {service.replay_from}{since}"
+    return f"has no snapshot, and replays the log from {service.replay_from}{since}"
 
 
 def verify(
@@ -75,39 +102,84 @@ def verify(
     name: ServiceNameArgument = None,
     ignored: IgnoreOption = None,
     old_cluster: OldClusterOption = None,
+    *,
+    repairs: Annotated[
+        bool,
+        typer.Option(
+            "--repair",
+            help="First store again what is damaged or missing, from the other stores and from the selected nodes.",
+        ),
+    ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Read all snapshots and the whole log, and check that each cluster can be restored from each store.
 
-    With NAME, only the snapshots of this service are read. --cluster selects one of the stored clusters.
+    It also names the gaps in the log, and the keys that each store needs. With NAME, only the snapshots of this service
+    are read. --cluster selects one of the stored clusters.
 
     Example: sequencer backup verify --store s3://backups/main
     """
-    selected, stores = stored_cluster(options, old_cluster), open_stores(options)
+    if repairs and name is not None:
+        raise typer.BadParameter("--repair works on whole clusters. Leave out NAME.")
+    selected, stores = stored_cluster(options, old_cluster), open_stores(options, changes=repairs)
     # The stores of a profile also contain the clusters that its own was restored from, and a restore needs those.
     cluster = selected if name else given_cluster(options, old_cluster)
-    with byte_progress(snapshots="verifying snapshots", log="verifying the log") as show:
+    if repairs:
+        _repair(options, stores, cluster, output)
+    with byte_progress(
+        snapshots="verifying snapshots", log="verifying the log", keys="finding the keys"
+    ) as show:
         found = stores.verify(
             name,
             cluster=cluster,
             ignored=ignored or (),
             on_snapshots=partial(show, "snapshots"),
             on_log=partial(show, "log"),
+            on_keys=partial(show, "keys"),
         )
     if output is Output.JSON:
         for copy in found.snapshots:
             print_json(snapshot_record(copy) | {"is_intact": copy.error is None, "error": copy.error})
         for log in found.logs:
             print_json(msgspec.to_builtins(log) | {"is_intact": log.error is None})
+        for key in found.keys:
+            print_json(msgspec.to_builtins(key) | {"is_intact": key.is_present})
     else:
         _print_checks(found)
     if not found.is_intact:
-        raise FailedError(_failures(found, name, cluster))
+        raise FailedError(_failures(found, name, cluster) + _repair_advice(found, has_tried=repairs))
     if name is None:
         require_log(stores, selected, ((one.store, one.cluster) for one in found.logs))
     if output is Output.TEXT:
         rest = f"Restorable logs: {len(found.logs)}." if name is None else "The log was not checked."
-        print_text(f"Intact snapshots: {len(found.snapshots)}. {rest}")
+        gaps = sum(len(one.gaps) for one in found.logs)
+        print_text(f"Intact snapshots: {len(found.snapshots)}. {rest}{f' Gaps: {gaps}.' if gaps else ''}")
+
+
+def _repair(options: ConnectionOptions, stores: "BackupStores", cluster: str | None, output: Output) -> None:
+    from sequencer.archiving import NodeLog
+
+    nodes = {}
+    try:
+        admin = options.admin()
+        found = admin.resolved()
+        log = NodeLog(admin.log_client(), list(found.addresses), environment=admin.environment)
+        log.commit()
+        nodes[cluster_uuid(found.cluster)] = log.read
+    except SequencerError as error:
+        print_note(f"The repair uses only the stores, and no node: {error}")
+    print_note("Reading all objects for the repair; the verification follows.")
+    for one in stores.repair(cluster, nodes=nodes):
+        if output is Output.JSON:
+            print_json(one)
+        else:
+            print_text(f"Stored again in {one.store}: {one.repaired} of {one.cluster}")
+
+
+def _repair_advice(found: "Verification", *, has_tried: bool) -> str:
+    if has_tried or not any([one.error for one in found.snapshots] + [one.error for one in found.logs]):
+        return ""
+    return " Before you delete anything, try --repair, with a --store for each store."
 
 
 def _print_checks(found: "Verification") -> None:
@@ -120,6 +192,26 @@ def _print_checks(found: "Verification") -> None:
         print_text(log.error or f"The log of {log.cluster} in {log.store}: intact and restorable")
         if log.warning:
             print_note(log.warning)
+        if log.gaps:
+            print_note(
+                f"{log.store} lacks the log of {log.cluster} {' and '.join(f'from {a} to {b}' for a, b in log.gaps)}. "
+                "`sequencer backup status` shows which points this costs, and --repair looks for that log."
+            )
+    for key in found.keys:
+        if key.key == "plain":
+            print_note(
+                f"{key.store} is encrypted, but has objects in plain text: {key.objects}, such as {key.example}. "
+                "`sequencer backup encrypt` encrypts them."
+            )
+        else:
+            state = (
+                f"number {key.place} in SEQUENCER_STORE_KEY"
+                if key.is_present
+                else f"missing, as for {key.example}"
+            )
+            print_text(
+                f"Objects in {key.store} that need the key {key.key}: {key.objects}. The key is {state}."
+            )
 
 
 def _failures(found: "Verification", name: str | None, cluster: str | None) -> str:
@@ -131,6 +223,10 @@ def _failures(found: "Verification", name: str | None, cluster: str | None) -> s
         )
     if damaged := sum(one.error is not None for one in found.logs):
         failures.append(f"{damaged} of {len(found.logs)} logs are damaged or cannot be restored.")
+    if missing := sorted({one.key for one in found.keys if not one.is_present}):
+        failures.append(
+            f"Add the missing keys to SEQUENCER_STORE_KEY, behind the first one: {', '.join(missing)}."
+        )
     if found.empty_stores:
         what = "no backup" if name is None else f"no snapshot of {name}"
         whose = "" if cluster is None else f" of {cluster}"

@@ -1,0 +1,172 @@
+"""Repairs all objects of a stored cluster, from other stores, from the nodes, or from the stored log.
+
+Invariant: a repair loses nothing. It replaces only objects that cannot be read or fail their hash, and only by verified
+content. It adds no log behind the end of a store, where the histories of two stores may differ.
+"""
+
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from sequencer.backup._core_log import core_state_at
+from sequencer.backup._core_states import CoreStates, StoredState
+from sequencer.backup._exports import hash_of
+from sequencer.backup._keys import needed_start
+from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._origin import read_origin
+from sequencer.backup._points import LogPoint
+from sequencer.backup._repair import ReadLog, Span, repair_log
+from sequencer.backup._restorable import StoredCluster
+from sequencer.backup._snapshots import SnapshotStore, StoredSnapshot, snapshot_stores
+from sequencer.backup._verification import kept_from
+from sequencer.errors import ConfigError, CorruptionError, StorageError, UnsupportedError
+from sequencer.object_store import ObjectStore
+from sequencer.types import Position
+
+_UNUSABLE: Final = (ConfigError, CorruptionError, StorageError)
+"""A damaged header looks like a missing key."""
+
+
+def repair_cluster(
+    store: ObjectStore, cluster: str, others: Sequence[ObjectStore], nodes: ReadLog | None
+) -> Iterator[str]:
+    """Repair the folder of one cluster in one store, and yield what was stored again.
+
+    Raises:
+        UnavailableError, NotAuthorizedError, ConfigError, StorageError: A store does not answer, or take an object.
+    """
+    archive = LogArchive(store, cluster=cluster)
+    if _repair_origin(store, cluster, others):
+        yield "the origin"
+    if archive.has_log():
+        # The store itself may have the log of a damaged part in other parts.
+        sources = [LogArchive(one, cluster=cluster) for one in (*others, store)]
+        span = Span(kept_from(archive), archive.end())
+        for first, end in repair_log(archive, span, nodes=nodes, others=sources).repaired:
+            yield f"the log from {first} to {end}"
+    yield from _repair_states(store, cluster, others)
+    for folder in snapshot_stores(store, cluster=cluster):
+        for position, version in list(folder.places(needed_start(store, cluster))):
+            with suppress(UnsupportedError):
+                if _is_damaged(folder, position, version):
+                    yield from _copy_snapshot(folder, position, version, others)
+    for other in others:
+        yield from _repair_exports(store, cluster, other)
+    if archive.has_log() and not _is_restorable(archive):
+        yield from _copy_newest(archive, others)
+
+
+def _repair_origin(store: ObjectStore, cluster: str, others: Sequence[ObjectStore]) -> bool:
+    name = f"clusters/{cluster}/origin.json"
+    try:
+        if read_origin(store, cluster) is not None:
+            return False
+    except CorruptionError:
+        pass
+    for other in others:
+        with suppress(*_UNUSABLE):
+            if read_origin(other, cluster) is not None and (data := other.read(name)) is not None:
+                store.replace(name, data)
+                return True
+    return False
+
+
+def _repair_states(store: ObjectStore, cluster: str, others: Sequence[ObjectStore]) -> Iterator[str]:
+    states, origin = CoreStates(store, cluster=cluster), read_origin(store, cluster)
+    first = None if origin is None else StoredState.parse(origin.state)
+    start = needed_start(store, cluster)
+    for state in sorted({*states.oldest(start), *([first] if first and first.position >= start else [])}):
+        if _fetch_state([store], cluster, state) is not None:
+            continue
+        data = _fetch_state(others, cluster, state)
+        # The log does not determine the state with which a restored cluster has begun.
+        if data is None and (origin is None or state.position > origin.start):
+            with suppress(*_UNUSABLE):
+                found = core_state_at([store], cluster, LogPoint(position=state.position))
+                data = found.encode() if found.position == state.position else None
+        if data is not None:
+            if states.save(data, state.position) != state:
+                states.delete([state])
+            yield f"the state of the core at {state.position}"
+
+
+def _fetch_state(stores: Sequence[ObjectStore], cluster: str, state: StoredState) -> bytes | None:
+    for store in stores:
+        with suppress(*_UNUSABLE):
+            return CoreStates(store, cluster=cluster).fetch(state)
+    return None
+
+
+def _is_damaged(folder: SnapshotStore, position: Position, version: int) -> bool:
+    try:
+        if (manifest := folder.find(position, version)) is not None:
+            folder.verify(manifest)
+    except _UNUSABLE:
+        return folder.is_stored_at(position)
+    return False
+
+
+def _copy_snapshot(
+    folder: SnapshotStore, position: Position, version: int, others: Sequence[ObjectStore]
+) -> Iterator[str]:
+    for other in others:
+        source = SnapshotStore(other, cluster=folder.cluster, service=folder.service, is_gateway=None)
+        with tempfile.TemporaryDirectory() as directory:
+            try:
+                if (manifest := source.find(position, version)) is None:
+                    continue
+                source.fetch(manifest, path := Path(directory, "snapshot"))
+            except (*_UNUSABLE, UnsupportedError):
+                continue
+            folder.put_back(manifest, path)
+        yield f"the snapshot of {manifest.name} at {position}"
+        return
+
+
+def _repair_exports(store: ObjectStore, cluster: str, other: ObjectStore) -> Iterator[str]:
+    for service in other.folders(f"clusters/{cluster}/services"):
+        for one in other.scan(f"clusters/{cluster}/services/{service}/exports"):
+            if _is_export(store, one.name) or not _is_export(other, one.name):
+                continue
+            with tempfile.TemporaryFile() as file:
+                file.writelines(other.read_parts(one.name))
+                store.write_from(one.name, file)
+            yield f"the export {one.name}"
+
+
+def _is_export(store: ObjectStore, name: str) -> bool:
+    """Return whether an export has the hash in its name."""
+    with suppress(*_UNUSABLE):
+        return name.endswith(f"-{hash_of(store.read_parts(name)):016x}.data")
+    return False
+
+
+def _is_restorable(archive: LogArchive) -> bool:
+    with suppress(*_UNUSABLE):
+        StoredCluster([archive.store], archive.cluster).state_at(LogPoint())
+        return True
+    return False
+
+
+def _copy_newest(archive: LogArchive, others: Sequence[ObjectStore]) -> Iterator[str]:
+    """Copy the newest state and snapshots of the other stores. Older ones may be missing because they were thinned."""
+    store, cluster, end = archive.store, archive.cluster, archive.end()
+    states = CoreStates(store, cluster=cluster)
+    for other in others:
+        state = next(CoreStates(other, cluster=cluster).newest(end), None)
+        if (
+            state
+            and state not in states.oldest(state.position)
+            and (data := _fetch_state([other], cluster, state))
+        ):
+            states.save(data, state.position)
+            yield f"the state of the core at {state.position}"
+        for source in snapshot_stores(other, cluster=cluster):
+            folder = SnapshotStore(store, cluster=cluster, service=source.service, is_gateway=None)
+            newest = next(
+                (one for one in source.newest(at_most=end) if isinstance(one, StoredSnapshot)), None
+            )
+            if newest is not None and not folder.is_stored_at(at := Position(newest.position)):
+                yield from _copy_snapshot(folder, at, newest.version, [other])

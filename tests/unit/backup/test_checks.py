@@ -1,0 +1,209 @@
+"""Windows of services, verification beside deletions, and repairs. The stores are in memory, or are directories."""
+
+import json
+import random
+import shutil
+
+import pytest
+from sequencer.archiving._restore_check import RestoreCheck
+from sequencer.backup import BackupStores, LogPiece, LogPoint, StoredCluster, summarize, time_of
+from sequencer.backup._exports import hash_of
+from sequencer.backup._notes import note_cut
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import StorageError
+from sequencer.object_store import new_key
+from sequencer.types import Position, Term
+from support.environment import immediate
+from support.fakes.faulty_store import FaultyStore
+from support.logs.aged import AgedArchive
+from support.logs.stored import OLD, StoredLog, damage
+
+
+@pytest.fixture
+def aged(tmp_path):
+    return AgedArchive(tmp_path, FaultyStore())
+
+
+def live(aged, *names):
+    part = aged.store_part()
+    aged.store_state()
+    for name in names:
+        aged.store_snapshot(name)
+    return part
+
+
+def stores_of(*memories):
+    stores = BackupStores(["s3://memory"], memories[0].open().environment)
+    stores.stores = [memory.open(f"s3://memory{number}") for number, memory in enumerate(memories)]
+    return stores
+
+
+def spans(ranges):
+    return [(one.start, one.end) for one in ranges]
+
+
+def test_each_service_has_a_window_of_its_own(aged):
+    aged.register("bank")
+    aged.register("risk")
+    parts = [live(aged, *names) for names in ((), (), (), ("bank",), ())]
+    aged.register("late")
+    parts.append(live(aged))
+    aged.archive.delete(parts[2:3])
+    found = summarize(aged.archive)
+    bank, late, risk = found.services
+    assert [one.end for one in found.ranges] == [one.end for one in risk.window] == [parts[1].end]
+    assert "service risk" in found.obstacle
+    assert spans(bank.window)[1:] == [(parts[3].end, aged.position)]
+    assert (bank.replay_from, bank.has_snapshot, risk.replay_from) == (parts[3].end, True, None)
+    assert spans(late.window) == [(late.replay_from, aged.position)]
+    assert not late.has_snapshot
+    assert late.replay_since is not None
+    for position in (parts[3].end, aged.position):
+        StoredCluster([aged.store], OLD, is_ignored="risk".__eq__).state_at(LogPoint(position=position))
+    with pytest.raises(StorageError, match="service bank"):
+        StoredCluster([aged.store], OLD, is_ignored="risk".__eq__).state_at(LogPoint(position=parts[2].end))
+
+
+def test_the_archiver_continues_its_window_and_surveys_again_after_a_change(aged):
+    aged.register("bank")
+    parts = [live(aged) for _ in range(3)]
+    check = RestoreCheck(aged.archive, lambda: aged.state, immediate(aged.clock))
+
+    def survey():
+        aged.clock.sleep(6)
+        check.turn()
+        check.turn()
+        return check.survey
+
+    assert check.survey is None
+    first = survey()
+    parts += [live(aged) for _ in range(2)]
+    second = survey()
+    assert second.began_at == first.began_at
+    assert second.window == StoredCluster([aged.store], OLD).window()
+    assert second.window.ranges[0].last == time_of(aged.state.time_ns)
+    aged.archive.delete(parts[2:3])
+    assert [one.end for one in survey().window.ranges] == [parts[1].end]
+    live(aged, "bank")
+    assert spans(survey().window.ranges)[1:] == [(aged.position, aged.position)]
+    aged.memory.is_down = True
+    assert survey() is None
+
+    def hang_once(*_):
+        aged.memory.before_request = lambda *_: None
+        aged.clock.sleep(7200)
+
+    aged.memory.heal()
+    aged.memory.before_request = hang_once
+    aged.clock.sleep(30)
+    survey()
+    aged.memory.is_down = True
+    aged.clock.sleep(300)
+    assert survey() is None
+
+
+def test_verify_names_gaps_but_not_what_retention_has_given_up(aged):
+    aged.register("bank")
+    parts = [live(aged, "bank") for _ in range(6)]
+    aged.archive.delete([parts[0], parts[4]])
+    gaps = ((0, parts[0].end), (parts[4].first, parts[4].end))
+    stores = stores_of(aged.memory)
+    assert stores.verify().logs[0].gaps == gaps
+    for folder in ("log", "core", "services"):
+        aged.damage(aged.names(folder)[0])
+    assert not stores.verify().is_intact
+    note_cut(aged.store, OLD, parts[2].end, parts[2].end)
+    found = stores.verify()
+    assert (found.is_intact, found.logs[0].gaps) == (True, gaps[1:])
+
+
+@pytest.mark.parametrize("folder", ["core", "services"])
+def test_what_is_deleted_during_a_verification_is_no_damage(aged, folder):
+    aged.register("bank")
+    for _ in range(3):
+        live(aged, "bank")
+    doomed = aged.names(folder)[:2]
+    aged.memory.before_request = lambda _, name: name == doomed[1] and aged.memory.lose(doomed)
+    assert stores_of(aged.memory).verify().is_intact
+    assert doomed[1] not in aged.memory.objects
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_two_stores_repair_each_other(tmp_path, monkeypatch, seed):
+    dice = random.Random(seed)  # noqa: S311  # a test must be repeatable
+    if seed % 2:
+        monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
+    both = [AgedArchive(tmp_path, FaultyStore(seed=seed)) for _ in range(2)]
+    for aged in both:
+        aged.register("bank")
+        for _ in range(4):
+            live(aged, "bank")
+        aged.store_part()
+        aged.store.create(f"clusters/{OLD}/services/1/exports/{0:020d}-{hash_of([b'x']):016x}.data", b"x")
+    wanted = {name: aged.store.read(name) for name in aged.memory.objects if name.startswith("clusters")}
+    for name in dice.sample(sorted(wanted), 6):
+        # A snapshot needs both of its objects in one store.
+        memory = both[int(name.partition("/snapshots/")[2][:20] or dice.randrange(16)) // 8 % 2].memory
+        can_go = name.endswith((".frames", ".data")) and name != aged.names("log")[-1]
+        memory.lose([name]) if can_go and dice.random() < 0.4 else memory.damage(name)
+    stores = stores_of(*(aged.memory for aged in both))
+    assert stores.repair()
+    found = stores.verify()
+    assert found.is_intact
+    assert not any(one.gaps for one in found.logs)
+    for aged in both:
+        assert aged.read() == aged.log.data
+        for name in (one for one in wanted if not one.endswith(".frames")):
+            # Damage to the field with a manifest's hash harms nothing else.
+            assert aged.store.read(name).startswith(wanted[name].partition(b',"check"')[0])
+    assert stores.repair() == []
+
+
+def test_one_store_is_repaired_from_the_nodes_and_from_its_own_log(aged):
+    aged.register("bank")
+    parts = [live(aged) for _ in range(4)]
+    aged.damage(aged.names("log")[1])
+    aged.damage(aged.names("core")[2])
+    aged.archive.delete(parts[2:3])
+    stores, before = stores_of(aged.memory), dict(aged.memory.objects)
+    assert (stores.repair(), aged.memory.objects) == ([], before)
+
+    def read(first, end):
+        yield LogPiece(first, Term(1), bytes(aged.log.data[first:end]), Position(end))
+
+    assert len(stores.repair(nodes={OLD: read})) == 3
+    assert stores.verify().is_intact
+
+
+def test_the_commands_show_a_gap_and_repair_it_as_they_advise(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", old := new_key())
+    stored = StoredLog(tmp_path / "one")
+    stored.save_state(4)
+    manifest = stored.save_snapshot(4)
+    shutil.copytree(tmp_path / "one", tmp_path / "two")
+
+    def backup(*words):
+        code, said = run(["backup", *words, "--store", stored.url]), capsys.readouterr()
+        return code, " ".join((said.out + said.err).split())
+
+    stored.path(2).unlink()
+    assert "has a gap between" in backup("status")[1]
+    assert "service bank: starts from its snapshot" in backup("status")[1]
+    assert len(json.loads(backup("status", "-o", "json")[1])[0]["services"][0]["window"]) == 2
+    damage(manifest)
+    code, said = backup("verify")
+    assert (code, "try --repair" in said) == (ExitCode.FAILED, True)
+    code, said = backup("verify", "--repair", "--store", str(tmp_path / "two"))
+    assert (code, said.count("Stored again")) == (ExitCode.OK, 2), said
+    assert "The key is number 1 in SEQUENCER_STORE_KEY" in said
+    assert "has a gap" not in backup("status")[1]
+    monkeypatch.setattr("sequencer.backup._encryption.LEASE_S", 0)
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", f"{(key := new_key())} {old}")
+    assert "needs no other key any more" in backup("encrypt")[1]
+    monkeypatch.setenv("SEQUENCER_STORE_KEY", key)
+    assert backup("verify")[0] == backup("encrypt", "--off")[0] == ExitCode.OK
+    monkeypatch.delenv("SEQUENCER_STORE_KEY")
+    assert backup("verify")[0] == ExitCode.OK
+    assert backup("encrypt")[0] == ExitCode.CONFIGURATION
