@@ -133,10 +133,10 @@ class LogFacts:
         elif kind == FrameKind.ROLLBACK:
             start = max(frame.at, _native.decode_body(kind, frame.payload)["at"])
             release = self.releases()[-2]
-            has_own_state = max(self._epochs) in self._states
+            has_own_state = self._states.get(max(self._epochs), "continued") != "continued"
             self._epochs[frame.epoch], self._runners[frame.epoch] = (start, False, release), release.version
-            if has_own_state:
-                self._states[frame.epoch] = "rewound"
+            # Otherwise the rewind must be lossless, so that the state of the version before is the continued one.
+            self._states[frame.epoch] = "rewound" if has_own_state else "continued"
             self.returns.add(start)
         elif kind == FrameKind.CANCEL:
             del self._epochs[frame.epoch]

@@ -13,14 +13,16 @@ _NAME = "a replay agrees"
 
 def check_replay(ground, log):
     """Replay all epochs, and return how many were compared. If the log is whole, none may be left out."""
-    books, cluster, logged = log.books(), ground.cluster, len(log.outputs) - log.foreign_outputs
-    code = {one.version: machines_of(one) for one in log.releases()}
-    version, is_whole = books.release.version, ground.store or not ground.is_trimmed
-    replayer = Replayer(code.pop(version), service=SERVICE, version=version, previous=code, name=NAME)
-    program = cluster.program("replay")
+    cluster, logged = ground.cluster, len(log.read().outputs) - log.foreign_outputs
+    program, is_whole = cluster.program("replay"), ground.store or not ground.is_trimmed
     connection = replace(cluster.connection, stores=[ground.store] if ground.store else [])
     try:
-        report = replayer.run(ClusterLog(connection, program.environment))
+        # The end of the replay is fixed first, because the operator may still switch the version.
+        history = ClusterLog(connection, program.environment)
+        version = log.books().release.version
+        code = {one.version: machines_of(one) for one in log.releases()}
+        replayer = Replayer(code.pop(version), service=SERVICE, version=version, previous=code, name=NAME)
+        report = replayer.run(history)
     except SequencerError as error:
         if is_whole:
             raise Violation(_NAME, str(error)) from error

@@ -62,6 +62,13 @@ ONCE_FAILED = {
         "traffic, deploy:fee+recompute, promote:insist, freeze:active, traffic, rewind, take_over, wait",
         is_replayed=True,
     ),
+    "a frozen version answers behind its rewind": history(
+        "traffic, deploy:fee, force_promote, freeze:active, traffic, rewind, wait, traffic"
+    ),
+    "a restarted version answers behind its rewind": history(
+        "traffic, deploy:fee, force_promote, wait, crash:active, traffic, rewind, kill:all, wait, traffic",
+        frames_per_event=(1,),
+    ),
     "a forced promotion of replicas that cannot compute the state": history(
         "traffic, deploy:equal, force_promote, deploy:shape, force_promote, traffic, rollback:insist",
         previous=1,

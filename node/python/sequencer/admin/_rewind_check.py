@@ -166,6 +166,14 @@ def find_rewind_obstacle(view: ServiceView, kept_from: int, *, discard_state: bo
             view, f"force-promote NAME --version {left}{' --discard-state' if discard_state else ''}"
         )
         return f"It was rewound to version {begun[-1].version} already. If you want version {left} back, run {again}."
+    if begun and begun[-1].method is SwitchMethod.FRAME_CONTINUED and view.k == 0 and not discard_state:
+        able = [one for one in view.connected or () if one.is_active and not one.reason.startswith(NO_SKIP)]
+        if able and begun[-1].version > begun[-1].continues:
+            return (
+                f"Version {view.version} continues the state of the previous version, and replica {able[0].replica} "
+                "may answer with it at any moment. Return to older code, and keep the state, with "
+                f"{command(view, 'canary rollback NAME')}, or stop the replicas of version {view.version} first."
+            )
     if not begun or not _has_converted(last := begun[-1]):
         return None
     if not discard_state and last.kind is SwitchKind.ROLLBACK:

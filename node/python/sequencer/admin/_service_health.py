@@ -11,7 +11,7 @@ from typing import Final, Literal, NamedTuple
 import msgspec
 
 from sequencer._native import decode_version, successor_number
-from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchMethod, VoidReason
+from sequencer._switch_records import SWITCH_CLUSTER_VERSION, SwitchKind, SwitchMethod, VoidReason
 from sequencer.node.service_view import ServiceView, SwitchEntry, SwitchOutcome
 from sequencer.node.status import ConnectedReplica, NodeStatus, ServiceStatus
 from sequencer.verdict.service_facts import (
@@ -108,7 +108,11 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
     # The leader refuses a take-over until the log has reached the switch.
     is_ahead = isinstance(service, ServiceView) and (service.until or 0) > service.commit
     if remedies and not is_up and _is_followed(service) and not (service.is_taken_over or is_ahead):
-        remedies["Or let the promoted version answer"] = f"take-over {shlex.quote(service.name)}"
+        take_over = f"take-over {shlex.quote(service.name)}"
+        if _is_rewound(service):
+            remedies = {"Let the previous version answer": take_over}
+        else:
+            remedies["Or let the promoted version answer"] = take_over
     options = id_option(service) + options
     return ServiceHealth(
         name=service.name,
@@ -254,6 +258,14 @@ def _describe_last_void(service: ServiceStatus) -> str:
 def _is_followed(service: ServiceStatus) -> bool:
     """Return whether the replicas of another version wait for the end of this epoch."""
     return service.until is not None and service.next_run_by != runner_of(service)
+
+
+def _is_rewound(service: ServiceStatus) -> bool:
+    """Return whether a rewind leaves replicas with `--previous`. They stop there, and never end their epoch."""
+    history = service.history if isinstance(service, ServiceView) else ()
+    methods = {one.epoch: one.method for one in history}
+    is_pending = any((one.kind, one.outcome) == (SwitchKind.REWIND, SwitchOutcome.PENDING) for one in history)
+    return is_pending and methods.get(service.epoch) is SwitchMethod.FRAME_CONTINUED
 
 
 def _versions_since_base(service: ServiceStatus) -> set[int]:

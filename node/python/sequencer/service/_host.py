@@ -468,8 +468,14 @@ class Host(ReplicaView):
         self.sending.replace(self.kernel if remainder is None else remainder)
 
     def _send(self, mode: Mode, now_s: float) -> None:
-        if mode.sends_outputs:
+        if mode.sends_outputs and not self._is_rewound:
             self.outputs += self.sending.turn(now_s)
+
+    @property
+    def _is_rewound(self) -> bool:
+        """Whether a rewind was allowed because this version has not answered, so that it must not begin now."""
+        epoch = self._follower.start.rewound_epoch
+        return epoch > 0 and self.kernel.epoch == epoch > self.kernel.admitted[0]
 
     def _report_markers(self) -> None:
         """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""
@@ -491,7 +497,7 @@ class Host(ReplicaView):
         if self.reader.reads_store or self.queries.is_due(mode):
             return 0.0
         wait_s = min(self._follower.due_s, self.switches.due_s, self.records.due_s) - now_s
-        if mode.sends_outputs and (due_s := self.sending.due_s(now_s)) is not None:
+        if mode.sends_outputs and not self._is_rewound and (due_s := self.sending.due_s(now_s)) is not None:
             wait_s = min(wait_s, due_s)
         is_canary_busy = self.canary is not None and not self.kernel.is_in_charge and self.canary.is_busy
         return max(0.0, min(wait_s, _CANARY_WAIT_S if is_canary_busy else WAIT_S_MAX))

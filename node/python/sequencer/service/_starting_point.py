@@ -14,6 +14,7 @@ each. The choice decides only the cost, and which old log and old code are neede
 """
 
 from collections.abc import Collection, Sequence
+from itertools import pairwise
 
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION, Base, Converted, OpenEpoch, Whereabouts
 from sequencer.state_machine.versions import LogVersion
@@ -36,6 +37,7 @@ class StartingPoint:
         origin: Export from which the replica's state descends; None for the registration. Older snapshots are invalid.
         base_epoch: Epoch of the newest known base; 0 for none.
         needed_until: Up to this position, the replica keeps its state while other versions answer.
+        rewound_epoch: Own epoch that has continued a state in this process, and that a rewind ends; 0 for none.
     """
 
     def __init__(self, version: int, previous: Collection[int], *, is_canary: bool, recomputes: bool) -> None:
@@ -50,6 +52,7 @@ class StartingPoint:
         self.base_epoch = 0
         self._has_base = False
         self.needed_until = 0
+        self.rewound_epoch = 0
 
     def is_own(self, number: int) -> bool:
         """Return whether replicas of this version answer in epochs with this version number."""
@@ -112,6 +115,12 @@ class StartingPoint:
         self.found, base = found, None if found is None else found.base
         self.epochs = () if found is None else found.epochs
         self.needed_until = found.end if found is not None and self.needs_state else 0
+        rewound = (
+            epoch.number
+            for epoch, following in pairwise(self.epochs)
+            if epoch.is_continued and self.is_own(epoch.version) and following.version in self._previous
+        )
+        self.rewound_epoch = next(rewound, 0)
         if base is not None:
             self.note_base(base.epoch)
         self.origin = None if base is None or (self.recomputes and not self.has_code(base.version)) else base
