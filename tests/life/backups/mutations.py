@@ -87,6 +87,9 @@ MUTATIONS = {
         (f"{_ARCHIVING}._archiver:Archiver._seek_state", "", "self._sought_s = self._clock(); return"),
     ),
     "parts-are-never-merged": _mutation(-7, (f"{_BACKUP}._merging:Merger.merge", "", "return False")),
+    "restored-cluster-keeps-merged-parts": _mutation(
+        -23, (f"{_BACKUP}._merging:Merger.sweep", "if count == 1:", "if False:")
+    ),
     # A replica does not come back.
     "archive-is-opened-at-position-0": _mutation(
         -3,

@@ -192,6 +192,10 @@ KNOWN = {
     -20: ("backup, wait, disaster:same address", {}),
     -21: ("backup, snapshot, wait, damage:manifest, tidy", {}),
     -22: ("backup, trim, expire:oldest, gateway", {}),
+    -23: (
+        "backup, wait, disaster:latest, quiet:hours, quiet:hours, quiet:hours, quiet:hours, quiet:hours",
+        {},
+    ),
     -100: ("backup, traffic, wait, lose_tail:hastily", {}),
 }
 """Steps and setting of the negative seeds: a short history for each fault that backups once had."""

@@ -132,6 +132,9 @@ class Merger:
         due_s = self._archive.store.environment.clock.time() - GRACE_S
         done, merged, has_more = self._swept.read(), self._merged.read(), False
         for count, (part, written, contained) in enumerate(_nested(self._archive.dated_parts(done)), 1):
+            if count == 1:
+                # The log of a restored cluster, or of a store that began late, starts far behind the bookmark.
+                merged = max(merged, part.first)
             is_young = bool(contained) and written.timestamp() > due_s
             # The parts of the open group will be merged again.
             done = part.first if part.first <= merged else done
