@@ -117,11 +117,15 @@ MUTATIONS = {
     # A check misses the fault.
     "verify-reads-only-snapshots": _mutation(
         -16,
+        (f"{_BACKUP}._keys:needed_keys", "", "return []"),
         (
             f"{_BACKUP}._verification:verify_log",
             "",
             "return LogCheck(cluster=archive.cluster, store=str(archive.store.location), error=None, warning=None)",
         ),
+    ),
+    "replica-without-a-key-stores-plain-text": _mutation(
+        -24, ("sequencer.object_store._key_notes:KeyNotes.admit", "", "return")
     ),
     "damaged-manifest-cannot-be-deleted": _mutation(
         -21,

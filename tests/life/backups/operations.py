@@ -308,6 +308,16 @@ class Operations(Restores):
         if self.main.stores:
             self._restart_all()
 
+    def encrypt(self, *_):
+        """Encrypt all objects with the newest key, and throw the older ones away."""
+        if " " in self.keys and not self.is_harmed and all(one.is_sound for one in self.stores.values()):
+            result = self.command(
+                "backup", "encrypt", *(word for url in self.stores for word in ("--store", url))
+            )
+            require(result.code == 0, "advice works", f"the stores keep an old key: {result.text}")
+            self.keys = self.keys.split()[0]
+            self._restart_all()
+
     def plain_replica(self, _, dice):
         """Run the bank without the key for a while, and ask for a snapshot."""
         main = self.main
@@ -351,6 +361,15 @@ class Operations(Restores):
                     result = self.command("backup", "delete", *words)
                     require(name not in store.objects, "advice works", f"{name} stays: {result.text}")
                     store.harmed_s = self.system.time()
+
+    def repair(self, *_):
+        """Repair the stores. That must work if only parts of the log were harmed, and the node has the whole log."""
+        main = self.main
+        result = self.command("backup", "verify", "--repair", *main.store_flags, *main.flags)
+        if main.status().positions.start == 0:
+            require(result.code == 0, "advice works", f"the stores are not repaired: {result.text}")
+            for store in map(self.stores.get, main.stores):
+                require(not store.has_damage, "success is true", f"{store} still has a damaged object")
 
     def _harm(self, what, dice, *, removes):
         if not self.main.stores:

@@ -196,6 +196,12 @@ KNOWN = {
         "backup, wait, disaster:latest, quiet:hours, quiet:hours, quiet:hours, quiet:hours, quiet:hours",
         {},
     ),
+    -24: ("backup, wait, plain_replica", {"is_encrypted": True}),
+    -25: (
+        "backup, snapshot, wait, replace:latest, wait, new_key, encrypt, lose_disk, copy:oldest",
+        {"is_encrypted": True, "stores": 2},
+    ),
+    -26: ("backup, traffic, wait, traffic, wait, damage:oldest, expire:middle, repair, copy:oldest", {}),
     -100: ("backup, traffic, wait, lose_tail:hastily", {}),
 }
 """Steps and setting of the negative seeds: a short history for each fault that backups once had."""

@@ -3,7 +3,15 @@
 import ast
 from pathlib import Path
 
+import pytest
 from life.backups import family, mutations, search
+
+
+@pytest.mark.parametrize("seed", [-25, -26], ids=["encrypt", "repair"])
+def test_the_oldest_point_can_be_restored_behind_a_command_that_rewrites_the_store(seed):
+    outcome = search.play(seed)
+    assert not outcome.broken, f"{outcome.story}\n{outcome.text}"
+    assert not outcome.counts["refused restores"]
 
 
 def test_the_same_seed_gives_the_same_logs():
