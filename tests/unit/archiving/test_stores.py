@@ -205,7 +205,7 @@ def test_a_damaged_part_that_the_nodes_have_trimmed_comes_from_the_other_store(b
     backup.cluster.run_until(lambda: is_intact(backup.path("one", at)) and one.is_restorable)
 
 
-@pytest.mark.parametrize("index", [2])
+@pytest.mark.parametrize("index", [1, 2])
 def test_a_damaged_header_of_an_encrypted_part_does_not_end_the_copy(backup, monkeypatch, index):
     monkeypatch.setenv("SEQUENCER_STORE_KEY", new_key())
     backup.start("one")
