@@ -131,6 +131,8 @@ def make_older(young: Path, uuid: str, s3: S3Server, days: int) -> int:
 def restore(url: str, uuid: str, into: Path) -> Figures:
     """Restore a cluster, start it, and wait until a replica without state is ready."""
     command = [*CLI, "backup", "restore", "--into", str(into), "--nodes", "1", "--cluster", uuid]
+    # The log names the store of which the archive is a copy.
+    command += ["--skip-store", (into.parent / "store").as_uri()]
     began_s, restore_mib = time.perf_counter(), 0
     with subprocess.Popen([*command, "--store", url], stdout=subprocess.DEVNULL) as process:
         while process.poll() is None:
