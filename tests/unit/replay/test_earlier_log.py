@@ -132,6 +132,34 @@ def test_every_reader_reads_the_stores(history, capsys):
     assert json.loads(printed["trace"])["effects"] == 1
 
 
+def test_the_stores_are_read_without_a_node(history, capsys):
+    shutil.rmtree(history.node)
+    # A trimmed cluster has stored all sales, and a restored one only those of its ancestor.
+    sales = SALES if history.term == 1 else SALES - 1
+    stored = ["--stored", f"--store={history.store}", f"--cluster={history.cluster}"]
+    export = ["log", "export", f"--types={__name__}:Sale", "sales.parquet"]
+    for options in (stored, ["--stored", "--dir=."]):
+        assert run([*export, *options]) == 0, capsys.readouterr().err
+        assert pq.read_table("sales.parquet")["number"].to_pylist() == list(range(1, sales + 1))
+    assert run(["replay", f"{__name__}:Shop", *stored]) == 0, capsys.readouterr().err
+    assert f"Compared {sales} outputs" in capsys.readouterr().out
+    assert run(["replay", f"{__name__}:Wrong", *stored]) == (6 if sales == SALES else 0)
+    assert run(["replay", f"{__name__}:Shop", *stored, f"--to={history.sales[3]}"]) == 0
+    assert "Compared 3 outputs" in capsys.readouterr().out
+
+    history.objects[1].unlink()
+    for words, text in (
+        ([*export, *stored], f"complete only from {history.cuts[2]} on"),
+        (["replay", f"{__name__}:Shop", *stored], str(history.cuts[2])),
+        ([*export, *stored[:2], f"--cluster={uuid4()}"], "There is no log of cluster"),
+        ([*export, *stored, "--log=."], "select two logs"),
+    ):
+        assert run(words) != 0
+        assert text in " ".join(capsys.readouterr().err.split())
+    assert run([*export, *stored, f"--from={history.cuts[2]}"]) == 0
+    assert pq.read_table("sales.parquet")["position"][0].as_py() == history.cuts[2]
+
+
 def test_a_replay_explains_and_inspects_on_both_sides_of_the_start(history, capsys):
     assert run(["replay", f"{__name__}:Wrong", f"--log={history.node}"]) == 6
     assert f"input: Sale(number={SALES})" in capsys.readouterr().out

@@ -6,7 +6,16 @@ from typing import Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.cli.log_options import FromOption, LogOption, ToOption, check_range, disk_of, open_history
+from sequencer.cli.log_options import (
+    FromOption,
+    LogOption,
+    StoredOption,
+    ToOption,
+    check_range,
+    disk_of,
+    open_history,
+    open_stored,
+)
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.cli.typed_messages import TypesOption, load_types
 from sequencer.errors import FailedError
@@ -17,6 +26,7 @@ def export(
     file: Annotated[Path, typer.Argument(help="Parquet file to write; only an earlier export is replaced.")],
     options: ConnectionOptions,
     log: LogOption = None,
+    stored: StoredOption = False,
     from_position: FromOption = None,
     to_position: ToOption = None,
     types: TypesOption = None,
@@ -35,7 +45,8 @@ def export(
     if known is None or not known.classes:
         raise typer.BadParameter("name a module with message classes: --types MODULE.")
     collect_rarely()
-    history, begin = open_history(disk_of(log, options), options), from_position or 0
+    history = open_stored(log, options) if stored else open_history(disk_of(log, options), options)
+    begin = from_position or 0
     try:
         rows = history.to_parquet(file, *known.classes.values(), begin=begin, until=to_position)
     except OSError as error:

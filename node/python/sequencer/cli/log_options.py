@@ -1,5 +1,6 @@
 """Options of the commands that read the log, and the log that they select."""
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -21,6 +22,14 @@ LogOption = Annotated[
         "--log",
         metavar="DIRECTORY",
         help="Read the data directory of a node, or a copy of it, instead of a cluster. The node need not run.",
+    ),
+]
+StoredOption = Annotated[
+    bool,
+    typer.Option(
+        "--stored",
+        help="Read only the object stores, instead of a cluster. If they contain several clusters, select one with "
+        "--cluster.",
     ),
 ]
 FromOption = Annotated[
@@ -118,6 +127,17 @@ def open_history(disk: Path | None, options: ConnectionOptions) -> "LogHistory":
     return (
         ClusterLog(options.connection()) if disk is None else RecordedLog(disk, stores=_named_stores(options))
     )
+
+
+def open_stored(log: Path | None, options: ConnectionOptions) -> "LogHistory":
+    """Return the log in the selected stores, for `--stored`."""
+    from sequencer.cli.backup.stores import directory_cluster, open_stores, stored_cluster
+    from sequencer.replay import StoredLog
+
+    if log is not None:
+        raise typer.BadParameter("--stored and --log select two logs. Use only one of them.")
+    default = None if options.cluster else directory_cluster(options) or os.environ.get("SEQUENCER_CLUSTER")
+    return StoredLog(open_stores(options).urls, cluster=stored_cluster(options, default=default or None))
 
 
 def _named_stores(options: ConnectionOptions) -> tuple[str, ...] | None:

@@ -7,7 +7,15 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
-from sequencer.cli.log_options import LogOption, ToOption, check_range, disk_of, open_history
+from sequencer.cli.log_options import (
+    LogOption,
+    StoredOption,
+    ToOption,
+    check_range,
+    disk_of,
+    open_history,
+    open_stored,
+)
 from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay_inspection import Inspection
@@ -40,6 +48,7 @@ def replay(
     inspection: Inspection,
     options: ConnectionOptions,
     log: LogOption = None,
+    stored: StoredOption = False,
     service: Annotated[
         str | None,
         typer.Option(
@@ -112,8 +121,9 @@ def replay(
     from sequencer.replay import replay_service
     from sequencer.state_machine import Kernel
 
-    disk = disk_of(log, options)
-    history, until = open_history(disk, options), inspection.position(to_position)
+    disk = None if stored else disk_of(log, options)
+    history = open_stored(log, options) if stored else open_history(disk, options)
+    until = inspection.position(to_position)
     check_range(from_position, until)
     begin = latest = from_position
     if inspection.is_wanted:

@@ -1,6 +1,6 @@
 """Reads the recorded log, replays the traffic of a service through its code, and compares the outputs with the log.
 
-The log comes from a node's disk or from a running cluster, and its older part from object stores. The kernel that runs
+The log comes from a node's disk, from a running cluster, and in part or whole from object stores. The kernel that runs
 the code is in `sequencer.state_machine`, and replicas that take part in a cluster are in `sequencer.service`.
 docs/guides/replay.md describes what a replay proves.
 """
@@ -14,6 +14,7 @@ from sequencer.replay._replayer import Replayer
 from sequencer.replay._report import EpochShare, Omission, ReplayReport, ShadowReport, Violation
 from sequencer.replay._service_replay import ServiceReplay, replay_service
 from sequencer.replay._start_point import choose_snapshot
+from sequencer.replay._stored_log import StoredLog
 
 __all__ = [
     "Answer",
@@ -27,6 +28,7 @@ __all__ = [
     "Replayer",
     "ServiceReplay",
     "ShadowReport",
+    "StoredLog",
     "Survey",
     "Violation",
     "What",

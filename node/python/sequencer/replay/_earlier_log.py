@@ -56,11 +56,19 @@ class EarlierLog:
         cluster: UUID of the cluster; None if a disk does not tell.
         end: First position that the node has.
         stores: Returns the URLs of the stores.
+        has_node: Whether a node continues the log; otherwise `end` is the end of the stored log.
     """
 
     def __init__(
-        self, place: str, *, cluster: str | None, end: Position, stores: Callable[[], Sequence[str]]
+        self,
+        place: str,
+        *,
+        cluster: str | None,
+        end: Position,
+        stores: Callable[[], Sequence[str]],
+        has_node: bool = True,
     ) -> None:
+        self._has_node = has_node
         self._place, self._cluster, self._end, self._find_stores = place, cluster, end, stores
         self._failure: SequencerError | None = None
 
@@ -110,9 +118,14 @@ class EarlierLog:
             lack = "no store has the log up to there"
         else:
             lack = f"the stores have it only from {first} on"
+        problem = (
+            f"begins at {self._end}, after a trim or a restore, and {lack}"
+            if self._has_node
+            else f"is complete only from {first} on"
+        )
         raise ConfigError(
-            f"The log {self._place} begins at {self._end}, after a trim or a restore, and {lack}. Name a store "
-            f"with the log from {begin} on with --store, or {advice.format(first=first)}.",
+            f"The log {self._place} {problem}. Name a store with the log from {begin} on with --store, or "
+            f"{advice.format(first=first)}.",
             path="from",
         )
 
