@@ -22,7 +22,7 @@ BANNED = {
     "a value that the caller chooses": "secrets os.urandom random.random random.choice random.uniform",
 }
 """Modules and names, by their replacement. A name with brackets may still appear in annotations."""
-EXEMPT = {"service/_process_copies.py", "service/_canary_workers.py"}
+EXEMPT = {"hosting/process_copies.py", "service/_canary_workers.py"}
 """The forks themselves, which are not reached in an environment without `forks`."""
 
 

@@ -13,6 +13,7 @@ from urllib.request import urlopen
 import msgspec
 import pytest
 from sequencer.client import Batch, Client
+from sequencer.environment import Environment
 from sequencer.errors import StartError
 from sequencer.gateway import Gateway, GatewayHost, GatewaySettings, LogMessage
 from sequencer.gateway._role import Grant, RoleView
@@ -161,7 +162,7 @@ def test_the_loop_goes_round_while_a_snapshot_is_written_and_the_state_is_that_o
     async def story() -> None:
         with SlowDisk(tmp_path) as snapshots:
             gateway, role = Counter(), RoleView(group_id("doors"))
-            keeper = GatewaySnapshots(SETTINGS, gateway, snapshots)
+            keeper = GatewaySnapshots(SETTINGS, gateway, snapshots, environment=Environment(forks=False))
             assert keeper.is_due(Position(4096), is_busy=False)
             gateway.count = 1
             saving = asyncio.create_task(keeper.save(Position(4096), role))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from sequencer.errors import StorageError
-from sequencer.service._process_copies import CopyOutcome, ProcessCopies
+from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.state_machine import MisuseError, Progress
 from sequencer.state_machine.inputs import Diverged
 from sequencer.types import FrameKind, Position

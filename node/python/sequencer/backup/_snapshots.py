@@ -75,10 +75,12 @@ class StoredSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     replica: int
     """Replica that stored the snapshot."""
     stored_at: datetime
+    gateway_digest: str = ""
+    """Digest of a gateway's state, in hexadecimal; empty if it has none, and for a service."""
 
     @property
     def is_gateway(self) -> bool:
-        """Whether a gateway stored it. Gateways of all releases name neither a digest nor a replica."""
+        """Whether a gateway stored it. In all releases, `digest` and `replica` are then 0."""
         return _is_gateway(int(self.digest, 16), self.replica)
 
 
@@ -104,8 +106,11 @@ class SnapshotStore:
         self._is_gateway = is_gateway
         self._folder = f"clusters/{cluster}/services/{service}/snapshots"
 
-    def save(self, path: Path, facts: SnapshotFacts) -> StoredSnapshot:
+    def save(self, path: Path, facts: SnapshotFacts, *, gateway_digest: int | None = None) -> StoredSnapshot:
         """Store a snapshot file, read it back, and create its manifest.
+
+        Args:
+            gateway_digest: Digest of a gateway's state, whose `facts` have 0 as digest and replica.
 
         Returns:
             The manifest in the store; another replica may have created it.
@@ -115,7 +120,7 @@ class SnapshotStore:
                 and a gateway group of one name have a snapshot of the same position and version.
             UnavailableError, NotAuthorizedError, ConfigError: The store does not take the snapshot.
         """
-        stored = self._read(facts.position, facts.version) or self._create(path, facts)
+        stored = self._read(facts.position, facts.version) or self._create(path, facts, gateway_digest)
         if stored.is_gateway != _is_gateway(facts.digest, facts.replica):
             raise StorageError(
                 f"The service and the gateway group {facts.name} both have a snapshot at {facts.position}, and "
@@ -123,7 +128,7 @@ class SnapshotStore:
             )
         return stored
 
-    def _create(self, path: Path, facts: SnapshotFacts) -> StoredSnapshot:
+    def _create(self, path: Path, facts: SnapshotFacts, gateway_digest: int | None) -> StoredSnapshot:
         found = _hash(_parts(path))
         name = self._data_name(facts.position, facts.version, found.hash)
         self.store.upload(name, path)
@@ -142,6 +147,7 @@ class SnapshotStore:
             bytes=found.bytes,
             hash=found.hash,
             replica=facts.replica,
+            gateway_digest="" if gateway_digest is None else f"{gateway_digest:#018x}",
             stored_at=datetime.fromtimestamp(self.store.environment.clock.time(), UTC),
         )
         key = self._key(facts.position, facts.version)

@@ -10,7 +10,18 @@ from sequencer.client._batch import Batch
 from sequencer.client._client import Client, connect
 from sequencer.client._positions import Positions
 from sequencer.client._queries import RawAnswer
+from sequencer.client._restores import Restore
 from sequencer.client._session import Session
 from sequencer.types import QueryAnswer
 
-__all__ = ["Batch", "Client", "Frame", "Positions", "QueryAnswer", "RawAnswer", "Session", "connect"]
+__all__ = [
+    "Batch",
+    "Client",
+    "Frame",
+    "Positions",
+    "QueryAnswer",
+    "RawAnswer",
+    "Restore",
+    "Session",
+    "connect",
+]

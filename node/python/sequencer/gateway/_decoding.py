@@ -27,7 +27,9 @@ from sequencer.state_machine.inputs import (
 )
 from sequencer.types import FrameKind, Position
 
-_KINDS: Final = 1 << FrameKind.MESSAGE | 1 << FrameKind.OUTPUT | RoleView.kinds
+_KINDS: Final = (
+    1 << FrameKind.MESSAGE | 1 << FrameKind.OUTPUT | 1 << FrameKind.CLUSTER_VERSION | RoleView.kinds
+)
 _WANTED: Final = frozenset({int(FrameKind.MESSAGE), int(FrameKind.OUTPUT)})
 
 
@@ -48,7 +50,7 @@ class Decoder:
     def inputs(self, batch: Batch) -> list[Input]:
         """Return the frames that the gateway needs.
 
-        These are frames about roles, messages without a schema, and messages and outputs of the gateway's classes.
+        These are frames about roles, records, messages without a schema, and messages and outputs of its classes.
         """
         inputs, _ = _native.decode_inputs(
             batch.bytes,

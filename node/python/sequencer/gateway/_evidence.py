@@ -159,6 +159,14 @@ async def state_digests(state: bytes) -> dict[str, int]:
     return parts
 
 
+def state_digest(state: bytes) -> int:
+    """Return one digest of an encoded state, which ignores the same orders as `state_digests`. This blocks."""
+    parts: dict[str, int] = {}
+    for _ in _add_parts(parts, "state", msgspec.Raw(state), 0):
+        pass
+    return parts["state"]
+
+
 def _add_parts(
     parts: dict[str, int], name: str, value: msgspec.Raw, depth: int
 ) -> Generator[None, None, None]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from sequencer.client import Restore
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.types import FrameKind, Position
 
@@ -170,6 +171,13 @@ class Gateway:
         An active gateway also sends it to the clients that it concerns.
         """
 
+    def on_cluster_restored(self, restore: Restore) -> None:
+        """Called where the log of a restored cluster begins, in each process that reads this position.
+
+        Clients may have seen messages that the cluster has lost. Change the state as the protocol requires, for example
+        to reset sequence numbers, but only as a function of the log.
+        """
+
     def on_promote(self, role_epoch: int) -> None:
         """Called when the gateway becomes active.
 
@@ -190,7 +198,11 @@ class Gateway:
         """Stop the gateway, for example close its port. The role is already handed over."""
 
     def snapshot(self) -> bytes | None:
-        """Return the encoded state, or None for no snapshots. The state must depend only on the log that was read."""
+        """Return the encoded state, or None for no snapshots. The state must depend only on the log that was read.
+
+        The host may call this method in a forked copy of the process. So it must not change anything, use a connection,
+        or wait for another thread.
+        """
         return None
 
     def restore(self, state: bytes) -> None:

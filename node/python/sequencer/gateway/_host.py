@@ -18,11 +18,13 @@ from typing import Any, Final
 import msgspec
 
 from sequencer.client import Batch, Client
+from sequencer.client._restores import restore_in
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._canary import Canary
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage
+from sequencer.gateway._hours import Hours
 from sequencer.gateway._lifeline import Lifeline
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
 from sequencer.gateway._relay import Relay
@@ -32,12 +34,14 @@ from sequencer.gateway._snapshots import GatewaySnapshots, Reference
 from sequencer.gateway._states import GatewayState
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import Uploads
-from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID
+from sequencer.state_machine import Input
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID, TIMESTAMP_NS
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
 _MESSAGE: Final = int(FrameKind.MESSAGE)
+_RECORD: Final = int(FrameKind.CLUSTER_VERSION)
 _NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY)
 _CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
@@ -77,6 +81,8 @@ class GatewayHost:
         self._snapshots = keeper
         self._decoder = Decoder(gateway.messages)
         self._role = RoleView(group_id(settings.group))
+        self._hours = Hours()
+        self._is_live = False
         self._turned_s = now_s()
         self._waits_for = ""
         self._leaving: asyncio.Task[None] | None = None
@@ -241,14 +247,16 @@ class GatewayHost:
             self._lifeline.tell(*self.member.session)
             for task in work:
                 task.cancel()
+            self._snapshots.end_copy()
             if self._may_save():
-                await self._save()
+                await self._save(is_last=True)
             await self._snapshots.finish()
         finally:
             self.member.cease()
             for task in tuple(self._tasks):
                 task.cancel()
             await asyncio.gather(*self._tasks, return_exceptions=True)
+            self._snapshots.end_copy()
             self.relay.close()
             await self.gateway.on_stop()
             await self._client.close()
@@ -288,6 +296,7 @@ class GatewayHost:
 
     async def _follow(self, reference: Reference | None) -> None:
         await self._catch_up(reference)
+        self._is_live = True
         _LOG.info("caught up with the log", extra={"facts": {"position": self.position}})
         if self._canary.is_admitted:
             self.member.stand_in_line()
@@ -322,8 +331,7 @@ class GatewayHost:
     def _on_batch(self, batch: Batch, begin: int = 0) -> None:
         self._read(batch, begin=begin)
         self.position = batch.end
-        if self._snapshots.is_due(batch.end, is_busy=self.state is GatewayState.ACTIVE) and self._may_save():
-            self.spawn(self._save())
+        self._save_if_due()
         self.member.look()
         self.relay.look()
 
@@ -335,7 +343,10 @@ class GatewayHost:
         inputs = self._decoder.inputs(batch)
         if begin or end is not None:
             inputs = [found for found in inputs if begin <= found[AT] and (end is None or found[AT] < end)]
+        first_of_hour = self._hours.first_of_hour(inputs)
         for found in inputs:
+            if found is first_of_hour:
+                self._begin_hour(found)
             kind = found[KIND]
             if kind == _MESSAGE and found[SCHEMA_ID] == 0:
                 source, epoch = found[SOURCE_ID], found[EPOCH]
@@ -343,6 +354,10 @@ class GatewayHost:
                     self.member.on_sign(sign)
                 else:
                     canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
+            elif kind == _RECORD:
+                if (restore := restore_in(found[AT], found[PAYLOAD])) is not None:
+                    self.position = restore.position
+                    self.gateway.on_cluster_restored(restore)
             elif kind != _MESSAGE and kind != FrameKind.OUTPUT:
                 # Handle role changes at their position in the log, before the frames after them.
                 role.read(kind, found[SOURCE_ID], found[EPOCH], found[PAYLOAD])
@@ -356,14 +371,30 @@ class GatewayHost:
         if end is not None:
             self.position = Position(end)
 
+    def _begin_hour(self, first: Input) -> None:
+        """Take a snapshot for the stores in front of a frame, if one is due. The hours of old log get none."""
+        if self._is_live and self._hours.take_due(first[TIMESTAMP_NS], self._canary.messages):
+            self.position = Position(first[AT])
+            self._snapshots.require()
+            self._save_if_due()
+
+    def _save_if_due(self) -> None:
+        if (
+            self._snapshots.is_due(self.position, is_busy=self.state is GatewayState.ACTIVE)
+            and self._may_save()
+        ):
+            self.spawn(self._save())
+
     def _may_save(self) -> bool:
         """Invariant: unproved code saves no snapshot, since the other gateways of the group would start from it."""
         if not self.settings.is_checked(self.member.code):
             return True
         return self.member.code in self._role.versions.equal and self._canary.is_admitted
 
-    def _save(self) -> Coroutine[Any, Any, None]:
-        return self._snapshots.save(self.position, self._role, has_routes=self._canary.routes.is_used)
+    def _save(self, *, is_last: bool = False) -> Coroutine[Any, Any, None]:
+        return self._snapshots.save(
+            self.position, self._role, has_routes=self._canary.routes.is_used, is_last=is_last
+        )
 
     async def _open_session(self) -> RoleSession:
         settings = self.settings

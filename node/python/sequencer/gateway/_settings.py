@@ -75,7 +75,10 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     stores: tuple[str, ...] = ()
     """URLs of object stores for snapshots and for log that the nodes have trimmed; see `sequencer.object_store`."""
     store_bytes: int = 1024 * MIB
-    """Bytes of the log between two stored snapshots of the group."""
+    """Bytes of the log between two stored snapshots of the group.
+
+    One is also stored hourly after a change, and at least daily.
+    """
     check_code: bool = False
     """Whether a new version is a canary: it takes the role only after it has behaved like the active gateway."""
     check_messages: int = 10

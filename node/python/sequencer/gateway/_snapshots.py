@@ -6,24 +6,29 @@ snapshot of another process, and one stored snapshot is sufficient for the whole
 A new version with `check_code` starts from an older snapshot, or from the beginning of the log. The newest snapshot is
 then its *reference*: on its way there, it must compute the same state.
 
-All work on the disk happens on one executor, so that a slow disk never blocks the event loop.
+All work on the disk happens on one executor, so that a slow disk never blocks the event loop. A state that takes long
+to encode is encoded and written in a copy of the process, so that clients do not wait for it.
 """
 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from sequencer.environment import SYSTEM, Environment
+from sequencer.errors import StorageError
+from sequencer.gateway._evidence import state_digest
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._versions import RELEASED, Versions, code_of
+from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.saved_state import SavedState, StateOwner
-from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory
+from sequencer.hosting.snapshots import Snapshot, SnapshotDirectory, SnapshotHead
 from sequencer.hosting.uploads import Uploads
 from sequencer.types import Position
 
@@ -31,6 +36,9 @@ _LOG = logging.getLogger(__name__)
 _ACTIVE_FACTOR: Final = 8
 """An active gateway reads this many times as much log between two snapshots as a warm one."""
 _UPLOADS_EVERY_S: Final = 0.1
+_COPY_EVERY_S: Final = 0.02
+_LAST_DIGEST_BYTES_MAX: Final = 4 << 20
+"""A larger state gets no digest in the last snapshot, because the process must end in time."""
 FINISH_S = 10.0
 """Longest wait for the stores at the end. Kubernetes kills a process 30 s after its stop request by default."""
 
@@ -96,6 +104,11 @@ class GatewaySnapshots:
             self._saved = SavedState(settings, owner, directory, [type(gateway)], environment=environment)
         self._executor = environment.executor("snapshots", 1)
         self._writing = asyncio.Lock()
+        self._forks = environment.forks
+        self._copies = ProcessCopies()
+        self._before_copy: Position | None = None
+        """While a copy takes a snapshot, the position of the one before it."""
+        self._is_required = False
         self.position = Position(0)
 
     # Starting.
@@ -164,28 +177,63 @@ class GatewaySnapshots:
 
     # Saving.
 
+    def require(self) -> None:
+        """Make a snapshot due, which the stores get however recent their newest one is."""
+        self._is_required = self.uploads is not None
+
     def is_due(self, position: Position, *, is_busy: bool) -> bool:
-        """Return whether a new snapshot is due. An active gateway waits longer, because a snapshot blocks it."""
-        if self._saved is None or self._writing.locked():
+        """Return whether a new snapshot is due. An active gateway waits longer, because even a fork delays it."""
+        if self._saved is None or self._writing.locked() or self._before_copy is not None:
             return False
+        if self._is_required:
+            return True
         return position - self.position >= self._settings.snapshot_bytes * (_ACTIVE_FACTOR if is_busy else 1)
 
     def save(
-        self, position: Position, role: RoleView, *, has_routes: bool = False
+        self, position: Position, role: RoleView, *, has_routes: bool = False, is_last: bool = False
     ) -> Coroutine[Any, Any, None]:
         """Take a snapshot of the current state, which is that of `position`.
 
         Awaiting the result writes it and begins its upload. The event loop continues meanwhile.
 
+        Args:
+            is_last: Whether the gateway is about to end, and serves no clients.
+
         Raises:
             StorageError: The snapshot cannot be written.
         """
-        is_new = self._saved is not None and position > self.position
-        if not is_new or (state := self._gateway.snapshot()) is None:
-            return self._write(position, None)
-        self.position = position
-        content = _Content(role.grant, role.address, state, self._code, role.versions, has_routes)
-        return self._write(position, msgspec.msgpack.encode(content))
+        if (saved := self._saved) is None or position <= self.position:
+            return self._write(None)
+
+        def encode() -> tuple[SnapshotHead, bytes] | None:
+            if (state := self._gateway.snapshot()) is None:
+                return None
+            digest = None if is_last and len(state) > _LAST_DIGEST_BYTES_MAX else state_digest(state)
+            content = _Content(role.grant, role.address, state, self._code, role.versions, has_routes)
+            return msgspec.structs.replace(saved.head(position), digest=digest), msgspec.msgpack.encode(
+                content
+            )
+
+        def work(outcome: CopyOutcome) -> None:
+            if (found := encode()) is not None:
+                outcome.bytes = saved.directory.save(*found)
+
+        is_required, self._is_required = self._is_required, False
+        if self._forks and self._copies.is_worth_it and not is_last and self._copies.run(position, work):
+            self._before_copy, self.position = self.position, position
+            return self._await_copy(saved, position, is_required=is_required)
+        with self._copies.measuring():
+            encoded = encode()
+        if encoded is not None:
+            self.position = position
+        return self._write(encoded, is_required=is_required)
+
+    def end_copy(self) -> None:
+        """Give up the snapshot that a copy of the process is taking, if there is one."""
+        if self._before_copy is not None:
+            self._copies.kill()
+            self._copies.wait()
+            self.position, self._before_copy = self._before_copy, None
 
     @property
     def uploads(self) -> Uploads | None:
@@ -210,18 +258,44 @@ class GatewaySnapshots:
                     "the last snapshot was not stored in time", extra={"facts": {"seconds": FINISH_S}}
                 )
 
-    async def _write(self, position: Position, data: bytes | None) -> None:
-        def write(saved: SavedState, data: bytes) -> None:
-            head = saved.head(position)
-            saved.directory.save(head, data)
-            if saved.uploads is not None:
-                saved.uploads.add(saved.directory.path_of(position), position, version=head.version)
-                saved.uploads.turn()
+    async def _await_copy(self, saved: SavedState, position: Position, *, is_required: bool) -> None:
+        async with self._writing:
+            outcomes: list[CopyOutcome] = []
+            while self._copies.works_up_to(position):
+                await asyncio.sleep(_COPY_EVERY_S)
+                outcomes += self._copies.turn()
+            if (before := self._before_copy) is None:
+                return
+            (outcome,), self._before_copy = outcomes, None
+            if outcome.unwritable:
+                raise StorageError(outcome.unwritable)
+            if outcome.bytes > 0:
+                path = saved.directory.marked_path(position)
+                await self._on_executor(partial(self._upload, path, position, is_required=is_required))
+            elif why := outcome.error or outcome.refused:
+                _LOG.error(
+                    "a copy of the process has failed", extra={"facts": {"position": position, "why": why}}
+                )
+                # The gateway encodes the next state itself, and gets the error.
+                self._copies.is_worth_it = False
+                self.position, self._is_required = before, self._is_required or is_required
+
+    async def _write(self, encoded: tuple[SnapshotHead, bytes] | None, *, is_required: bool = False) -> None:
+        def write(directory: SnapshotDirectory, head: SnapshotHead, data: bytes) -> None:
+            directory.save(head, data)
+            position = Position(head.position)
+            path = directory.path_of(position) if head.digest is None else directory.marked_path(position)
+            self._upload(path, position, is_required=is_required)
 
         # Without data, this still waits for the snapshot before.
         async with self._writing:
-            if self._saved is not None and data is not None:
-                await self._on_executor(partial(write, self._saved, data))
+            if self._saved is not None and encoded is not None:
+                await self._on_executor(partial(write, self._saved.directory, *encoded))
+
+    def _upload(self, path: Path, position: Position, *, is_required: bool) -> None:
+        if (uploads := self.uploads) is not None:
+            uploads.add(path, position, version=self._gateway.state_version, is_required=is_required)
+            uploads.turn()
 
     async def _unguarded(self, work: Callable[[], T]) -> T:
         """Run work that waits for a store. If the caller is cancelled, the work is left to itself."""

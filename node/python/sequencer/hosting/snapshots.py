@@ -5,6 +5,7 @@ snapshot-<position, 20 digits>[-marker]:
                                  0 "SEQSNAP1" | 8 u32 crc32 of all that follows | 12 u32 bytes of the head
                                  16 the head, msgpack | the kernel's snapshot
 secured-epoch:                   see `SnapshotDirectory.secured_epoch`
+marker-time:                     see `SnapshotDirectory.marker_time_ns`
 lock:                            held by the process that uses the directory
 ```
 A snapshot is written to a temporary file, synced, and then renamed, so a crash leaves it complete or absent. The two
@@ -40,6 +41,7 @@ _MARKED = "-marker"
 _TEMPORARY = "new-snapshot"
 _EXPORT = "outgoing-export-"
 _SECURED = "secured-epoch"
+_MARKER_TIME = "marker-time"
 _DOUBTFUL = "doubtful-"
 
 
@@ -59,7 +61,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True):
     inherited: int = 0
     """Position up to which another version has computed the state; 0 if there is none."""
     digest: int | None = None
-    """Digest of the state, if the snapshot was taken at a marker; equal for all replicas of the version."""
+    """Digest of the state, at a marker or of a gateway; equal for all replicas of the version."""
 
 
 class Snapshot(NamedTuple):
@@ -165,15 +167,29 @@ class SnapshotDirectory:
 
     def secured_epoch(self) -> int:
         """Return the newest epoch with a snapshot at a marker that has reached the uploads, if there are any."""
-        try:
-            return int((self.path / _SECURED).read_text())
-        except (OSError, ValueError):
-            return 0
+        return self._read_note(_SECURED) or 0
 
     def note_secured(self, epoch: int) -> None:
         """Record that epoch. If the record is lost, a restart only requests one more marker."""
+        self._write_note(_SECURED, epoch)
+
+    def marker_time_ns(self) -> int | None:
+        """Return the log time of the last marker, or else of the first start with stores; None if it is unknown."""
+        return self._read_note(_MARKER_TIME)
+
+    def note_marker_time(self, time_ns: int) -> None:
+        """Record that time. If the record is lost, the next stored snapshot only comes later."""
+        self._write_note(_MARKER_TIME, time_ns)
+
+    def _read_note(self, name: str) -> int | None:
+        try:
+            return int((self.path / name).read_text())
+        except (OSError, ValueError):
+            return None
+
+    def _write_note(self, name: str, number: int) -> None:
         with contextlib.suppress(OSError):
-            (self.path / _SECURED).write_text(str(epoch))
+            (self.path / name).write_text(str(number))
 
     def adopt(self, file: Path, position: Position) -> None:
         """Rename a complete file in this directory to a snapshot that was taken at a marker.
@@ -267,6 +283,15 @@ def read_snapshot(path: Path) -> Snapshot:
     except msgspec.DecodeError as error:
         raise CorruptionError(f"{path} is damaged: {error}.", position=Position(0)) from error
     return Snapshot(path, head, data[kernel_at:])
+
+
+def read_digest(path: Path) -> int | None:
+    """Return the digest in the head of a snapshot, without reading the state; None if no digest can be read."""
+    with contextlib.suppress(OSError, struct.error, msgspec.DecodeError), path.open("rb") as file:
+        magic, _, head_bytes = _HEAD.unpack(file.read(_HEAD.size))
+        if magic == _MAGIC:
+            return msgspec.msgpack.decode(file.read(head_bytes), type=SnapshotHead).digest
+    return None
 
 
 def change_cluster(path: Path, cluster: str) -> None:

@@ -22,6 +22,7 @@ import msgspec
 from sequencer.backup import SnapshotFacts, SnapshotStore, StoredSnapshot
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import RetryableError, SequencerError
+from sequencer.hosting.snapshots import read_digest
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
@@ -51,6 +52,7 @@ class _Upload:
     facts: SnapshotFacts
     is_deferred: bool = False
     transfers: list[_Transfer] = field(default_factory=list)
+    is_required: bool = False
 
     def delete_link(self) -> None:
         if _LINK.fullmatch(self.path.name):
@@ -65,8 +67,8 @@ class Uploads:
         stores: Stores that each receive a copy; at least one.
         name: Name of the service or gateway group.
         replica: Number of the replica; 0 for a gateway.
-        spacing_bytes: A store gets a snapshot only if its newest one lies at least this far before it. None stores
-            every snapshot.
+        spacing_bytes: A store gets a snapshot only if its newest one lies at least this far before it. None for
+            a replica, which stores every snapshot.
 
     Attributes:
         positions: Position of the newest snapshot that this host has found or written in each store, by URL.
@@ -106,7 +108,14 @@ class Uploads:
         return self._current is not None or self._next is not None
 
     def add(
-        self, path: Path, position: Position, *, version: int, digest: int = 0, is_deferred: bool = False
+        self,
+        path: Path,
+        position: Position,
+        *,
+        version: int,
+        digest: int = 0,
+        is_deferred: bool = False,
+        is_required: bool = False,
     ) -> bool:
         """Queue a snapshot; `turn` stores it.
 
@@ -114,6 +123,8 @@ class Uploads:
             digest: Digest of the state, as in the log; 0 for a gateway.
             is_deferred: Whether another host probably stores the same snapshot. This one then waits until that should
                 have finished, or until `hurry` is called.
+            is_required: Whether the stores get it whatever `spacing_bytes` says. A newer snapshot that takes its place
+                inherits this.
 
         Returns:
             False if the file does not exist.
@@ -133,7 +144,12 @@ class Uploads:
             # The file system has no hard links. The host deletes the file only after it has newer snapshots.
             link, size = path, 0
         facts = SnapshotFacts(self._name, version, position, digest, self._replica)
-        self._queue(link, facts, delay_s=PATIENCE_S + size / _SLOW_BYTES_PER_S if is_deferred else 0.0)
+        self._queue(
+            link,
+            facts,
+            delay_s=PATIENCE_S + size / _SLOW_BYTES_PER_S if is_deferred else 0.0,
+            is_required=is_required,
+        )
         return True
 
     def hurry(self, position: Position) -> None:
@@ -152,6 +168,7 @@ class Uploads:
                 if any(transfer.attempt is not None for transfer in current.transfers):
                     return
                 current.delete_link()
+                self._next.is_required |= current.is_required
             current = self._current = self._next
             self._next = None
         if current is None:
@@ -167,11 +184,14 @@ class Uploads:
         self.turn()
         self._collect(waits=True)
 
-    def _queue(self, path: Path, facts: SnapshotFacts, *, delay_s: float) -> None:
+    def _queue(self, path: Path, facts: SnapshotFacts, *, delay_s: float, is_required: bool = False) -> None:
         if self._next is not None:
+            is_required |= self._next.is_required
             self._next.delete_link()
         due_s = self._clock.monotonic() + delay_s
-        self._next = _Upload(path, facts, delay_s > 0, [_Transfer(store, due_s) for store in self._stores])
+        self._next = _Upload(
+            path, facts, delay_s > 0, [_Transfer(store, due_s) for store in self._stores], is_required
+        )
 
     def _collect(self, *, waits: bool) -> _Upload | None:
         """Take the results of attempts; return the current upload unless all stores have it now."""
@@ -207,16 +227,21 @@ class Uploads:
     def _store(self, store: SnapshotStore, upload: _Upload) -> Position:
         """Make one attempt, on the executor; return the position of the snapshot that the store has for it."""
         facts = upload.facts
-        if self._spacing_bytes is not None:
+        if self._spacing_bytes is not None and not upload.is_required:
             newest = next((one for one in store.newest() if isinstance(one, StoredSnapshot)), None)
             if newest is not None and facts.position - newest.position < self._spacing_bytes:
                 return Position(newest.position)
-        stored = store.save(upload.path, facts)
+        # A gateway's digest is not in the link's name, where an earlier release would take it for that of a service.
+        gateway_digest = None if self._spacing_bytes is None else read_digest(upload.path)
+        stored = store.save(upload.path, facts, gateway_digest=gateway_digest)
+        own, other = facts.digest, int(stored.digest, 16)
+        if gateway_digest is not None and stored.gateway_digest:
+            own, other = gateway_digest, int(stored.gateway_digest, 16)
         where = {"store": _url(store), "position": facts.position}
-        if int(stored.digest, 16) == facts.digest:
+        if own == other:
             _LOG.info("snapshot stored", extra={"facts": {**where, "bytes": stored.bytes}})
         else:
-            digests = {"digest": f"{facts.digest:#018x}", "stored": stored.digest}
+            digests = {"digest": f"{own:#018x}", "stored": f"{other:#018x}"}
             _LOG.error(
                 "the stored snapshot of this position has another digest", extra={"facts": where | digests}
             )

@@ -4,7 +4,7 @@ import msgspec
 
 from sequencer.canary._pace import Pace
 from sequencer.environment import Environment
-from sequencer.service._process_copies import CopyOutcome, ProcessCopies
+from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.state_machine import Kernel
 
 _EVERY_S_MIN = 1.0

@@ -20,7 +20,7 @@ from typing import Final, NoReturn
 import msgspec
 
 from sequencer.canary._round import Command, Result, RoundRunner
-from sequencer.service._process_copies import prepare_copy
+from sequencer.hosting.process_copies import prepare_copy
 
 _SIZE: Final = struct.Struct("<Q")
 _READ_BYTES: Final = 1 << 16

@@ -33,9 +33,9 @@ from sequencer.backup import hash_of
 from sequencer.environment import Environment
 from sequencer.errors import FailedError, SequencerError
 from sequencer.hosting.exports import ExportStores, place_for
+from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._export_delivery import ExportDelivery, failed
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.state_machine import Kernel

@@ -1,7 +1,12 @@
-"""Requests markers, at which all replicas take a snapshot of the same position, after an amount of log or a switch."""
+"""Requests markers, at which all replicas take a snapshot of the same position.
+
+One is due after a switch. With object stores, one is also due after an amount of log, an hour after the last one if the
+state has changed, and after a day. These times are those of the log, so one marker resets the schedule of all replicas.
+"""
 
 from typing import Final
 
+from sequencer.hosting.intervals import AFTER_CHANGE_NS, AT_LEAST_NS
 from sequencer.types import Position
 
 _SPREAD_S: Final = 2.0
@@ -14,10 +19,10 @@ _AFTER_SWITCH_S: Final = 0.5
 
 
 class MarkerSchedule:
-    """Decides when a replica requests a marker. Times are in seconds of a monotonic clock.
+    """Decides when a replica requests a marker. Times in seconds are those of a monotonic clock.
 
     Args:
-        every_bytes: Amount of log between two markers; 0 for no requests.
+        every_bytes: Amount of log between two markers; 0 for no requests, also not by time.
         last: Position of the last known marker.
         replica: Number of the replica, which decides how long it waits.
     """
@@ -32,13 +37,24 @@ class MarkerSchedule:
         """Note that the log contains a marker at a position."""
         self._last, self._due_s = position, None
 
-    def is_due(self, position: Position, now_s: float, *, is_needed: bool = False) -> bool:
+    def is_due(
+        self,
+        position: Position,
+        now_s: float,
+        *,
+        is_needed: bool = False,
+        age_ns: int = 0,
+        has_changed: bool = False,
+    ) -> bool:
         """Return whether to request a marker now, after the log was applied up to a position.
 
         Args:
             is_needed: Whether a marker is wanted whatever the amount of log.
+            age_ns: Log time since the last marker.
+            has_changed: Whether the state may differ from that at the last marker.
         """
-        if not is_needed and (self.every_bytes == 0 or position - self._last < self.every_bytes):
+        is_old = age_ns >= (AFTER_CHANGE_NS if has_changed else AT_LEAST_NS)
+        if not is_needed and not (self.every_bytes and (is_old or position - self._last >= self.every_bytes)):
             return False
         if self._due_s is None:
             self._due_s = now_s + self._delay_s + (_AFTER_SWITCH_S if is_needed else 0.0)

@@ -89,7 +89,10 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     stores: tuple[str, ...] = ()
     """URLs of object stores that each receive the snapshots taken at markers; see `sequencer.object_store`."""
     store_bytes: int = 1024 * MIB
-    """Amount of log between two stored snapshots; 0 stores them only on request. Unused without stores."""
+    """Amount of log between two stored snapshots; 0 stores them only on request. Unused without stores.
+
+    Unless it is 0, one is also stored hourly after a change, and at least daily.
+    """
     idle: str = "wait"
     """Waiting strategy of the loop: `wait`, `yield` or `spin`, as for nodes; see `sequencer.node.Idle`."""
     check_code: bool = False

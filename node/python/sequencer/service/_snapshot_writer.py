@@ -1,7 +1,7 @@
 """Encodes the state of a replica and writes it to disk, while the replica continues.
 
-A copy of the process encodes and writes a large state; see `_process_copies`. A small state is encoded here, and the
-executor writes it, because the disk may be slow. In an environment without forks, every state counts as small.
+A copy of the process encodes and writes a large state; see `hosting.process_copies`. A small state is encoded here, and
+the executor writes it, because the disk may be slow. In an environment without forks, every state counts as small.
 """
 
 import logging
@@ -12,9 +12,9 @@ import msgspec
 
 from sequencer.environment import Environment
 from sequencer.errors import StorageError
+from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.service._native_kernel import NativeKernel
-from sequencer.service._process_copies import CopyOutcome, ProcessCopies
 from sequencer.state_machine import Kernel, MisuseError, Progress
 from sequencer.types import Position
 

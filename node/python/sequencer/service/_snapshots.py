@@ -21,6 +21,7 @@ from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.saved_state import SavedState, StateOwner
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
 from sequencer.hosting.uploads import Uploads
+from sequencer.service._marker_age import MarkerAge
 from sequencer.service._marker_schedule import MarkerSchedule
 from sequencer.service._marker_uploads import MarkerUploads
 from sequencer.service._mode import mode_of
@@ -79,6 +80,7 @@ class ReplicaSnapshots:
         self._loader = SnapshotLoader(settings, machines, previous, self._saved)
         self._writer = SnapshotWriter(directory, environment)
         self._markers = MarkerSchedule(0, directory.last_marker(), replica=settings.replica)
+        self._marker_age = MarkerAge(directory)
         self._storing: MarkerUploads | None = None
         self._has_begun = False
         self._began_at = Position(0)
@@ -183,6 +185,7 @@ class ReplicaSnapshots:
     ) -> None:
         self._kernel, self.inherited, self._has_begun = kernel, inherited, True
         self.marked, self.is_paused, self._began_at, self._marked_epoch = None, False, kernel.position, 0
+        self._marker_age.assume_change()
         self.unreported.clear()
         self._writer.follow(kernel, newest=newest, size=size)
 
@@ -227,6 +230,7 @@ class ReplicaSnapshots:
         """Process a part of the log that the kernel has applied."""
         if self._storing is not None:
             self._storing.read(frames, at)
+            self._marker_age.read(self._kernel, frames, at)
 
     def mark(self) -> None:
         """Compute a digest and take a snapshot, because the kernel stands at a marker. Every replica does so.
@@ -250,6 +254,7 @@ class ReplicaSnapshots:
             self._marked_epoch = kernel.epoch
         if self._storing is not None:
             self._storing.expect(kernel.epoch, kernel.position)
+            self._marker_age.passed(kernel)
         if self._writer.mark_in_copy(kernel, self._head()):
             return
         found = self._writer.mark_here(kernel)
@@ -293,7 +298,10 @@ class ReplicaSnapshots:
         is_needed = self._is_marker_demanded or (
             kernel.epoch > max(1, self._marked_epoch, self._secured_epoch) and kernel.awaited is None
         )
-        return self._markers.is_due(kernel.position, now_s, is_needed=is_needed)
+        age_ns, has_changed = self._marker_age.age_ns(kernel), self._marker_age.has_changed
+        return self._markers.is_due(
+            kernel.position, now_s, is_needed=is_needed, age_ns=age_ns, has_changed=has_changed
+        )
 
     def demand_marker(self) -> None:
         """Request a marker soon, so that the replicas compare their states."""

@@ -18,7 +18,7 @@ from sequencer.canary import WayBack
 from sequencer.canary.report_file import WAY_BACK_REQUEST
 from sequencer.canary.way_back import Findings, try_messages, try_state
 from sequencer.environment import Environment
-from sequencer.service._process_copies import CopyOutcome, ProcessCopies
+from sequencer.hosting.process_copies import CopyOutcome, ProcessCopies
 from sequencer.service._settings import ServiceSettings
 from sequencer.service.machine_loader import Previous
 from sequencer.state_machine import Kernel, StateMachine

@@ -103,7 +103,7 @@ _EXEMPT = (
     "IPython",
     "_pytest",
     # It copies the process to encode the state.
-    "sequencer.service._process_copies",
+    "sequencer.hosting.process_copies",
 )
 _PURE: dict[str, Callable[[tuple[Any, ...]], bool]] = {
     "time.gmtime": lambda arguments: bool(arguments) and arguments[0] is not None,

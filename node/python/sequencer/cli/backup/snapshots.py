@@ -50,7 +50,7 @@ def _cells(copy: "SnapshotCopy") -> tuple[object, ...]:
     if (found := copy.snapshot) is None:
         return "?", "", "", "", "", copy.error
     age_s = max(0, round((datetime.now(UTC) - found.stored_at).total_seconds()))
-    digest = "(gateway)" if found.is_gateway else found.digest
+    digest = f"{found.gateway_digest} (gateway)".lstrip() if found.is_gateway else found.digest
     return found.name, found.version, found.position, size_text(found.bytes), _age(age_s), digest
 
 

@@ -8,6 +8,7 @@ from sequencer._native import Frame
 from sequencer.client._batch import Batch
 from sequencer.client._positions import Positions
 from sequencer.client._queries import RawAnswer
+from sequencer.client._restores import Restore
 from sequencer.client.blocking._client import Client, connect
 from sequencer.client.blocking._session import Session
 from sequencer.client.blocking._subscription import Batches, Frames
@@ -22,6 +23,7 @@ __all__ = [
     "Positions",
     "QueryAnswer",
     "RawAnswer",
+    "Restore",
     "Session",
     "connect",
 ]

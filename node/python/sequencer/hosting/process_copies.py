@@ -1,4 +1,4 @@
-"""Copies of the process, in which a replica encodes its state while it continues.
+"""Copies of the process, in which a replica or a gateway encodes its state while it continues.
 
 Encoding a large state takes seconds, and the replica would answer nobody meanwhile. So it forks: the copy shares the
 memory of that moment, computes the digest or writes the snapshot, sends the outcome through a pipe, and ends.
