@@ -21,6 +21,7 @@ from sequencer.object_store._sealing import PLAIN, VARIABLE
 
 FOLDER: Final = "encryption"
 LEASE_S: Final = 10.0
+"""Seconds for which a writer relies on the notes about keys that it has read."""
 _WORDS: Final = ("free", "use", "retire", "only")
 """Order of the notes of one number, whose writers did not know of each other."""
 _NOTE: Final = re.compile(rf"{FOLDER}/(\d{{10}})-({'|'.join(_WORDS)})-([0-9a-f]{{16}}|{PLAIN})")
