@@ -107,4 +107,7 @@ def test_founders_answer_their_probes_while_they_wait_and_a_later_member_needs_n
         Admin(Connection(admin_endpoints=[new.admin(new.leader()).url])).add_member(4, data=data)
         new.start(4)
         wait_for(lambda: probe(4, "/readyz").status == 200 or None, "a member that has caught up")
-        assert new.admin(4).status().positions.commit > start
+        assert new.admin(4).status().positions.commit >= start
+        wait_for(
+            lambda: new.admin(4).status().positions.commit > start or None, "the log behind the snapshot"
+        )

@@ -499,6 +499,7 @@ def is_ready(status: NodeStatus) -> bool:
         case Role.LEADER:
             return status.is_caught_up and status.handing_over_to is None
         case Role.FOLLOWER:
-            return status.leader is not None and status.is_caught_up
+            # A new member that waits for the leader's snapshot knows of no commit yet.
+            return status.leader is not None and status.is_caught_up and status.positions.commit > 0
         case _:
             return False

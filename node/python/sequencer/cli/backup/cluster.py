@@ -13,7 +13,7 @@ from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.status import describe_holder
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, SequencerError
 from sequencer.node.logs import LogLevel, start_logging
 
 
@@ -122,7 +122,12 @@ def release_hold(
         print_json(done.as_json())
         return
     print_text(f"Trims of the log no longer wait for {url or 'any store'}.")
-    if admin.connection.admin_endpoints and (holder := admin.leader().retention.holder) is not None:
+    try:
+        holder = admin.leader().retention.holder
+    except SequencerError:
+        # The hold is released, also if the connection cannot ask the leader for the next one.
+        return
+    if holder is not None:
         print_text(describe_holder(holder))
         if holder.kind == "service":
             print_text(
