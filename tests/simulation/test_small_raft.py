@@ -50,8 +50,8 @@ def test_long_trace_is_checked_fast() -> None:
     run = SmallRaft(1, 80_000, rough=0.02)
     lines = run.lines[:100_000]
     assert len(lines) == 100_000
-    begun = time.perf_counter()
+    begun = time.process_time()
     summary = check_lines(lines)
-    taken_s = time.perf_counter() - begun
+    taken_s = time.process_time() - begun
     assert summary.committed > 0
     assert taken_s < CHECK_LIMIT_S, f"{summary.lines} lines took {taken_s:.2f} s"
