@@ -1,7 +1,10 @@
 """An archive in memory that grows as that of a running cluster does, with a clock that jumps."""
 
 import sys
+from pathlib import Path
+from typing import Any
 
+import pytest
 from sequencer._native import CoreState, encode_body
 from sequencer.backup import CoreStates, LogArchive, SnapshotFacts, SnapshotStore
 from sequencer.types import FrameKind, Position, Term, service_id
@@ -19,7 +22,7 @@ class AgedArchive:
         position: End of the stored log; `state` is the state of the core there.
     """
 
-    def __init__(self, directory, memory=None):
+    def __init__(self, directory: Path, memory: MemoryStore | None = None) -> None:
         self.memory = memory or MemoryStore()
         self.clock = self.memory.clock
         self.clock.sleep(START_NS / 1e9 - self.clock.time())
@@ -31,7 +34,7 @@ class AgedArchive:
         self._file = directory / "snapshot"
         self._file.write_bytes(b"state")
 
-    def store_part(self, after_s=2, size=8):
+    def store_part(self, after_s: float = 2, size: int = 8) -> Any:
         """Let time pass, append a message, and store all new frames as one part."""
         self.clock.sleep(after_s)
         self.log.time_ns = round(self.clock.time() * 1e6) * 1000
@@ -50,11 +53,11 @@ class AgedArchive:
             for name in names:
                 self.store_snapshot(name)
 
-    def store_state(self):
+    def store_state(self) -> Any:
         """Store the state of the core."""
         self.states.save(self.state.encode(), self.position)
 
-    def register(self, name):
+    def register(self, name: str) -> Any:
         """Append the registration of a service."""
         self.log.registration(service_id(name), name)
 
@@ -68,12 +71,12 @@ class AgedArchive:
         """Return the snapshots of a service or gateway group."""
         return SnapshotStore(self.store, cluster=OLD, service=service_id(name), is_gateway=is_gateway)
 
-    def store_snapshot(self, name, version=1, *, is_gateway=False):
+    def store_snapshot(self, name: str, version: int = 1, *, is_gateway: bool = False) -> Any:
         """Store a snapshot at the end of the stored log."""
         facts = SnapshotFacts(name, version, self.position, digest=0 if is_gateway else 9, replica=0)
         return self.snapshots(name, is_gateway=is_gateway).save(self._file, facts)
 
-    def names(self, folder):
+    def names(self, folder: str) -> list[str]:
         """Return the names of the objects in a folder of the cluster."""
         return sorted(name for name in self.memory.objects if name.startswith(f"clusters/{OLD}/{folder}/"))
 
@@ -91,7 +94,7 @@ class AgedArchive:
         return b"".join(piece.frames for piece in self.archive.pieces(Position(position), self.position))
 
 
-def shrink(monkeypatch, memory, *, page_names, part_bytes):
+def shrink(monkeypatch: pytest.MonkeyPatch, memory: MemoryStore, *, page_names: int, part_bytes: int) -> None:
     """Scale pages of names and the largest part down, so that a small archive behaves as a large one."""
     memory.page_names = page_names
     for name, module in list(sys.modules.items()):
