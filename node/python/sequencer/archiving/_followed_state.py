@@ -2,15 +2,14 @@
 
 import logging
 from collections.abc import Callable
-from typing import Final
 
 from sequencer import _native
 from sequencer.backup import CoreStates, LogArchive, LogPoint, Span, core_state_at, newest_state
 from sequencer.errors import ConfigError, CorruptionError, SequencerError, StorageError, UnsupportedError
+from sequencer.hosting.intervals import AFTER_CHANGE_NS, AT_LEAST_NS
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
-_HOUR_NS: Final = 3600 * 10**9
 
 
 class FollowedState:
@@ -104,7 +103,7 @@ class FollowedState:
         self._has_news = self._has_news or has_news
         if (
             state.position - self._saved >= self._core_bytes
-            or state.time_ns - self._saved_ns >= (1 if self._has_news else 24) * _HOUR_NS
+            or state.time_ns - self._saved_ns >= (AFTER_CHANGE_NS if self._has_news else AT_LEAST_NS)
             or self._saved < (state.closed_at or 0)
         ):
             self._save(state)

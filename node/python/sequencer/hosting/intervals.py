@@ -1,4 +1,4 @@
-"""Intervals of log time at which replicas and gateways store a snapshot, however little log there is."""
+"""Intervals of log time at which replicas, gateways and the archiver store a snapshot, however little log there is."""
 
 from typing import Final
 
