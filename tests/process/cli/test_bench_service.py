@@ -22,11 +22,15 @@ from support.processes.dev_cluster import WAIT_S, wait_for
 
 @pytest.mark.parametrize(
     ("option", "service", "replicas"),
-    [("--echo=native", "echo-native", 2), ("--service=echo-python", "echo-python", 1)],
+    [
+        ("--echo=native", "echo-native", 2),
+        ("--service=echo-python", "echo-python", 1),
+        ("--echo=python --chain=3 --tls", "echo-python", 1),
+    ],
 )
 def test_every_message_is_answered_once(option: str, service: str, replicas: int, tmp_path: Path) -> None:
     command = [
-        *(sys.executable, "-m", "sequencer.cli", "bench", option, "--replicas", str(replicas)),
+        *(sys.executable, "-m", "sequencer.cli", "bench", *option.split(), "--replicas", str(replicas)),
         *("--seconds", "0.5", "--warmup", "0.1", "--window", "100", "--idle", "wait", "-o", "json"),
         *("--parent", str(tmp_path), "--keep-mib", "16"),
     ]
@@ -36,6 +40,7 @@ def test_every_message_is_answered_once(option: str, service: str, replicas: int
     assert (figures["ok"], figures["damaged"]) == (True, 0)
     assert figures["received"] == figures["sent"] > 0
     assert (figures["service"], figures["replicas"]) == (service, replicas)
+    assert (figures.get("chain"), figures.get("tls")) == ((3, True) if "--tls" in option else (None, None))
     every, _, slowest = (sum(one["stages_us"].values()) for one in figures["waits"])
     assert 0 < every <= slowest
     assert not list(tmp_path.iterdir()), "nothing is left behind"

@@ -14,16 +14,21 @@ pub(crate) const FILLER: u8 = 7;
 /// The filler of one message in this many is compared completely, as in the harness for other systems. The checksum of every message is verified before.
 const FILLER_CHECK_EVERY: u64 = 64;
 
+/// A service of the chain.
+struct Hop {
+    service: u32,
+    /// Inputs without an answer so far: position, and header with time and number.
+    asked: VecDeque<(Position, [u8; HEADER_BYTES])>,
+    /// Position of the first input.
+    first: Option<Position>,
+}
+
 /// See the module's description.
 pub(crate) struct Echoes {
     /// Session of the load generator; frames of other sessions are skipped.
     session: u32,
-    /// Service that answers the messages; `None` when the messages themselves are measured.
-    service: Option<u32>,
-    /// Own messages without an answer so far: position, and header with time and number.
-    asked: VecDeque<(Position, [u8; HEADER_BYTES])>,
-    /// Position of the first own message.
-    first: Option<Position>,
+    /// Empty when the messages themselves are measured.
+    hops: Vec<Hop>,
     /// Number of the next message.
     pub(crate) received: u64,
     pub(crate) damaged: u64,
@@ -36,11 +41,10 @@ pub(crate) struct Echoes {
 
 impl Echoes {
     pub(crate) fn new(session: u32, load: &Load) -> Self {
+        let services = load.echo.iter().flat_map(|echo| &echo.services);
         Self {
             session,
-            service: load.echo.map(|echo| echo.service),
-            asked: VecDeque::new(),
-            first: None,
+            hops: services.map(|&service| Hop { service, asked: VecDeque::new(), first: None }).collect(),
             received: 0,
             damaged: 0,
             rtt_ns: histogram(),
@@ -61,14 +65,11 @@ impl Echoes {
             };
             let (kind, source) = (frame.fields.kind, frame.fields.source_id);
             if kind == FrameKind::Message && source == self.session {
-                if self.service.is_some() {
-                    self.first.get_or_insert(frame.at);
-                    self.asked.push_back((frame.at, self.header(frame.payload)));
-                } else {
-                    self.note(frame.payload, now_ns);
-                }
-            } else if kind == FrameKind::Output && self.service == Some(source) {
-                self.note_answer(&frame, now_ns);
+                self.pass_on(0, &frame, now_ns);
+            } else if kind == FrameKind::Output
+                && let Some(hop) = self.hops.iter().position(|hop| hop.service == source)
+            {
+                self.note_answer(hop, &frame, now_ns);
             }
         }
         if self.received > before {
@@ -77,24 +78,32 @@ impl Echoes {
         }
     }
 
-    /// Processes an answer. Each message has one answer, in the order of the messages.
-    fn note_answer(&mut self, frame: &Frame<'_>, now_ns: u64) {
-        let cause = frame.fields.cause;
-        if self.first.is_none_or(|first| cause < first) {
+    /// Expects an answer to the frame from a service, or counts the frame if the chain ends before that service.
+    fn pass_on(&mut self, index: usize, frame: &Frame<'_>, now_ns: u64) {
+        let header = self.header(frame.payload);
+        let Some(hop) = self.hops.get_mut(index) else { return self.note(frame.payload, now_ns) };
+        hop.first.get_or_insert(frame.at);
+        hop.asked.push_back((frame.at, header));
+    }
+
+    /// Processes an answer. Each input has one answer, in the order of the inputs.
+    fn note_answer(&mut self, index: usize, frame: &Frame<'_>, now_ns: u64) {
+        let (cause, answered) = (frame.fields.cause, self.header(frame.payload));
+        let hop = &mut self.hops[index];
+        if hop.first.is_none_or(|first| cause < first) {
             // The answer belongs to a message from before this phase.
             return;
         }
-        match self.asked.front() {
+        match hop.asked.front() {
             Some((at, header)) if *at == cause => {
-                let is_equal = *header == self.header(frame.payload);
-                self.asked.pop_front();
-                self.damaged += u64::from(!is_equal);
-                self.note(frame.payload, now_ns);
+                self.damaged += u64::from(*header != answered);
+                hop.asked.pop_front();
+                self.pass_on(index + 1, frame, now_ns);
             }
             // An earlier message has no answer, this message has two, or the answer belongs to no message.
             _ => {
                 self.damaged += 1;
-                self.asked.retain(|(at, _)| *at > cause);
+                hop.asked.retain(|(at, _)| *at > cause);
             }
         }
     }
@@ -140,7 +149,7 @@ mod tests {
             warmup_seconds: 0.0,
             idle: Idle::Wait,
             prefix: vec![0x91],
-            echo: Some(Echo { service: SERVICE, schema_id: 1, schema_version: 1 }),
+            echo: Some(Echo { services: vec![SERVICE], schema_id: 1, schema_version: 1 }),
         };
         Echoes::new(SESSION, &load)
     }

@@ -37,12 +37,12 @@ pub enum Idle {
     Spin,
 }
 
-/// A service that answers each message with the same payload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+/// Services that answer each message with the same payload.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Echo {
-    /// Id of the service.
-    pub service: u32,
+    /// Ids of the services. The first one answers the messages, and each further one the outputs of the previous one.
+    pub services: Vec<u32>,
     /// Schema of the messages.
     pub schema_id: u16,
     /// Version of the schema.
@@ -68,7 +68,7 @@ pub struct Load {
     /// Prefix of each message, before time and number.
     #[serde(default)]
     pub prefix: Vec<u8>,
-    /// Service whose answers are measured; `None` to measure the messages themselves.
+    /// Services whose last answers are measured; `None` to measure the messages themselves.
     #[serde(default)]
     pub echo: Option<Echo>,
 }
@@ -181,7 +181,7 @@ impl Runner {
             start,
             session: 0,
             message: message(load),
-            record: load.echo.map_or((0, 0), |echo| (echo.schema_id, echo.schema_version)),
+            record: load.echo.as_ref().map_or((0, 0), |echo| (echo.schema_id, echo.schema_version)),
             header_at: load.prefix.len(),
             interruptions: 0,
             ended: None,

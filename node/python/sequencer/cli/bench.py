@@ -92,6 +92,20 @@ def bench(
             "--replicas", metavar="COUNT", help="Number of replicas of the echo service.", min=1, max=9
         ),
     ] = 1,
+    chain: Annotated[
+        int,
+        typer.Option(
+            "--chain",
+            metavar="COUNT",
+            help="Number of echo services in Python that each message passes.",
+            min=1,
+            max=3,
+        ),
+    ] = 1,
+    tls: Annotated[
+        bool,
+        typer.Option("--tls", help="Turn TLS on, with temporary certificates. Needs the program openssl."),
+    ] = False,
     existing: Annotated[
         bool,
         typer.Option(
@@ -116,10 +130,11 @@ def bench(
     options = replace(options, directory=options.directory or old_directory)
     # Variables and the default profile may select a cluster in production, which must not get this load by accident.
     if existing or options.node or options.connect or options.directory or options.profile is not None:
-        if echo is not Echo.NONE:
-            raise typer.BadParameter(
-                "--echo requires a new cluster, so it cannot be used with a running one."
-            )
+        for flag, is_given in {"--echo": echo is not Echo.NONE, "--chain": chain > 1, "--tls": tls}.items():
+            if is_given:
+                raise typer.BadParameter(
+                    f"{flag} requires a new cluster, so it cannot be used with a running one."
+                )
         result = benchmark_cluster(options.admin(changes=True), load)
     elif options.given() != Profile():
         raise typer.BadParameter("the connection options are for a running cluster. Select one with --node.")
@@ -131,6 +146,8 @@ def bench(
             keep_mib=keep_mib,
             echo=echo,
             replicas=replicas,
+            chain=chain,
+            tls=tls,
             parent=parent,
         )
     if output is Output.JSON:

@@ -1,5 +1,6 @@
 """Puts a cluster under load, and measures it; `sequencer bench` prints the result."""
 
+import contextlib
 import json
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -13,6 +14,7 @@ import msgspec
 
 from sequencer import _native
 from sequencer.admin import Admin
+from sequencer.local._certificates import temporary_certificates
 from sequencer.local._running import RunningCluster, run_cluster
 from sequencer.local.echo_service import Echo, echo_load, start_echo
 from sequencer.local.processes import Process, cpu_s, rss_kib
@@ -59,6 +61,9 @@ class BenchmarkResult(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
 
     Attributes:
         service: The echo service that answered, or `none`.
+        replicas: Replicas of each service.
+        chain: Services that a message has passed, if there were several.
+        tls: Whether TLS was on.
         keep_mib: Log that each node kept; None for an existing cluster.
         due: Messages that the rate asked for.
         received: Messages that returned, also after the end of the measurement.
@@ -91,6 +96,8 @@ class BenchmarkResult(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     longest_gap_ms: float
     interruptions: int
     ok: bool
+    chain: int | None = None
+    tls: bool = False
     waits: list[dict[str, Any]] | None = None
     leader_cpu_ns_per_message: int | None = None
     service_cpu_ns_per_message: int | None = None
@@ -121,6 +128,8 @@ def benchmark_new_cluster(
     keep_mib: int = 256,
     echo: Echo = Echo.NONE,
     replicas: int = 1,
+    chain: int = 1,
+    tls: bool = False,
     parent: Path | None = None,
 ) -> BenchmarkResult:
     """Start a temporary cluster on this host, and measure it together with the CPU time and memory of its processes.
@@ -129,16 +138,21 @@ def benchmark_new_cluster(
         keep_mib: Log that each node keeps, so that it reuses its files; 0 keeps everything.
         echo: Service whose answers are measured instead of the messages.
         replicas: Number of its replicas.
+        chain: Number of such services, each of which answers the previous one. The last answer is measured.
+        tls: Whether to create certificates, and turn TLS on.
         parent: Parent directory of the cluster's files; None for the temporary directory of the system.
 
     Raises:
         FailedError: The echo service has no message of this size, or a process has ended.
     """
-    extra = echo_load(echo, load.size)
+    extra = echo_load(echo, load.size, chain)
     settings = ClusterSettings(nodes=nodes, durability=durability, idle=load.idle, limits=_limits(keep_mib))
-    with run_cluster(None, settings, parent=parent) as cluster:
+    with (
+        temporary_certificates() if tls else contextlib.nullcontext() as certificates,
+        run_cluster(None, settings, parent=parent, tls=certificates) as cluster,
+    ):
         leader = cluster.wait_for_leader()
-        services = start_echo(cluster, echo, replicas, idle=load.idle)
+        services = start_echo(cluster, echo, replicas, idle=load.idle, chain=chain)
         try:
             figures = _measure(cluster, leader, services, load, extra, keep_mib)
         finally:
@@ -146,9 +160,8 @@ def benchmark_new_cluster(
             for replica in services:
                 replica.check()
     service = "none" if echo is Echo.NONE else f"echo-{echo}"
-    return _result(
-        leader, load, figures | {"service": service, "replicas": len(services), "keep_mib": keep_mib}
-    )
+    figures |= {"service": service, "replicas": len(services) // chain, "chain": chain if chain > 1 else None}
+    return _result(leader, load, figures | {"keep_mib": keep_mib})
 
 
 def _measure(
@@ -204,7 +217,7 @@ def _send(admin: Admin, leader: NodeStatus, load: Load, extra: Mapping[str, Any]
         secret=found.secret,
         tls=found.tls,
     )
-    return dict(json.loads(_interruptibly(run)))
+    return {**json.loads(_interruptibly(run)), "tls": bool(found.tls)}
 
 
 def _interruptibly(call: Callable[[], bytes]) -> bytes:

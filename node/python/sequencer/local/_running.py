@@ -31,13 +31,17 @@ class RunningCluster:
         connection: For clients: `connection.client()`.
         admin: Administers the cluster.
         nodes: Process of each node, by its id.
+        variables: Environment variables that all its processes get.
     """
 
-    def __init__(self, directory: Path, description: LocalCluster) -> None:
+    def __init__(self, directory: Path, description: LocalCluster, tls: Path | None = None) -> None:
         self.directory = directory
         self.description = description
-        # The nodes inherit the variables of this process, and so its certificates.
-        self.connection = replace(Connection.from_directory(directory), tls=_tls.own_directory())
+        self.variables = (
+            {} if tls is None else dict.fromkeys((_tls.VARIABLE, "SEQUENCER_NODE_TLS_DIR"), str(tls))
+        )
+        # Otherwise the nodes inherit the variables of this process, and so its certificates.
+        self.connection = replace(Connection.from_directory(directory), tls=str(tls or _tls.own_directory()))
         self.admin = Admin(self.connection)
         self.nodes: dict[int, Process] = {}
         self._programs: list[Process] = []
@@ -122,7 +126,7 @@ class RunningCluster:
             f"replica {replica} of {service}",
             ["sequencer.cli", "service", "run", *words, "--stop-with-stdin"],
             self.directory / f"{service}-{replica}.log",
-            variables=variables,
+            variables={**self.variables, **(variables or {})},
         )
         self._programs.append(process)
         return process
@@ -145,6 +149,7 @@ def run_cluster(
     settings: ClusterSettings | None = None,
     *,
     parent: Path | None = None,
+    tls: Path | None = None,
 ) -> Iterator[RunningCluster]:
     """Run a cluster during a `with` block. It listens on the loopback interface, and asks for no credentials.
 
@@ -154,6 +159,7 @@ def run_cluster(
         directory: Directory for its files. If it contains a cluster, that one continues. None for a temporary one.
         settings: None for three nodes with the defaults of `sequencer dev`.
         parent: Parent of the temporary directory; None for that of the system.
+        tls: Directory with the certificate of `members` and `access.toml`, which all processes then use.
 
     Raises:
         ConfigError: The cluster in the directory contradicts the settings, or other files are in the way.
@@ -165,7 +171,7 @@ def run_cluster(
         else:
             home = Path(directory)
         stack.enter_context(_locked(home))
-        cluster = RunningCluster(home, prepare(home, settings or ClusterSettings()))
+        cluster = RunningCluster(home, prepare(home, settings or ClusterSettings()), tls)
         # An orderly stop would sync a temporary log that is deleted next.
         stack.callback(cluster.kill if directory is None else cluster.stop)
         for node in cluster.description.nodes:
@@ -176,7 +182,9 @@ def run_cluster(
                 str(config_path(home, node.id)),
                 "--stop-with-stdin",
             ]
-            cluster.nodes[node.id] = Process(f"node {node.id}", words, log_path(home, node.id))
+            cluster.nodes[node.id] = Process(
+                f"node {node.id}", words, log_path(home, node.id), variables=cluster.variables
+            )
         yield cluster
 
 

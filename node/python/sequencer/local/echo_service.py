@@ -3,6 +3,7 @@
 This module registers the service, not its replicas, so that the service holds no more of the log than the nodes keep.
 """
 
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any
 
@@ -15,6 +16,9 @@ from sequencer.node.config import Idle
 from sequencer.types import FrameKind, service_id
 
 NAME = "bench-echo"
+CHAIN = (NAME, "bench-second-echo", "bench-third-echo")
+"""Services of the longest chain. Each one answers the outputs of the previous one."""
+_LATER_MACHINES = ("sequencer.service.echo:SecondEcho", "sequencer.service.echo:ThirdEcho")
 _SNAPSHOT_MIB = 256
 
 
@@ -32,15 +36,18 @@ class Echo(StrEnum):
 MACHINES = {Echo.PYTHON: "sequencer.service.echo:Echo", Echo.NATIVE: "sequencer.service.native:Echo"}
 
 
-def echo_load(kind: Echo, size: int) -> dict[str, Any]:
-    """Return the load settings for the service: none, or the encoding of a message and the service's id.
+def echo_load(kind: Echo, size: int, chain: int = 1) -> dict[str, Any]:
+    """Return the load settings for the service: none, or the encoding of a message and the ids of the services.
 
     Args:
         size: Total size of a payload in bytes.
+        chain: Number of services that a message passes.
 
     Raises:
-        FailedError: No message has this size.
+        FailedError: No message has this size, or there is no such chain.
     """
+    if chain != 1 and (kind is not Echo.PYTHON or not 1 <= chain <= len(CHAIN)):
+        raise FailedError(f"A chain has up to {len(CHAIN)} services, and needs `--echo python`.")
     if kind is Echo.NONE:
         return {}
     # The SDK loads slowly.
@@ -51,16 +58,19 @@ def echo_load(kind: Echo, size: int) -> dict[str, Any]:
         if data_bytes >= 0:
             whole = msgspec.msgpack.encode(EchoMessage(b"\0" * data_bytes))
             if len(whole) == size:
-                echo = {"service": service_id(NAME), "schema_id": ECHO_MESSAGE, "schema_version": 1}
+                services = [service_id(name) for name in CHAIN[:chain]]
+                echo = {"services": services, "schema_id": ECHO_MESSAGE, "schema_version": 1}
                 return {"prefix": list(whole[: size - data_bytes]), "echo": echo}
     raise FailedError(f"The echo service has no message of exactly {size} bytes. Use one byte more or less.")
 
 
-def start_echo(cluster: RunningCluster, kind: Echo, replicas: int, *, idle: Idle) -> list[Process]:
-    """Register the service, and start its replicas; none for `Echo.NONE`."""
+def start_echo(
+    cluster: RunningCluster, kind: Echo, replicas: int, *, idle: Idle, chain: int = 1
+) -> list[Process]:
+    """Register the services, and start their replicas; none for `Echo.NONE`."""
     if kind is Echo.NONE:
         return []
-    _register(cluster)
+    _register(cluster, CHAIN[:chain])
     options = [
         # Replicas that get addresses have no default store, whose uploads would be measured too.
         *(f"--connect={','.join(cluster.description.addresses)}", f"--cluster={cluster.description.cluster}"),
@@ -72,22 +82,23 @@ def start_echo(cluster: RunningCluster, kind: Echo, replicas: int, *, idle: Idle
         ),
     ]
     return [
-        cluster.start_replica([MACHINES[kind]], service=NAME, replica=replica, options=options)
+        cluster.start_replica([machine], service=name, replica=replica, options=options)
+        for name, machine in zip(CHAIN[:chain], (MACHINES[kind], *_LATER_MACHINES), strict=False)
         for replica in range(replicas)
     ]
 
 
-def _register(cluster: RunningCluster) -> None:
+def _register(cluster: RunningCluster, names: Sequence[str]) -> None:
     from sequencer._bodies import OwnerKind, schema_body, service_body
-    from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE
+    from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, SECOND_ANSWER, THIRD_ANSWER
 
-    log, service = cluster.admin.log, service_id(NAME)
-    registration = service_body(name=NAME, version=1, hold_bytes=0, tick_ns=0, agree=1)
-    log.send(FrameKind.SERVICE_REGISTRATION, registration, source_id=service)
-    for schema, kind, owner in (
-        (ECHO_MESSAGE, OwnerKind.CLASS, 0),
-        (ECHO_ANSWER, OwnerKind.SERVICE, service),
-    ):
+    log = cluster.admin.log
+    owners = {ECHO_MESSAGE: (OwnerKind.CLASS, 0)}
+    for name, answer in zip(names, (ECHO_ANSWER, SECOND_ANSWER, THIRD_ANSWER), strict=False):
+        registration = service_body(name=name, version=1, hold_bytes=0, tick_ns=0, agree=1)
+        log.send(FrameKind.SERVICE_REGISTRATION, registration, source_id=service_id(name))
+        owners[answer] = (OwnerKind.SERVICE, service_id(name))
+    for schema, (kind, owner) in owners.items():
         log.send(
             FrameKind.SCHEMA_REGISTRATION,
             schema_body(schema_id=schema, version=1, owner_kind=kind, owner=owner),

@@ -7,6 +7,8 @@ import msgspec
 
 from sequencer.state_machine import Context, Moment, StateMachine, answers, handles, message
 
+THIRD_ANSWER = 4090
+SECOND_ANSWER = 4091
 ECHO_COUNT = 4092
 ECHO_COUNTED = 4093
 ECHO_MESSAGE = 4094
@@ -23,6 +25,20 @@ class EchoMessage(msgspec.Struct, frozen=True, array_like=True):
 @message(schema=ECHO_ANSWER)
 class EchoAnswer(msgspec.Struct, frozen=True, array_like=True):
     """Echo of a message, with the same payload."""
+
+    data: bytes
+
+
+@message(schema=SECOND_ANSWER)
+class SecondAnswer(msgspec.Struct, frozen=True, array_like=True):
+    """Echo of an `EchoAnswer`."""
+
+    data: bytes
+
+
+@message(schema=THIRD_ANSWER)
+class ThirdAnswer(msgspec.Struct, frozen=True, array_like=True):
+    """Echo of a `SecondAnswer`."""
 
     data: bytes
 
@@ -55,3 +71,21 @@ class Echo(StateMachine):
     def how_many(self, query: EchoCount, moment: Moment) -> EchoCounted:
         """Return the number of messages."""
         return EchoCounted(self.count)
+
+
+class SecondEcho(StateMachine):
+    """Second service of a chain."""
+
+    @handles(EchoAnswer)
+    def echo(self, echo: EchoAnswer, ctx: Context) -> None:
+        """Emit the same bytes."""
+        ctx.emit(SecondAnswer(echo.data))
+
+
+class ThirdEcho(StateMachine):
+    """Third service of a chain."""
+
+    @handles(SecondAnswer)
+    def echo(self, echo: SecondAnswer, ctx: Context) -> None:
+        """Emit the same bytes."""
+        ctx.emit(ThirdAnswer(echo.data))
