@@ -18,7 +18,7 @@ from sequencer.client._driver import Driver
 from sequencer.client._environment import arguments_from_environment
 from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
-from sequencer.client._subscription import Feed
+from sequencer.client._subscription import Feed, Shortcut
 from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
@@ -332,7 +332,14 @@ class Client:
                 yield batch
 
     async def _follow(
-        self, begin: Position | None, after: Anchor | None, *, live: bool, at: str | None, verify: bool = True
+        self,
+        begin: Position | None,
+        after: Anchor | None,
+        *,
+        live: bool,
+        at: str | None,
+        verify: bool = True,
+        shortcut: "Shortcut | None" = None,
     ) -> AsyncGenerator[Batch, None]:
         """As `subscribe_batches`, if the log has the frame `after` in front of `begin`. Gateways use this too."""
         last: Batch | None = None
@@ -342,7 +349,7 @@ class Client:
 
         while True:
             try:
-                reading = self._read(begin, anchor(), live=live, at=at, verify=verify)
+                reading = self._read(begin, anchor(), live=live, at=at, verify=verify, shortcut=shortcut)
                 async with contextlib.aclosing(reading) as batches:
                     async for batch in batches:
                         begin, last = batch.end, batch
@@ -363,7 +370,14 @@ class Client:
             begin = stored.end
 
     async def _read(
-        self, begin: Position | None, after: Anchor | None, *, live: bool, at: str | None, verify: bool
+        self,
+        begin: Position | None,
+        after: Anchor | None,
+        *,
+        live: bool,
+        at: str | None,
+        verify: bool,
+        shortcut: "Shortcut | None",
     ) -> AsyncGenerator[Batch, None]:
         """Read the log from the nodes."""
         feed = Feed(
@@ -374,6 +388,7 @@ class Client:
             live=live,
             at=at or ("any" if live else "leader"),
             verify=verify,
+            shortcut=shortcut,
         )
         self._open.add(feed)
         try:

@@ -2,7 +2,8 @@
 
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, TypeAlias
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
 from sequencer._native import Client as NativeClient
@@ -15,6 +16,11 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
+
+Shortcut: TypeAlias = (
+    "Callable[[ContinuousSubscription], Callable[[list[NativeEvent]], Iterable[NativeEvent]]]"
+)
+"""Returns a replacement for the `check` of a subscription, which may process batches without the queue."""
 
 _QUEUED_BYTES_MAX = 4 << 20
 """Size of buffered batches, in bytes, at which the client stops reading.
@@ -44,6 +50,7 @@ class Feed:
         live: bool,
         at: str,
         verify: bool,
+        shortcut: "Shortcut | None" = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._troubles = troubles
@@ -58,9 +65,8 @@ class Feed:
         self._until: Position | None = None
         subscription = ContinuousSubscription(native, at=at, verify=verify)
         subscription.subscribe(from_position, after)
-        self._driver = Driver(
-            native, on_event=self._on_event, on_failure=self._fail, check=subscription.check
-        )
+        check = subscription.check if shortcut is None else shortcut(subscription)
+        self._driver = Driver(native, on_event=self._on_event, on_failure=self._fail, check=check)
 
     async def next(self) -> Batch | None:
         """Wait for the next batch. Return None at the end of the subscription.
