@@ -638,6 +638,10 @@ _Purpose: TypeAlias = Literal["leader", "reader"]
 _Why: TypeAlias = tuple[str, str, bool, bytes]
 # Events that `poll` returns. The documentation of the Rust enum `Event` says when each occurs. Numbers of messages are
 # those that `publish` returned.
+# service, schema id and version of the message, whether it is a sequenced query, accepted schemas
+_Route: TypeAlias = tuple[int, int, int, bool, Sequence[int]]
+# number and position of the message, schema id, schema version, payload, whether it ends the call
+_CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool]
 _Event: TypeAlias = (
     # purpose, node, address
     tuple[Literal["connected"], _Purpose, NodeId, str]
@@ -658,6 +662,9 @@ _Event: TypeAlias = (
     | tuple[Literal["fenced"], int, int, int, int]
     # session
     | tuple[Literal["session_closed"], int]
+    | tuple[Literal["calls_answered"], list[_CallAnswer]]
+    # number and position of the message, reason, schema of the last output if the reason is `passed`
+    | tuple[Literal["call_ended"], int, Position | None, str, int | None]
     # term of the leader that accepts outputs
     | tuple[Literal["outputs_wanted"], Term]
     # output sequence of the first refused output
@@ -779,6 +786,37 @@ class Client:
         cause: int = 0,
     ) -> int:
         """Publish a sequenced query to a service. Returns and raises the same as `publish`."""
+
+    def call(self, route: _Route, payload: bytes, timeout_s: float | None, takes_first: bool, /) -> int:
+        """Publish a message and wait for its answer in the log. Returns and raises the same as `publish`.
+
+        The event `calls_answered` has each output with an accepted schema, or without a schema. With `takes_first`, the
+        first accepted one ends the call. Otherwise `cancel_call` or the event `call_ended` does. Its reason is
+        `timed_out`, `passed`, `position_unknown`, `dropped`, or one of `subscription_ended`.
+        """
+
+    def cancel_call(self, number: int) -> Position | None:
+        """End a call without an event. Return the position of its message, if the call was waiting and knew it."""
+
+    def lend(self) -> None:
+        """Allow `call_directly` in any thread. The owner must not use the client until `take_back`."""
+
+    def take_back(self) -> tuple[int, object] | None:
+        """Interrupt a direct call, and allow no further one. Return number and token of a direct call that is open.
+
+        The next `poll` has the events of that call.
+        """
+
+    def call_directly(
+        self, route: _Route, payload: bytes, timeout_s: float | None, takes_first: bool, token: object, /
+    ) -> _CallAnswer | None:
+        """Start a call as `call` does if the client is lent and free, and wait briefly for the first answer.
+
+        The call stays open until `end_direct_call` or `take_back`. After None, only `take_back` tells whether it began.
+        """
+
+    def end_direct_call(self, number: int) -> bool:
+        """End the open direct call, and drop its events. Return false if the owner takes the client back."""
 
     def command(
         self,

@@ -11,6 +11,7 @@ use sequencer_protocol::{Command, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT
 use sequencer_sockets::{Certificates, Network, Ready};
 use sequencer_wire::{ClusterVersion, NodeId, Position};
 
+use crate::calls::Expected;
 use crate::connection::{Intake, Link};
 use crate::connection_state::Plan;
 use crate::engine::{Engine, PURPOSES};
@@ -73,7 +74,7 @@ impl Client {
 
     /// Returns a waker. With it another thread interrupts a waiting [`Client::poll`], or the next one if none is waiting.
     pub fn waker(&self) -> Arc<Waker> {
-        Arc::clone(&self.system.waker)
+        self.system.waker()
     }
 }
 
@@ -134,6 +135,26 @@ impl<S: System> Client<S> {
     /// Same as [`Client::publish`].
     pub fn query(&mut self, service: u32, record: &Record<'_>) -> Result<u64, ClientError> {
         self.engine.publish(record, service)
+    }
+
+    /// Publishes a record, or with `is_query` a sequenced query, and waits for its answer in the log. [`Event::CallAnswered`] reports each accepted answer;
+    /// the last one or [`Event::CallEnded`] ends the call. A client that calls cannot subscribe at the same time.
+    ///
+    /// # Errors
+    /// Same as [`Client::publish`], and [`ClientError::Subscribed`].
+    pub fn call(
+        &mut self,
+        record: &Record<'_>,
+        is_query: bool,
+        expected: Expected,
+    ) -> Result<u64, ClientError> {
+        let now_ns = self.now_ns();
+        self.engine.call(record, is_query, expected, now_ns)
+    }
+
+    /// Ends a call without an event; its message is published anyway. Returns the position of the message, if the call was waiting and knew it.
+    pub fn cancel_call(&mut self, number: u64) -> Option<Position> {
+        self.engine.calls.remove(number)
     }
 
     /// Sends a query to a service outside of the log and returns its tag; [`Event::QueryAnswered`], [`Event::QueryRefused`] or [`Event::QueryTimedOut`]
@@ -408,7 +429,7 @@ impl<S: System> Client<S> {
                 self.lose(purpose, &why, now_ns, on_event);
             }
         }
-        self.engine.queries.expire(now_ns, on_event);
+        self.engine.expire(now_ns, on_event);
         self.engine.end_turn(now_ns);
     }
 

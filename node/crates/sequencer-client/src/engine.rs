@@ -6,6 +6,7 @@ use std::time::Duration;
 use sequencer_protocol::{Ask, Command, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer, Record, Serve};
 use sequencer_wire::{ClusterVersion, PAYLOAD_BYTES_MAX, Position};
 
+use crate::calls::{Calls, Expected};
 use crate::commands::Commands;
 use crate::connection_state::{ConnectionState, Plan};
 use crate::error::{ClientError, Disconnect};
@@ -27,6 +28,7 @@ pub(crate) struct Engine {
     pub(crate) session: Option<Session>,
     /// Number of the next record while there is no session.
     next_number: u64,
+    pub(crate) calls: Calls,
     pub(crate) commands: Commands,
     pub(crate) outputs: Option<Outputs>,
     pub(crate) queries: Queries,
@@ -51,6 +53,7 @@ impl Engine {
             addresses,
             session: None,
             next_number: 1,
+            calls: Calls::default(),
             commands: Commands::default(),
             outputs: None,
             queries: Queries::default(),
@@ -98,6 +101,21 @@ impl Engine {
     pub(crate) fn publish(&mut self, record: &Record<'_>, service: u32) -> Result<u64, ClientError> {
         let Some(session) = &mut self.session else { return Err(ClientError::NoSession) };
         session.publish(record, service, self.payload_bytes_max)
+    }
+
+    pub(crate) fn call(
+        &mut self,
+        record: &Record<'_>,
+        is_query: bool,
+        expected: Expected,
+        now_ns: u64,
+    ) -> Result<u64, ClientError> {
+        if self.subscription.is_some() {
+            return Err(ClientError::Subscribed);
+        }
+        let number = self.publish(record, if is_query { expected.service } else { 0 })?;
+        self.calls.push(number, expected, now_ns);
+        Ok(number)
     }
 
     pub(crate) fn set_role(&mut self, role_epoch: u32) -> Result<(), ClientError> {
@@ -227,7 +245,7 @@ impl Engine {
     /// Whether the client pings the node from time to time, because nothing else would show that the node is gone.
     fn is_pinged(&self, purpose: Purpose) -> bool {
         let is_subscribed = self.subscription.as_ref().is_some_and(|held| held.purpose() == purpose);
-        let is_silent = self.outputs.is_some() || !self.queries.is_empty();
+        let is_silent = self.outputs.is_some() || !self.queries.is_empty() || !self.calls.is_empty();
         is_subscribed || (purpose == Purpose::Leader && is_silent)
     }
 
@@ -259,6 +277,7 @@ impl Engine {
         let is_pinged = self.is_pinged(purpose);
         let Self {
             session,
+            calls,
             commands,
             outputs,
             queries,
@@ -277,6 +296,7 @@ impl Engine {
             if let Some(session) = session {
                 session.settle_role(on_event);
                 session.ask(into, tags, now_ns);
+                calls.ask(session, into, tags, now_ns);
             }
             commands.ask(into);
             if let Some(outputs) = outputs {
@@ -330,6 +350,14 @@ impl Engine {
         serving.as_mut()?.next_message()
     }
 
+    /// Ends the queries and calls that can no longer get an answer.
+    pub(crate) fn expire(&mut self, now_ns: u64, on_event: &mut dyn FnMut(Event<'_>)) {
+        self.queries.expire(now_ns, on_event);
+        if let Some(session) = &self.session {
+            self.calls.expire(session, now_ns, on_event);
+        }
+    }
+
     /// Ends a turn, after everything that is due was sent. The reply timeout of nodes that owe a reply starts here.
     pub(crate) fn end_turn(&mut self, now_ns: u64) {
         let is_owed =
@@ -358,12 +386,10 @@ impl Engine {
                 }
             }
         }
-        due = due.min(self.queries.due_ns(self.connections[Purpose::Leader as usize].is_leader_here()));
-        match &self.session {
-            Some(session) if self.connections[Purpose::Leader as usize].is_leader_here() => {
-                due.min(session.due_ns(now_ns))
-            }
-            _ => due,
-        }
+        let is_leader_here = self.connections[Purpose::Leader as usize].is_leader_here();
+        due = due.min(self.queries.due_ns(is_leader_here));
+        let Some(session) = &self.session else { return due };
+        due = due.min(self.calls.due_ns(session, is_leader_here));
+        if is_leader_here { due.min(session.due_ns(now_ns)) } else { due }
     }
 }

@@ -49,7 +49,7 @@ pub struct Os {
     sockets: Sockets,
     local_log: Option<LocalLog>,
     pub(crate) poll: Poll,
-    pub(crate) waker: Arc<Waker>,
+    waker: Arc<Waker>,
     events: Events,
     start: Instant,
 }
@@ -65,6 +65,12 @@ impl Os {
         let wake = Arc::clone(&os.waker);
         // Waking fails only when the poll is gone, and then no thread waits for it.
         Ok((os, Names::new(move || drop(wake.wake()))))
+    }
+
+    /// Returns a waker. With it another thread interrupts a wait, or the next one if none is in progress.
+    #[must_use]
+    pub fn waker(&self) -> Arc<Waker> {
+        Arc::clone(&self.waker)
     }
 
     fn open(tcp_only: bool) -> io::Result<Self> {

@@ -83,6 +83,9 @@ pub enum ClientError {
         /// Largest number of unanswered queries.
         limit: usize,
     },
+    /// Calls need the subscription of the connection to the leader.
+    #[error("the client has a subscription, and calls need their own; use another client for one of them")]
+    Subscribed,
     /// The certificates cannot be read.
     #[error(transparent)]
     Certificates(#[from] sequencer_sockets::CertificateError),

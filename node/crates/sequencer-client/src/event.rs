@@ -1,9 +1,10 @@
 //! Events that a client reports to its caller.
 
-use sequencer_protocol::{EndReason, Leader, Positions, QueryAnswered, QueryWanted, Reply};
+use sequencer_protocol::{Content, EndReason, Leader, Positions, QueryAnswered, QueryWanted, Reply};
 use sequencer_wire::{NodeId, Position, Term};
 use serde_json::{Map, Value};
 
+use crate::calls::CallEnd;
 use crate::error::Disconnect;
 
 /// Purpose of one of a client's two connections.
@@ -119,6 +120,26 @@ pub enum Event<'a> {
         first: u64,
         /// Number of these records.
         count: u64,
+    },
+    /// An output that a call has caused, with an accepted schema or without a schema.
+    CallAnswered {
+        /// Number that [`crate::Client::call`] returned.
+        number: u64,
+        /// Position of the call's message.
+        position: Position,
+        /// The output.
+        content: Content<'a>,
+        /// Whether it ends the call.
+        is_last: bool,
+    },
+    /// A call has ended without its final answer.
+    CallEnded {
+        /// Number that [`crate::Client::call`] returned.
+        number: u64,
+        /// Position of the call's message, if it is known.
+        position: Option<Position>,
+        /// Reason.
+        why: CallEnd,
     },
     /// A leader accepts outputs: send all outputs that you have not read in the log, oldest first. The event follows each time a leader is found, and again
     /// for the same leader when it may have lost earlier outputs.

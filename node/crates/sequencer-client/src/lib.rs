@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod acknowledgement;
+mod calls;
 mod client;
 mod commands;
 mod connection;
@@ -28,6 +29,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
+pub use calls::{CallEnd, Expected};
 pub use client::Client;
 pub use environment::{Os, System};
 pub use error::{ClientError, Disconnect};
@@ -35,6 +37,7 @@ pub use event::{Event, Purpose, Refusal};
 pub use local_log::LocalLog;
 pub use settings::{OutputSettings, SESSION_WINDOW_BYTES_MAX, SessionSettings, Settings, SubscribeAt};
 
+pub use mio::Waker;
 pub use sequencer_sockets::Certificates;
 
 // Types of the protocol that callers need.

@@ -44,6 +44,7 @@ impl Engine {
         }
         if purpose == Purpose::Leader {
             self.has_to_unsubscribe = false;
+            self.calls.on_lost();
             self.leader_away(on_event);
             if let Some(outputs) = &mut self.outputs {
                 outputs.forget();
@@ -88,9 +89,18 @@ impl Engine {
             Tell::Admitted { session, epoch, first, positions } => {
                 self.connection(purpose).works(now_ns);
                 match &mut self.session {
-                    Some(held) => held.on_admitted(session, epoch, first, positions, on_event),
+                    Some(held) => held.on_admitted(session, epoch, first, positions, &mut |event| {
+                        self.calls.observe(event, on_event)
+                    }),
                     None => Ok(()),
                 }
+            }
+            Tell::Frames { from, previous, frames, .. } if self.calls.expects(head.tag) => {
+                self.calls.on_frames(from, previous, frames, on_event)
+            }
+            Tell::Ended { reason, position } if self.calls.expects(head.tag) => {
+                self.calls.on_ended(reason, position, now_ns, on_event);
+                Ok(())
             }
             Tell::Frames { from, previous, commit, frames } => {
                 let is_wanted = |held: &&mut Subscription| held.expects(purpose, head.tag);
@@ -203,7 +213,9 @@ impl Engine {
         }
         let Some(session) = &mut self.session else { return Ok(()) };
         let next_tag = self.tags.wrapping_add(1).max(1);
-        match session.on_answer(tag, &reply, next_tag, now_ns, on_event) {
+        match session
+            .on_answer(tag, &reply, next_tag, now_ns, &mut |event| self.calls.observe(event, on_event))
+        {
             Outlook::Stay => {
                 if session.state == State::Open {
                     self.connection(purpose).works(now_ns);

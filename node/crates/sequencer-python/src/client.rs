@@ -2,19 +2,21 @@
 
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, TryLockError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::{Duration, Instant};
 
 use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PySequence, PyString, PyTuple};
 use sequencer_client::{
-    ClientError, Command, Content, Os, OutputSettings, Query, QueryAnswer, QueryOutcome, Record, Role,
-    SessionSettings, Settings, SubscribeAt, System, split_record,
+    ClientError, Command, Content, Expected, Os, OutputSettings, Query, QueryAnswer, QueryOutcome, Record,
+    Role, SessionSettings, Settings, SubscribeAt, System, Waker, split_record,
 };
 use sequencer_wire::{ClusterId, Position};
 
 use crate::client_event::Heard;
+use crate::direct_call::{OpenCall, wait_for_answer};
 use crate::error::Error;
 use crate::node::seconds;
 use crate::replica_loop::{ReplicaLoop, Run};
@@ -22,14 +24,23 @@ use crate::system::{AnySystem, Either};
 
 /// Client with one session, one subscription, and the outputs of one replica. It works only inside its methods, and starts no threads.
 #[pyclass(frozen, module = "sequencer._native")]
-pub(crate) struct Client(Mutex<State>);
+pub(crate) struct Client {
+    state: Mutex<State>,
+    /// Threads may call directly; see `direct_call`.
+    is_lent: AtomicBool,
+    waker: Option<Arc<Waker>>,
+}
 
-type AnyClient = sequencer_client::Client<AnySystem>;
+pub(crate) type AnyClient = sequencer_client::Client<AnySystem>;
 
 struct State {
     client: AnyClient,
     heard: Heard,
+    open_call: Option<OpenCall>,
 }
+
+/// Service, schema id and version of the message, whether it is a query, and the accepted schemas.
+type Route = (u32, u16, u16, bool, Vec<u16>);
 
 #[pymethods]
 impl Client {
@@ -126,6 +137,64 @@ impl Client {
         let record = Record { schema_id, schema_version, cause: Position(cause), payload: &[] };
         let mut state = self.state()?;
         with_bytes(payload, |payload| state.client.query(service, &Record { payload, ..record }))
+    }
+
+    #[pyo3(signature = (route, payload, timeout_s, takes_first, /))]
+    fn call(
+        &self,
+        route: Route,
+        payload: &[u8],
+        timeout_s: Option<f64>,
+        takes_first: bool,
+    ) -> Result<u64, Error> {
+        Ok(start_call(&mut self.state()?.client, route, payload, timeout_s, takes_first)?)
+    }
+
+    fn cancel_call(&self, number: u64) -> Result<Option<u64>, Error> {
+        Ok(self.state()?.client.cancel_call(number).map(|position| position.0))
+    }
+
+    fn lend(&self) {
+        self.is_lent.store(true, Ordering::SeqCst);
+    }
+
+    fn take_back(&self, py: Python<'_>) -> Result<Option<OpenCall>, Error> {
+        self.is_lent.store(false, Ordering::SeqCst);
+        // Waking fails only when the poll is gone.
+        let _woken = self.waker.as_ref().map(|waker| waker.wake());
+        py.detach(|| self.state.lock().map(|mut state| state.open_call.take()).map_err(|_| Error::Broken))
+    }
+
+    #[pyo3(signature = (route, payload, timeout_s, takes_first, token, /))]
+    fn call_directly<'py>(
+        &self,
+        route: Route,
+        payload: &[u8],
+        timeout_s: Option<f64>,
+        takes_first: bool,
+        token: &Bound<'py, PyAny>,
+    ) -> PyResult<Option<Bound<'py, PyTuple>>> {
+        let (py, is_lent) = (token.py(), || self.is_lent.load(Ordering::SeqCst));
+        let Some(mut state) = is_lent().then(|| self.state().ok()).flatten() else { return Ok(None) };
+        let State { client, heard, open_call: open_call @ None } = &mut *state else { return Ok(None) };
+        // The event loop repeats a call that cannot start, and reports the reason.
+        let Ok(number) = start_call(client, route, payload, timeout_s, takes_first) else { return Ok(None) };
+        *open_call = Some((number, token.clone().unbind()));
+        if !py.detach(|| wait_for_answer(client, heard, is_lent)).map_err(Error::from)? {
+            return Ok(None);
+        }
+        heard.take_answer(py).transpose()
+    }
+
+    fn end_direct_call(&self, number: u64) -> bool {
+        let is_lent = self.is_lent.load(Ordering::SeqCst);
+        let Some(mut state) = is_lent.then(|| self.state().ok()).flatten() else { return false };
+        let is_open = state.open_call.take_if(|open| open.0 == number).is_some();
+        if is_open {
+            state.client.cancel_call(number);
+            state.heard.clear();
+        }
+        is_open
     }
 
     #[pyo3(signature = (kind, body, *, source_id = 0, epoch = 0, sequence = 0, cause = 0, replica = 0))]
@@ -331,7 +400,7 @@ impl Client {
             _ => return Err(Error::Choice { field: "idle", expected: "wait, yield or spin" }.into()),
         };
         let mut state = self.state()?;
-        let State { client, heard } = &mut *state;
+        let State { client, heard, .. } = &mut *state;
         py.detach(|| match rest {
             None => client.poll(timeout, &mut |event| heard.note(&event)),
             Some(rest) => look_again(client, heard, timeout, rest),
@@ -347,7 +416,7 @@ impl Client {
 
     /// Locks the client. Fails immediately if another thread uses it, because that thread may be waiting for the Python interpreter.
     fn state(&self) -> Result<MutexGuard<'_, State>, Error> {
-        match self.0.try_lock() {
+        match self.state.try_lock() {
             Ok(state) => Ok(state),
             Err(TryLockError::WouldBlock) => Err(Error::InUse),
             Err(TryLockError::Poisoned(_)) => Err(Error::Broken),
@@ -357,7 +426,12 @@ impl Client {
 
 impl From<AnyClient> for Client {
     fn from(client: AnyClient) -> Self {
-        Self(Mutex::new(State { client, heard: Heard::default() }))
+        let waker = match client.system() {
+            Either::Os(os) => Some(os.waker()),
+            Either::Memory(_) => None,
+        };
+        let state = Mutex::new(State { client, heard: Heard::default(), open_call: None });
+        Self { state, is_lent: AtomicBool::new(false), waker }
     }
 }
 
@@ -390,6 +464,19 @@ pub(crate) fn certified_name(directory: PathBuf, is_renewal: bool) -> Result<(St
     let load = if is_renewal { Certificates::load_renewed } else { Certificates::load };
     let found = load(&directory).map_err(ClientError::from)?;
     Ok((found.identity.clone(), found.domain.clone()))
+}
+
+fn start_call(
+    client: &mut AnyClient,
+    (service, schema_id, schema_version, is_query, schemas): Route,
+    payload: &[u8],
+    timeout_s: Option<f64>,
+    takes_first: bool,
+) -> Result<u64, ClientError> {
+    // As in asyncio, a negative timeout is over, and an infinite one never is.
+    let timeout = timeout_s.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
+    let record = Record { schema_id, schema_version, cause: Position::START, payload };
+    client.call(&record, is_query, Expected { service, schemas, takes_first, timeout })
 }
 
 /// Polls repeatedly until there is an event or the timeout has passed.

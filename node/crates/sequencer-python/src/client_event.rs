@@ -1,11 +1,13 @@
 //! Events of a client: collected without the Python interpreter's lock, and then converted to tuples.
 
+use std::iter::Peekable;
 use std::ops::Range;
+use std::vec::Drain;
 
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList, PyString};
-use sequencer_client::{Disconnect, Event, Purpose, Refusal};
+use pyo3::types::{PyBytes, PyList, PyString, PyTuple};
+use sequencer_client::{CallEnd, Disconnect, Event, Purpose, Refusal};
 
 /// Events of one poll. Large values are copied into a single buffer, which is reused.
 #[derive(Default)]
@@ -69,6 +71,12 @@ enum Told {
     SessionClosed {
         session: u32,
     },
+    CallAnswered(Answer),
+    CallEnded {
+        number: u64,
+        position: Option<u64>,
+        why: CallEnd,
+    },
     OutputsWanted {
         term: u64,
     },
@@ -118,6 +126,21 @@ enum Told {
     },
 }
 
+struct Answer {
+    number: u64,
+    position: u64,
+    schema: (u16, u16),
+    payload: Range<usize>,
+    is_last: bool,
+}
+
+impl Answer {
+    fn tuple<'py>(&self, py: Python<'py>, kept: &[u8]) -> PyResult<Bound<'py, PyTuple>> {
+        let payload = PyBytes::new(py, &kept[self.payload.clone()]);
+        (self.number, self.position, self.schema.0, self.schema.1, payload, self.is_last).into_pyobject(py)
+    }
+}
+
 struct Why {
     kind: String,
     message: String,
@@ -161,6 +184,16 @@ impl Heard {
             }
             Event::Fenced { session, epoch, first, count } => Told::Fenced { session, epoch, first, count },
             Event::SessionClosed { session } => Told::SessionClosed { session },
+            Event::CallAnswered { number, position, content, is_last } => Told::CallAnswered(Answer {
+                number,
+                position: position.0,
+                schema: (content.schema_id, content.schema_version),
+                payload: self.keep(content.payload),
+                is_last,
+            }),
+            Event::CallEnded { number, position, why } => {
+                Told::CallEnded { number, position: position.map(|at| at.0), why }
+            }
             Event::OutputsWanted { term } => Told::OutputsWanted { term: term.0 },
             Event::OutputsRefused { k, refusal } => Told::OutputsRefused { k, why: self.why(&refusal) },
             Event::Answer { tag, reply } => {
@@ -209,11 +242,24 @@ impl Heard {
     pub(crate) fn tell<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let Self { events, bytes } = self;
         let list = PyList::empty(py);
-        for told in events.drain(..) {
-            list.append(tuple(py, told, bytes)?)?;
+        let mut rest = events.drain(..).peekable();
+        while let Some(told) = rest.next() {
+            list.append(tuple(py, told, &mut rest, bytes)?)?;
         }
         bytes.clear();
         Ok(list)
+    }
+
+    /// Removes the first answer to a call, and returns it.
+    pub(crate) fn take_answer<'py>(&mut self, py: Python<'py>) -> Option<PyResult<Bound<'py, PyTuple>>> {
+        let index = self.events.iter().position(|told| matches!(told, Told::CallAnswered(_)))?;
+        let Told::CallAnswered(answer) = self.events.remove(index) else { return None };
+        Some(answer.tuple(py, &self.bytes))
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.events.clear();
+        self.bytes.clear();
     }
 
     fn keep(&mut self, bytes: &[u8]) -> Range<usize> {
@@ -233,10 +279,16 @@ impl Heard {
     }
 }
 
-fn tuple<'py>(py: Python<'py>, told: Told, kept: &[u8]) -> PyResult<Bound<'py, PyAny>> {
+/// Converts an event. Consecutive answers to calls form one tuple, so this takes them from `rest`.
+fn tuple<'py>(
+    py: Python<'py>,
+    told: Told,
+    rest: &mut Peekable<Drain<'_, Told>>,
+    kept: &[u8],
+) -> PyResult<Bound<'py, PyAny>> {
     let bytes = |range: Range<usize>| PyBytes::new(py, &kept[range]);
     let why = |why: Why| (why.kind, why.message, why.is_retryable, bytes(why.facts));
-    let any = |tuple: PyResult<Bound<'py, pyo3::types::PyTuple>>| tuple.map(Bound::into_any);
+    let any = |tuple: PyResult<Bound<'py, PyTuple>>| tuple.map(Bound::into_any);
     match told {
         Told::Connected { purpose, node, address } => {
             any((intern!(py, "connected"), word(py, purpose), node, address).into_pyobject(py))
@@ -267,6 +319,26 @@ fn tuple<'py>(py: Python<'py>, told: Told, kept: &[u8]) -> PyResult<Bound<'py, P
             any((intern!(py, "fenced"), session, epoch, first, count).into_pyobject(py))
         }
         Told::SessionClosed { session } => any((intern!(py, "session_closed"), session).into_pyobject(py)),
+        Told::CallAnswered(first) => {
+            let answers = PyList::new(py, [first.tuple(py, kept)?])?;
+            while let Some(Told::CallAnswered(next)) =
+                rest.next_if(|told| matches!(told, Told::CallAnswered(_)))
+            {
+                answers.append(next.tuple(py, kept)?)?;
+            }
+            any((intern!(py, "calls_answered"), answers).into_pyobject(py))
+        }
+        Told::CallEnded { number, position, why } => {
+            let (reason, last_schema) = match why {
+                CallEnd::TimedOut => ("timed_out", None),
+                CallEnd::Passed { last_schema } => ("passed", last_schema),
+                CallEnd::PositionUnknown => ("position_unknown", None),
+                CallEnd::Unreadable(reason) => (reason.into(), None),
+                CallEnd::Dropped => ("dropped", None),
+            };
+            any((intern!(py, "call_ended"), number, position, word(py, reason), last_schema)
+                .into_pyobject(py))
+        }
         Told::OutputsWanted { term } => any((intern!(py, "outputs_wanted"), term).into_pyobject(py)),
         Told::OutputsRefused { k, why: reason } => {
             any((intern!(py, "outputs_refused"), k, why(reason)).into_pyobject(py))

@@ -199,7 +199,7 @@ fn client_class(error: &ClientError, facts: &Bound<'_, PyDict>) -> PyResult<&'st
             "BackpressureError"
         }
         ClientError::NoSession | ClientError::Closing => "SessionClosedError",
-        ClientError::SessionOpen { .. } | ClientError::NoOutputs => "RejectedError",
+        ClientError::SessionOpen { .. } | ClientError::NoOutputs | ClientError::Subscribed => "RejectedError",
         ClientError::NoRole { .. } => "NotActiveError",
         ClientError::Fenced { session, epoch } => {
             facts.set_item("session", session)?;

@@ -7,6 +7,7 @@ mod archived_state;
 mod bodies;
 mod client;
 mod client_event;
+mod direct_call;
 mod echo;
 mod error;
 mod frame;

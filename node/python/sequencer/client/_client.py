@@ -199,7 +199,6 @@ class Client:
             name,
             ConnectionErrors(self._addresses),
             on_end=self._open.discard,
-            read=self.subscribe_batches,
             check_service=lambda service: self._queries().check_registered(service),
         )
         self._open.add(session)

@@ -42,6 +42,7 @@ class Driver:
         self._loop = asyncio.get_running_loop()
         self._fileno = native.fileno()
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_s = 0.0
         self._is_turn_due = False
         self._is_open = True
         self._is_paused = True
@@ -67,7 +68,7 @@ class Driver:
         """Resume polling after a pause."""
         if self._is_paused and self._is_open:
             self._is_paused = False
-            self._loop.add_reader(self._fileno, self._turn)
+            self._loop.add_reader(self._fileno, self.turn)
             self.wake()
 
     def close(self) -> None:
@@ -79,13 +80,14 @@ class Driver:
     def _on_turn_due(self) -> None:
         # The client may have been polled in the meantime, because its descriptor was readable.
         if self._is_turn_due:
-            self._turn()
+            self.turn()
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._turn()
+        self.turn()
 
-    def _turn(self) -> None:
+    def turn(self) -> None:
+        """Poll now, unless the driver is paused."""
         if self._is_paused or self._native is None:
             return
         self._is_turn_due = False
@@ -97,9 +99,6 @@ class Driver:
             return
         for event in self._check(events):
             self._on_event(event)
-        self._arm()
-
-    def _arm(self) -> None:
         if self._is_paused or self._native is None:
             return
         due_s = self._native.due_s()
@@ -110,7 +109,7 @@ class Driver:
             return
         when_s = self._loop.time() + due_s
         # A timer that fires too early costs less than a new timer after each poll.
-        if self._timer is None or self._timer.when() > when_s:
+        if self._timer is None or self._timer_s > when_s:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_at(when_s, self._on_timer)
+            self._timer, self._timer_s = self._loop.call_at(when_s, self._on_timer), when_s

@@ -58,7 +58,8 @@ class Pending:
     """Queue of callers that wait for acknowledgements."""
 
     def __init__(self) -> None:
-        self._queue: deque[tuple[int, asyncio.Future[Position] | Flow]] = deque()
+        self._queue: deque[tuple[int, asyncio.Future[Position] | Flow | None]] = deque()
+        """Number of the last message of each entry, and its waiter; None for calls, which wait for their answers."""
         self._next = 1
         self._end = 1
         self._idle: list[asyncio.Future[None]] = []
@@ -73,14 +74,26 @@ class Pending:
 
     def expect(self, number: int, future: "asyncio.Future[Position]") -> None:
         """Register a caller that waits for one message."""
-        self._queue.append((number, future))
-        self._end = number + 1
+        self._append(number, number, future)
+
+    def expect_call(self, number: int) -> None:
+        """Count a message for whose acknowledgement nobody waits."""
+        if self._queue and self._queue[-1][1] is None:
+            self._queue[-1], self._end = (number, None), number + 1
+        else:
+            self._append(number, number, None)
 
     def expect_many(self, first: int, count: int, flow: Flow) -> None:
         """Register a flow that waits for several messages."""
         flow.waiting += count
-        self._end = first + count
-        self._queue.append((self._end - 1, flow))
+        self._append(first, first + count - 1, flow)
+
+    def _append(self, first: int, last: int, target: "asyncio.Future[Position] | Flow | None") -> None:
+        # Direct calls of the blocking client use numbers while the queue is empty.
+        if not self._queue:
+            self._next = first
+        self._queue.append((last, target))
+        self._end = last + 1
 
     def acknowledge(self, positions: bytes) -> None:
         """Acknowledge the oldest messages, with the given positions of eight bytes each."""
@@ -88,16 +101,17 @@ class Pending:
         offset, end = 0, len(positions)
         while offset < end:
             last, target = queue[0]
-            if isinstance(target, Flow):
+            if target is None or isinstance(target, Flow):
                 count = min(last + 1 - self._next, (end - offset) // _POSITION_BYTES)
                 upto = offset + count * _POSITION_BYTES
-                target.positions.extend_from(positions[offset:upto])
-                target.waiting -= count
+                if target is not None:
+                    target.positions.extend_from(positions[offset:upto])
+                    target.waiting -= count
+                    target.settle()
                 offset = upto
                 self._next += count
                 if self._next > last:
                     queue.popleft()
-                target.settle()
                 continue
             queue.popleft()
             if not target.done():
@@ -117,7 +131,7 @@ class Pending:
                 target.error = target.error or error(index)
                 target.waiting -= upto - self._next
                 target.settle()
-            elif not target.done():
+            elif target is not None and not target.done():
                 target.set_exception(error(index))
             index += upto - self._next
             self._next = upto

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
+from sequencer.client._calls import Route
 from sequencer.client._session_state import SessionState
 from sequencer.types import Position
 
@@ -37,20 +38,17 @@ class ServiceCheck:
         """The cluster forgets no service, so each one is checked once."""
         self._delayed: set[asyncio.Task[Position]] = set()
 
-    def is_needed(self, service: int) -> bool:
-        """Return whether a call to this service must be checked first."""
-        return self._check is not None and service not in self._checked
+    def is_needed(self, route: Route) -> bool:
+        """Return whether a call must be checked first. The leader itself refuses a query to an unknown service."""
+        return route.number not in self._checked and self._check is not None and not route.is_query
 
-    async def publish_checked(self, service: int, schema_id: int, version: int, payload: bytes) -> Position:
-        """Publish a message and wait until it is committed, unless the service that is to answer it is unknown."""
-        async with self._state.room.turn():
-            if self._check is not None and service not in self._checked:
-                self._state.usable()
-                self._state.room.is_delayed = True
-                await self._check(service)
-                self._checked.add(service)
-            future = await self._send(schema_id, version, payload, None)
-        return await future
+    async def check(self, route: Route) -> None:
+        """Raise an error if the service of a call is unknown. Callers must hold the turn."""
+        if self._check is not None and self.is_needed(route):
+            self._state.usable()
+            self._state.room.is_delayed = True
+            await self._check(route.number)
+            self._checked.add(route.number)
 
     def can_delay(self) -> bool:
         """Return whether callers wait for a check and not for a full window, and one more message may join them."""

@@ -1,38 +1,29 @@
 """Session: publishes each message exactly once and in order, across failures of nodes and connections."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 import msgspec
 
 from sequencer._native import Client as NativeClient
-from sequencer._native import Frame
-from sequencer.client._batch import Batch
+from sequencer.client._calls import Route, Where, route_of
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
-from sequencer.client._sequenced_queries import Asking
 from sequencer.client._service_check import ServiceCheck
 from sequencer.client._session_state import SessionState
 from sequencer.client.messages import (
     addressing,
-    answer_classes,
-    decode_answer,
-    encode_message,
     encode_payload,
     encode_runs,
     version_of,
 )
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import (
-    NoAnswerError,
-    RejectedError,
     SequencerError,
     SessionClosedError,
-    TimedOutError,
-    UnavailableError,
     WindowFullError,
 )
 from sequencer.types import Position, QueryAnswer
@@ -67,13 +58,9 @@ class Session:
         troubles: ConnectionErrors,
         *,
         on_end: "Callable[[Session], None]",
-        read: Callable[[Position], AsyncGenerator[Batch, None]] | None = None,
         check_service: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
-        self._on_end = on_end
-        self._read = read
-        self._asking: Asking | None = None
-        self._standing = SessionState(native, name, troubles, on_end=self._end)
+        self._standing = SessionState(native, name, troubles, on_end=lambda: on_end(self))
         self._check = ServiceCheck(self._standing, self._send, check_service)
 
     async def __aenter__(self) -> Self:
@@ -301,37 +288,46 @@ class Session:
             MisuseError: A class is not a message.
             As `publish`.
         """
-        schemas, answers, position = frozenset(answer_classes(answer)), self._answers(), None
-        what = f"Service {service} did not answer {type(message).__qualname__}"
+        route = route_of(service, type(message), answer, False)
+        return cast("A", await self._exchange(route, route.encode(message), where, timeout_s))
 
-        def decode(frame: Frame) -> A:
-            return decode_answer(answer, frame.schema_id, frame.schema_version, frame.payload)
+    async def _exchange(self, route: Route, payload: bytes, where: Where, timeout_s: float | None) -> object:
+        """Publish the message of a call or a query, and wait for the result. Both clients use this method."""
+        state, number = self._standing, 0
+        try:
+            try:
+                if not state.room.queued and not self._check.is_needed(route):
+                    number, future = state.call(route, payload, where, timeout_s, timeout_s)
+            except WindowFullError:
+                pass
+            if not number:
+                number, future = await self._call_in_turn(route, payload, where, timeout_s)
+            return await future
+        except SequencerError:
+            with addressing(route.service):
+                raise
+        except BaseException:
+            state.calls.cancel(number)
+            raise
 
-        def is_answer(frame: Frame) -> bool:
-            return where is None or where(decode(frame))
+    async def _call_in_turn(
+        self, route: Route, payload: bytes, where: Where, timeout_s: float | None
+    ) -> "tuple[int, asyncio.Future[Any]]":
+        """Start a call behind earlier callers, after the check of its service, as soon as the window has room."""
+        state, loop = self._standing, asyncio.get_running_loop()
+
+        def start(_: NativeClient) -> "tuple[int, asyncio.Future[Any]]":
+            when_s = limit.when()
+            return state.call(
+                route, payload, where, timeout_s, None if when_s is None else when_s - loop.time()
+            )
 
         try:
-            async with asyncio.timeout(timeout_s):
-                with addressing(service) as number:
-                    if self._check.is_needed(number):
-                        position = await self._check.publish_checked(number, *encode_message(message))
-                    else:
-                        position = await self.publish(message)
-                    if position:
-                        return decode(
-                            await answers.answer(position, service=number, schemas=schemas, where=is_answer)
-                        )
+            async with asyncio.timeout(timeout_s) as limit, state.room.turn():
+                await self._check.check(route)
+                return await state.with_room(start)
         except TimeoutError:
-            fate = "may still enter the log" if position is None else f"is in the log at {position}"
-            text = f"{what} within {timeout_s} s. The message {fate}. See `sequencer service status`."
-            raise NoAnswerError(text, position=position) from None
-        except SequencerError as error:
-            if position is None:
-                raise
-            raise NoAnswerError(f"{what} as expected. {error}", position=position) from error
-        raise NoAnswerError(
-            "The message is in the log, but its position is unknown. Query its result.", position=None
-        )
+            raise route.timed_out(timeout_s, None) from None
 
     async def query(
         self,
@@ -387,39 +383,8 @@ class Session:
             MisuseError: A class is not a message.
             As `publish`.
         """
-        wanted = frozenset(answer_classes(answer))
-        schema_id, schema_version, payload = encode_message(request)
-        try:
-            async with asyncio.timeout(timeout_s):
-                with addressing(service) as number:
-                    position = await self.query(
-                        number, payload, schema_id=schema_id, schema_version=schema_version
-                    )
-                if not position:
-                    text = "The query is in the log, but its position is unknown. Ask again."
-                    raise UnavailableError(text, retry_after_s=0.0)
-                frame = await self._answers().answer(position, service=number, schemas=wanted)
-        except TimeoutError:
-            name = getattr(answer, "__qualname__", answer)
-            text = (
-                f"Service {service} did not answer {type(request).__qualname__} with {name} within {timeout_s} s. "
-                "Check that it is running, and that one of its state machines answers this query."
-            )
-            raise TimedOutError(text, retry_after_s=1.0) from None
-        value = decode_answer(answer, frame.schema_id, frame.schema_version, frame.payload)
-        return QueryAnswer(value, position, 0, 0)
-
-    def _answers(self) -> Asking:
-        if self._asking is None:
-            if self._read is None:
-                raise RejectedError("This session cannot read the log. Open it with Client.open_session.")
-            self._asking = Asking(lambda: self.id, self._read)
-        return self._asking
-
-    def _end(self) -> None:
-        if self._asking is not None:
-            self._asking.close()
-        self._on_end(self)
+        route = route_of(service, type(request), answer, True)
+        return cast("QueryAnswer[A]", await self._exchange(route, route.encode(request), None, timeout_s))
 
     def set_role(self, role_epoch: int) -> None:
         """Set the epoch in which the session holds its group's role, as read in the log; 0 gives up the role.
@@ -439,6 +404,7 @@ class Session:
 
     async def flush(self) -> None:
         """Wait until every published message is acknowledged or refused."""
+        self._standing.take_back()
         await self._check.wait_for_delayed()
         await self._standing.pending.empty()
 
@@ -458,6 +424,7 @@ class Session:
 
         Unacknowledged messages may be in the log; their callers get a `SessionClosedError`.
         """
+        self._standing.take_back()
         count = self.unacknowledged
         text = f"Session {self.name!r} was abandoned"
         if count:

@@ -5,9 +5,10 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from sequencer._native import Client as NativeClient
+from sequencer.client._calls import Calls, Route, Where
 from sequencer.client._driver import Driver
 from sequencer.client._pending_acks import Flow, Pending
 from sequencer.client._window_queue import WindowQueue
@@ -41,7 +42,9 @@ class SessionState:
     Attributes:
         name: Name of the session.
         pending: Callers that wait for acknowledgements.
+        calls: Callers that wait for answers.
         room: Callers that wait for room in the window.
+        lent: The native client, while other threads may use it for direct calls.
     """
 
     def __init__(
@@ -49,7 +52,10 @@ class SessionState:
     ) -> None:
         self.name = name
         self.pending = Pending()
+        self.calls = Calls(native)
         self.room = WindowQueue()
+        self.lent: NativeClient | None = None
+        self._adopt: Callable[[int, Any], None] | None = None
         self._native: NativeClient | None = native
         self._troubles = troubles
         self._on_end = on_end
@@ -83,6 +89,8 @@ class SessionState:
         Raises:
             SequencerError: The session has ended; the exception is the reason.
         """
+        if self.lent is not None:
+            self.take_back()
         if self._end is not None:
             raise self._end()
         assert self._native is not None  # noqa: S101  # only None after the end
@@ -120,6 +128,51 @@ class SessionState:
         self.pending.expect_many(first, count, flow)
         self._driver.wake()
 
+    def call(
+        self, route: Route, payload: bytes, where: Where, timeout_s: float | None, left_s: float | None
+    ) -> "tuple[int, asyncio.Future[Any]]":
+        """Publish the message of a call, which has `left_s` of its timeout left. Return its number and its future."""
+        number = self.usable().call(route.native, payload, left_s, where is None)
+        is_alone = not self.calls.waiting and not self.pending
+        future = self.expect_answer(number, route, where, timeout_s)
+        # A call that is alone leaves at once. All others of this iteration of the event loop form one batch.
+        if is_alone:
+            self._driver.turn()
+        else:
+            self._driver.wake()
+        return number, future
+
+    def expect_answer(
+        self, number: int, route: Route, where: Where, timeout_s: float | None
+    ) -> "asyncio.Future[Any]":
+        """Return a future for the result of a call that was just published."""
+        future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
+        self.calls.waiting[number] = future, route, where, timeout_s
+        self.pending.expect_call(number)
+        return future
+
+    def lend(self, adopt: Callable[[int, Any], None]) -> bool:
+        """Stop polling and allow direct calls, unless something is in progress. Return whether the client is lent.
+
+        Args:
+            adopt: Continues a direct call that is open when the client is taken back; takes its number and its token.
+        """
+        is_busy = self.pending or self.calls.waiting or self.room.queued or self._is_closing
+        if self._native is not None and not is_busy:
+            self._driver.pause()
+            self._native.lend()
+            self.lent, self._adopt = self._native, adopt
+        return self.lent is not None
+
+    def take_back(self) -> None:
+        """End direct calls and poll again, if the client is lent."""
+        native, adopt, self.lent, self._adopt = self.lent, self._adopt, None, None
+        if native is not None and adopt is not None:
+            if (open_call := native.take_back()) is not None:
+                adopt(*open_call)
+            self._driver.resume()
+            self._driver.turn()
+
     async def opened(self, timeout_s: float | None) -> None:
         """Wait until the session is open for the first time.
 
@@ -140,6 +193,7 @@ class SessionState:
         Raises:
             RetryableError: The cluster refused to close the session, which stays open.
         """
+        self.take_back()
         if self._native is None:
             return
         if not self._is_closing:
@@ -150,13 +204,15 @@ class SessionState:
 
     def give_up_all(self, end: Callable[[], SequencerError]) -> None:
         """End the session for this reason, and fail all pending messages. Has no effect on an ended session."""
+        self.take_back()
         if self._end is not None:
             return
         self._end = end
         self._driver.close()
         # Close the connection now, not when the last reference to the session is gone.
         self._native = None
-        self.pending.give_up(len(self.pending), lambda _: end())
+        self._give_up(len(self.pending), lambda _: end())
+        self.calls.close()
         if not self._opened.done():
             self._opened.set_exception(end())
         if not self._closed.done():
@@ -170,6 +226,11 @@ class SessionState:
         match event:
             case ("admitted", _, _, positions):
                 self.pending.acknowledge(positions)
+            case ("calls_answered", answers):
+                self.calls.on_answers(answers)
+                return
+            case ("call_ended", number, position, reason, last_schema):
+                self.calls.on_ended(number, position, reason, last_schema)
             case ("refused", _, 0, why):
                 self._refuse_closing(why)
             case ("refused", _, count, why):
@@ -239,6 +300,10 @@ class SessionState:
             skipped.__cause__ = refusal
             return skipped
 
+        self._give_up(count, error)
+
+    def _give_up(self, count: int, error: Callable[[int], SequencerError]) -> None:
+        self.calls.refuse(self.pending.first, count, error)
         self.pending.give_up(count, error)
 
     def _refuse_closing(self, why: "Why") -> None:

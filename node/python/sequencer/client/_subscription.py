@@ -10,8 +10,8 @@ from sequencer._native import Client as NativeClient
 from sequencer.client._batch import Batch
 from sequencer.client._driver import Driver
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors
-from sequencer.errors import NotAuthorizedError, SequencerError, SubscriptionEndedError
+from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, read_not_permitted
+from sequencer.errors import SequencerError, SubscriptionEndedError
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -103,8 +103,7 @@ class Feed:
             case ("frames", position, previous_term, commit, frames):
                 self._on_frames(Batch(position, previous_term, commit, frames))
             case ("subscription_ended", "not_permitted", _):
-                text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
-                self._fail(NotAuthorizedError(text, kind="not_permitted"))
+                self._fail(read_not_permitted())
             case ("subscription_ended", "restored", position):
                 text = (
                     f"The cluster was restored from a backup whose log ends at {position}. So what was read from there "

@@ -32,7 +32,7 @@ def encode_message(message: msgspec.Struct) -> tuple[int, int, bytes]:
         MisuseError: The class is not a message.
         RejectedError: A value does not match its field (`invalid_message`).
     """
-    schema_id, version, encode = _encoding(type(message))
+    schema_id, version, encode = encoding_of(type(message))
     return schema_id, version, encode(message)
 
 
@@ -72,7 +72,7 @@ def encode_runs(
             continue
         encoded: list[bytes] = []
         try:
-            encoded.extend(map(_encoding(kind)[2], run))
+            encoded.extend(map(encoding_of(kind)[2], run))
         except RejectedError:
             yield own_id, own_version, encoded
             raise
@@ -175,13 +175,19 @@ def decode_answer(answer: "TypeForm[S]", schema_id: int, version: int, payload: 
     return decode_message(classes.get(schema_id) or next(iter(classes.values())), schema_id, version, payload)
 
 
+def answer_decoders(answer: "TypeForm[S]") -> dict[tuple[int, int], Callable[[bytes], S]]:
+    """Return the decoders of the accepted classes, by schema id and current version."""
+    classes = answer_classes(answer).items()
+    return {(schema_id, _schema_of(one).version): _decoder(one).decode for schema_id, one in classes}
+
+
 @cache
 def _decoder(struct: type[Any]) -> msgspec.msgpack.Decoder[Any]:
     return msgspec.msgpack.Decoder(struct)
 
 
 @cache
-def _encoding(struct: type[msgspec.Struct]) -> tuple[int, int, Callable[[msgspec.Struct], bytes]]:
+def encoding_of(struct: type[msgspec.Struct]) -> tuple[int, int, Callable[[msgspec.Struct], bytes]]:
     """Return schema id, schema version and the encoder of a class."""
     from sequencer.state_machine.message_check import encode_checked
 

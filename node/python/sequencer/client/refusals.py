@@ -115,3 +115,9 @@ class ConnectionErrors:
         if not self._last:
             return f"{', '.join(self._addresses)}: no response, or no leader that accepts messages"
         return "; ".join(f"{address}: {message}" for address, (_, message) in self._last.items())
+
+
+def read_not_permitted() -> NotAuthorizedError:
+    """Return the error for an identity that may read nothing."""
+    text = "This identity lacks the permission `read`. Ask the administrator of the cluster."
+    return NotAuthorizedError(text, kind="not_permitted")

@@ -145,7 +145,7 @@ impl Bench {
         {
             bytes.extend_from_slice(message);
         }
-        engine.queries.expire(*now_ns, &mut |event| note(&event, told, raw));
+        engine.expire(*now_ns, &mut |event| note(&event, told, raw));
         engine.end_turn(*now_ns);
         let mut asked = Vec::new();
         let mut rest = &bytes[..];

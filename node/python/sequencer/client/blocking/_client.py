@@ -158,7 +158,7 @@ class Client:
                 timeout_s=timeout_s,
             )
         )
-        return Session(self, self._portal, inner)
+        return Session(self, self._portal, inner, idle_timeout_s)
 
     def query(
         self,

@@ -37,6 +37,11 @@ class Portal:
         """Whether the event loop accepts work. Always false in a forked child process."""
         return self._is_open and self._thread.is_alive()
 
+    @property
+    def serves_this_thread(self) -> bool:
+        """Whether `submit` would accept work from the current thread."""
+        return self.is_open and threading.get_ident() != self._thread.ident
+
     def submit(self, work: Coroutine[Any, Any, T]) -> "concurrent.futures.Future[T]":
         """Start a coroutine in the event loop.
 

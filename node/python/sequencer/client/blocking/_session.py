@@ -5,24 +5,29 @@ import concurrent.futures
 from collections.abc import Callable, Coroutine, Iterable
 from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 import msgspec
 
+from sequencer.client._calls import route_of
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
+from sequencer.client._session import ASK_TIMEOUT_S, chunks
 from sequencer.client._session import Session as AsyncSession
-from sequencer.client._session import chunks
+from sequencer.client.blocking._direct_calls import DirectCalls
 from sequencer.client.blocking._portal import Portal
 from sequencer.errors import SequencerError
-from sequencer.types import Position
+from sequencer.types import Position, QueryAnswer
 
 if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
     from sequencer._native import _Payload as Payload
     from sequencer.client.blocking._client import Client
 
 P = ParamSpec("P")
 T = TypeVar("T")
+A = TypeVar("A", bound=msgspec.Struct)
 
 _CHUNK_MESSAGES = 2048
 """Number of messages that `publish_many` passes to the client's thread at a time."""
@@ -49,11 +54,14 @@ class Session:
     An interrupted call, by Ctrl-C for instance, leaves the session usable. Its message is published anyway.
     """
 
-    def __init__(self, client: "Client", portal: Portal, inner: AsyncSession) -> None:
+    def __init__(
+        self, client: "Client", portal: Portal, inner: AsyncSession, idle_timeout_s: float = 10.0
+    ) -> None:
         # The session keeps the client alive.
         self._client = client
         self._portal = portal
         self._inner = inner
+        self._calls = DirectCalls(portal, inner, idle_timeout_s)
 
     def __enter__(self) -> Self:
         return self
@@ -92,10 +100,36 @@ class Session:
         return self._inner.unacknowledged
 
     publish = _blocking(AsyncSession.publish)
-    call = _blocking(AsyncSession.call)
     query = _blocking(AsyncSession.query)
-    ask = _blocking(AsyncSession.ask)
     flush = _blocking(AsyncSession.flush)
+
+    def call(
+        self,
+        service: int | str,
+        message: msgspec.Struct,
+        answer: "TypeForm[A]",
+        *,
+        where: Callable[[A], bool] | None = None,
+        timeout_s: float | None = ASK_TIMEOUT_S,
+    ) -> A:
+        """Publish a message, and return its answer. See `sequencer.client.Session.call`."""
+        return cast(
+            "A", self._calls.run(route_of(service, type(message), answer, False), message, where, timeout_s)
+        )
+
+    def ask(
+        self,
+        service: int | str,
+        request: msgspec.Struct,
+        answer: "TypeForm[A]",
+        *,
+        timeout_s: float | None = ASK_TIMEOUT_S,
+    ) -> QueryAnswer[A]:
+        """Query a service through the log. See `sequencer.client.Session.ask`."""
+        route = route_of(service, type(request), answer, True)
+        return cast("QueryAnswer[A]", self._calls.run(route, request, None, timeout_s))
+
+    call.__doc__, ask.__doc__ = AsyncSession.call.__doc__, AsyncSession.ask.__doc__
 
     def publish_nowait(
         self,

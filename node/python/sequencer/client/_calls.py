@@ -1,0 +1,231 @@
+"""Callers that wait for answers in the log: of `Session.call`, and of `Session.ask`.
+
+The native client reads the log, matches answers to calls and keeps the timeouts. This module encodes the message,
+decodes the caller's own answer, and words the errors. A call has one future, and no task or timer.
+"""
+
+import asyncio
+from collections.abc import Callable
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+import msgspec
+
+from sequencer._native import Client as NativeClient
+from sequencer.client.messages import (
+    DECODING_ERRORS,
+    addressing,
+    answer_decoders,
+    decode_answer,
+    encoding_of,
+)
+from sequencer.client.refusals import read_not_permitted
+from sequencer.errors import (
+    NoAnswerError,
+    RejectedError,
+    SequencerError,
+    SessionClosedError,
+    SubscriptionEndedError,
+    TimedOutError,
+    UnavailableError,
+)
+from sequencer.types import Position, QueryAnswer
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
+    from sequencer._native import _CallAnswer as CallAnswer
+
+Where: TypeAlias = Callable[[Any], bool] | None
+
+
+class Route:
+    """What all calls with the same service, message class and answer classes share.
+
+    Attributes:
+        native: The route as the native client takes it.
+        number: Id of the service.
+        encode: Checks and encodes a message.
+    """
+
+    def __init__(
+        self, service: int | str, kind: type[msgspec.Struct], answer: "TypeForm[Any]", is_query: bool
+    ) -> None:
+        self.service, self.is_query, self._answer = service, is_query, answer
+        self._decoders = answer_decoders(answer)
+        schema_id, version, self.encode = encoding_of(kind)
+        with addressing(service) as self.number:
+            self.native = self.number, schema_id, version, is_query, tuple(key[0] for key in self._decoders)
+        self._what = f"Service {service} did not answer {kind.__qualname__}"
+
+    def read(self, answer: "CallAnswer", where: Where) -> object:
+        """Return the result of the call for an output; None if the call waits for another one.
+
+        Raises:
+            SequencerError: The output reports a failure, or cannot be decoded.
+            Exception: Whatever `where` raises.
+        """
+        _, position, schema_id, version, payload, _ = answer
+        try:
+            value = self._decoders[schema_id, version](payload)
+        except (KeyError, *DECODING_ERRORS):
+            value = self._read_unusual(position, schema_id, version, payload)
+        if value is None or (where is not None and not where(value)):
+            return None
+        return QueryAnswer(value, position, 0, 0) if self.is_query else value
+
+    def _read_unusual(self, position: Position, schema_id: int, version: int, payload: bytes) -> object:
+        # Import the SDK only here, because it loads slowly and clients without queries do not need it.
+        from sequencer.state_machine.query_failures import read_failure
+
+        try:
+            if schema_id:
+                return decode_answer(self._answer, schema_id, version, payload)
+        except RejectedError as error:
+            raise self.unanswered(error, position) from error.__cause__ if self.is_query else error
+        if (failure := read_failure(schema_id, version, payload)) is None:
+            return None
+        text = f"{failure.method} failed with {failure.error} at position {position}. See the logs of the replicas."
+        facts = {"method": failure.method, "error": failure.error}
+        raise self.unanswered(RejectedError(text, kind="query_failed", facts=facts), position)
+
+    def unanswered(self, error: SequencerError, position: Position | None) -> SequencerError:
+        """Return the error for a message that is in the log, and whose answer is missing because of `error`."""
+        if self.is_query:
+            return error
+        unanswered = NoAnswerError(f"{self._what} as expected. {error}", position=position)
+        unanswered.__cause__ = error
+        return unanswered
+
+    def timed_out(self, timeout_s: float | None, position: Position | None) -> SequencerError:
+        """Return the error for a call whose time is over."""
+        if self.is_query:
+            text = (
+                f"{self._what} with {getattr(self._answer, '__qualname__', self._answer)} within {timeout_s} s. "
+                "Check that it is running, and that one of its state machines answers this query."
+            )
+            return TimedOutError(text, retry_after_s=1.0)
+        fate = "may still enter the log" if position is None else f"is in the log at {position}"
+        text = f"{self._what} within {timeout_s} s. The message {fate}. See `sequencer service status`."
+        return NoAnswerError(text, position=position)
+
+    def position_unknown(self) -> SequencerError:
+        """Return the error for a message that the leader has acknowledged without a position."""
+        if self.is_query:
+            text = "The query is in the log, but its position is unknown. Ask again."
+            return UnavailableError(text, retry_after_s=0.0)
+        text = "The message is in the log, but its position is unknown. Query its result."
+        return NoAnswerError(text, position=None)
+
+
+_cached_route: Final = lru_cache(maxsize=1024)(Route)
+
+
+def route_of(
+    service: int | str, kind: type[msgspec.Struct], answer: "TypeForm[Any]", is_query: bool
+) -> Route:
+    """Return the route of a call.
+
+    Raises:
+        MisuseError: A class is not a message.
+        RejectedError: No service can have this id.
+    """
+    try:
+        return _cached_route(service, kind, answer, is_query)
+    except TypeError:
+        # An argument cannot be hashed. The route names the mistake.
+        return Route(service, kind, answer, is_query)
+
+
+Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"
+"""The future of a call, its route, its condition and its timeout."""
+
+
+class Calls:
+    """The waiting calls of one session.
+
+    Attributes:
+        waiting: By the number of the message.
+    """
+
+    def __init__(self, native: NativeClient) -> None:
+        self._native: NativeClient | None = native
+        self.waiting: dict[int, Waiter] = {}
+
+    def cancel(self, number: int) -> Position | None:
+        """Stop waiting for an answer. Return the position of the message, if the call was waiting and knew it."""
+        if self.waiting.pop(number, None) is None or self._native is None:
+            return None
+        return self._native.cancel_call(number)
+
+    def on_answers(self, answers: "list[CallAnswer]") -> None:
+        """Handle the event `calls_answered`."""
+        waiting = self.waiting
+        for answer in answers:
+            if (waiter := waiting.get(answer[0])) is None or waiter[0].done():
+                continue
+            future, route, where, _ = waiter
+            try:
+                if (result := route.read(answer, where)) is None:
+                    continue
+                future.set_result(result)
+            except StopIteration as error:
+                # A future refuses this exception.
+                future.set_exception(RuntimeError(f"`where` raised {error!r}"))
+            except Exception as error:  # noqa: BLE001  # code of one caller must not end the reader of all
+                future.set_exception(error)
+            if answer[5]:
+                del waiting[answer[0]]
+            else:
+                self.cancel(answer[0])
+
+    def on_ended(self, number: int, position: Position | None, reason: str, last_schema: int | None) -> None:
+        """Handle the event `call_ended`."""
+        if (waiter := self.waiting.pop(number, None)) is None or waiter[0].done():
+            return
+        future, route, _, timeout_s = waiter
+        if reason == "timed_out":
+            future.set_exception(route.timed_out(timeout_s, position))
+        elif reason == "position_unknown":
+            future.set_exception(route.position_unknown())
+        else:
+            future.set_exception(route.unanswered(_error_of(reason, position, last_schema), position))
+
+    def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
+        """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
+        for number in [number for number in self.waiting if first <= number < first + count]:
+            future = self.waiting.pop(number)[0]
+            if not future.done():
+                future.set_exception(error(number - first))
+
+    def close(self) -> None:
+        """Fail the remaining calls, whose messages are in the log, because the session has ended."""
+        native, self._native = self._native, None
+        for number in tuple(self.waiting):
+            if native is not None and (position := native.cancel_call(number)) is not None:
+                self.on_ended(number, position, "dropped", None)
+            else:
+                # The native client has ended the call, and the event follows among those of the same poll.
+                self.waiting[number][0].get_loop().call_soon(self.on_ended, number, None, "dropped", None)
+
+
+def _error_of(reason: str, position: Position | None, last_schema: int | None) -> SequencerError:
+    match reason:
+        case "passed" if last_schema is None:
+            text = (
+                f"The service sent nothing for the input at {position}: check that it answers this schema and "
+                "version."
+            )
+            return RejectedError(text, kind="unknown_query")
+        case "passed":
+            text = (
+                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
+                "schema, or a union that contains it, such as `Has | NotFound`."
+            )
+            return RejectedError(text, kind="unexpected_answer")
+        case "dropped":
+            return SessionClosedError("The session has ended. The query may be in the log.")
+        case "not_permitted":
+            return read_not_permitted()
+    text = f"The log cannot be read from position {position} on ({reason})."
+    return SubscriptionEndedError(text, reason=reason, position=position or Position(0))
