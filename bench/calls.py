@@ -74,21 +74,29 @@ def measure(cluster: RunningCluster, side: str, callers: int, seconds: float) ->
         is_sound = report["received"] == report["sent"] and not report["damaged"]
         return {"throughput_per_s": report["throughput_per_s"], "rtt_us": report["rtt_us"], "ok": is_sound}
     addresses, name = list(cluster.description.addresses), cluster.description.cluster
+    began_s, before_s = time.perf_counter(), time.process_time()
     if side == "blocking":
         times = call_blocking(blocking.Client(addresses, cluster=name), seconds)
     elif side == "asyncio":
         times = asyncio.run(call_asyncio(Client(addresses, cluster=name), callers, seconds))
     else:
         times = asyncio.run(call_floor(_native.Client(name, addresses), callers, seconds))
+    cpu_share = round((time.process_time() - before_s) / (time.perf_counter() - began_s), 2)
     times.sort()
     shares = {"p50": 0.5, "p99": 0.99, "p999": 0.999}
     rtt_us = {key: round(times[int(share * len(times))] * 1e6, 1) for key, share in shares.items()}
     # A call that fails raises an exception.
-    return {"throughput_per_s": round(len(times) / seconds), "rtt_us": rtt_us, "ok": True}
+    return {
+        "throughput_per_s": round(len(times) / seconds),
+        "rtt_us": rtt_us,
+        "cpu_share": cpu_share,
+        "ok": True,
+    }
 
 
 def call_blocking(client: blocking.Client, seconds: float) -> list[float]:
     """Return the duration of each call of one thread."""
+    times: list[float] = []
     with client, client.open_session("bench") as session:
         for span_s in (WARMUP_S, seconds):
             times, end_s = [], time.perf_counter() + span_s

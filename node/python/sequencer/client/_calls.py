@@ -18,6 +18,7 @@ from sequencer.client.messages import (
     answer_decoders,
     decode_answer,
     encoding_of,
+    naming_service,
 )
 from sequencer.client.refusals import read_not_permitted
 from sequencer.errors import (
@@ -36,6 +37,9 @@ if TYPE_CHECKING:
 
     from sequencer._native import _CallAnswer as CallAnswer
 
+NO_CHECK: Final = 0
+"""A query needs no check of its service, because the leader refuses it for an unknown one."""
+
 Where: TypeAlias = Callable[[Any], bool] | None
 
 
@@ -44,7 +48,7 @@ class Route:
 
     Attributes:
         native: The route as the native client takes it.
-        number: Id of the service.
+        checked: Id of the service that the session has to check first, or `NO_CHECK`.
         encode: Checks and encodes a message.
     """
 
@@ -54,8 +58,9 @@ class Route:
         self.service, self.is_query, self._answer = service, is_query, answer
         self._decoders = answer_decoders(answer)
         schema_id, version, self.encode = encoding_of(kind)
-        with addressing(service) as self.number:
-            self.native = self.number, schema_id, version, is_query, tuple(key[0] for key in self._decoders)
+        with addressing(service) as number:
+            self.native = number, schema_id, version, is_query, tuple(key[0] for key in self._decoders)
+        self.checked = NO_CHECK if is_query else number
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
     def read(self, answer: "CallAnswer", where: Where) -> object:
@@ -118,7 +123,7 @@ class Route:
         return NoAnswerError(text, position=None)
 
 
-_cached_route: Final = lru_cache(maxsize=1024)(Route)
+_cached_route: Final[Callable[..., Route]] = lru_cache(maxsize=1024)(Route)
 
 
 def route_of(
@@ -194,9 +199,9 @@ class Calls:
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
         for number in [number for number in self.waiting if first <= number < first + count]:
-            future = self.waiting.pop(number)[0]
+            future, route, _, _ = self.waiting.pop(number)
             if not future.done():
-                future.set_exception(error(number - first))
+                future.set_exception(naming_service(error(number - first), route.service))
 
     def close(self) -> None:
         """Fail the remaining calls, whose messages are in the log, because the session has ended."""

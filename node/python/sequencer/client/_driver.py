@@ -88,20 +88,19 @@ class Driver:
 
     def turn(self) -> None:
         """Poll now, unless the driver is paused."""
-        if self._is_paused or self._native is None:
+        if self._is_paused or (native := self._native) is None:
             return
         self._is_turn_due = False
         try:
-            events = self._native.poll(0.0)
+            events = native.poll(0.0)
         except SequencerError as error:
             self.close()
             self._on_failure(error)
             return
         for event in self._check(events):
             self._on_event(event)
-        if self._is_paused or self._native is None:
-            return
-        due_s = self._native.due_s()
+        # An event may have paused or closed the driver.
+        due_s = None if self._is_paused else native.due_s()  # type: ignore[redundant-expr]  # see above
         if due_s is None:
             return
         if due_s <= 0.0:

@@ -8,7 +8,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from sequencer.client._calls import Route
 from sequencer.client._session_state import SessionState
 from sequencer.types import Position
 
@@ -34,21 +33,15 @@ class ServiceCheck:
         self, state: SessionState, send: Send, check: Callable[[int], Awaitable[None]] | None
     ) -> None:
         self._state, self._send, self._check = state, send, check
-        self._checked: set[int] = set()
-        """The cluster forgets no service, so each one is checked once."""
         self._delayed: set[asyncio.Task[Position]] = set()
 
-    def is_needed(self, route: Route) -> bool:
-        """Return whether a call must be checked first. The leader itself refuses a query to an unknown service."""
-        return route.number not in self._checked and self._check is not None and not route.is_query
-
-    async def check(self, route: Route) -> None:
-        """Raise an error if the service of a call is unknown. Callers must hold the turn."""
-        if self._check is not None and self.is_needed(route):
+    async def check(self, service: int) -> None:
+        """Raise an error if a service is not registered. Callers must hold the turn."""
+        if self._check is not None and service not in self._state.checked:
             self._state.usable()
             self._state.room.is_delayed = True
-            await self._check(route.number)
-            self._checked.add(route.number)
+            await self._check(service)
+        self._state.checked.add(service)
 
     def can_delay(self) -> bool:
         """Return whether callers wait for a check and not for a full window, and one more message may join them."""

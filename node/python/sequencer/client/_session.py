@@ -289,26 +289,25 @@ class Session:
             As `publish`.
         """
         route = route_of(service, type(message), answer, False)
-        return cast("A", await self._exchange(route, route.encode(message), where, timeout_s))
-
-    async def _exchange(self, route: Route, payload: bytes, where: Where, timeout_s: float | None) -> object:
-        """Publish the message of a call or a query, and wait for the result. Both clients use this method."""
-        state, number = self._standing, 0
+        payload, state = route.encode(message), self._standing
+        # This repeats `_exchange`, to save a coroutine for each call.
+        started = state.call_at_once(route, payload, where, timeout_s)
+        number, future = started or await self._call_in_turn(route, payload, where, timeout_s)
         try:
-            try:
-                if not state.room.queued and not self._check.is_needed(route):
-                    number, future = state.call(route, payload, where, timeout_s, timeout_s)
-            except WindowFullError:
-                pass
-            if not number:
-                number, future = await self._call_in_turn(route, payload, where, timeout_s)
-            return await future
-        except SequencerError:
-            with addressing(route.service):
-                raise
+            result: A = await future
         except BaseException:
             state.calls.cancel(number)
             raise
+        return result
+
+    async def _exchange(self, route: Route, payload: bytes, where: Where, timeout_s: float | None) -> object:
+        """Publish the message of a call or a query, and wait for the result. Both clients use this method."""
+        started = self._standing.call_at_once(route, payload, where, timeout_s)
+        number, future = started or await self._call_in_turn(route, payload, where, timeout_s)
+        try:
+            return await future
+        finally:
+            self._standing.calls.cancel(number)
 
     async def _call_in_turn(
         self, route: Route, payload: bytes, where: Where, timeout_s: float | None
@@ -316,18 +315,21 @@ class Session:
         """Start a call behind earlier callers, after the check of its service, as soon as the window has room."""
         state, loop = self._standing, asyncio.get_running_loop()
 
-        def start(_: NativeClient) -> "tuple[int, asyncio.Future[Any]]":
+        def start(native: NativeClient) -> int:
             when_s = limit.when()
-            return state.call(
-                route, payload, where, timeout_s, None if when_s is None else when_s - loop.time()
+            return native.call(
+                route.native, payload, None if when_s is None else when_s - loop.time(), where is None
             )
 
         try:
-            async with asyncio.timeout(timeout_s) as limit, state.room.turn():
-                await self._check.check(route)
-                return await state.with_room(start)
+            with addressing(route.service):
+                async with asyncio.timeout(timeout_s) as limit, state.room.turn():
+                    await self._check.check(route.checked)
+                    number = await state.with_room(start)
         except TimeoutError:
             raise route.timed_out(timeout_s, None) from None
+        state.wake()
+        return number, state.expect_answer(number, route, where, timeout_s)
 
     async def query(
         self,

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from sequencer._native import Client as NativeClient
-from sequencer.client._calls import Calls, Route, Where
+from sequencer.client._calls import NO_CHECK, Calls, Route, Where
 from sequencer.client._driver import Driver
 from sequencer.client._pending_acks import Flow, Pending
 from sequencer.client._window_queue import WindowQueue
@@ -31,6 +31,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_BATCH_CALLS = 128
+"""Calls leave at the end of the event loop's iteration, or when there are this many: the cluster then works on them
+while further callers run. A call that is alone leaves at once."""
+
 
 class SessionState:
     """See the module's description.
@@ -44,6 +48,7 @@ class SessionState:
         pending: Callers that wait for acknowledgements.
         calls: Callers that wait for answers.
         room: Callers that wait for room in the window.
+        checked: Ids of the services that need no check before a call. The cluster forgets no service.
         lent: The native client, while other threads may use it for direct calls.
     """
 
@@ -54,6 +59,7 @@ class SessionState:
         self.pending = Pending()
         self.calls = Calls(native)
         self.room = WindowQueue()
+        self.checked = {NO_CHECK}
         self.lent: NativeClient | None = None
         self._adopt: Callable[[int, Any], None] | None = None
         self._native: NativeClient | None = native
@@ -128,15 +134,20 @@ class SessionState:
         self.pending.expect_many(first, count, flow)
         self._driver.wake()
 
-    def call(
-        self, route: Route, payload: bytes, where: Where, timeout_s: float | None, left_s: float | None
-    ) -> "tuple[int, asyncio.Future[Any]]":
-        """Publish the message of a call, which has `left_s` of its timeout left. Return its number and its future."""
-        number = self.usable().call(route.native, payload, left_s, where is None)
+    def call_at_once(
+        self, route: Route, payload: bytes, where: Where, timeout_s: float | None
+    ) -> "tuple[int, asyncio.Future[Any]] | None":
+        """Publish the message of a call, and return its number and its future; None if the call needs its turn."""
+        native = self._native
+        if native is None or self.lent is not None or self.room.queued or route.checked not in self.checked:
+            return None
+        try:
+            number = native.call(route.native, payload, timeout_s, where is None)
+        except WindowFullError:
+            return None
         is_alone = not self.calls.waiting and not self.pending
         future = self.expect_answer(number, route, where, timeout_s)
-        # A call that is alone leaves at once. All others of this iteration of the event loop form one batch.
-        if is_alone:
+        if is_alone or not number % _BATCH_CALLS:
             self._driver.turn()
         else:
             self._driver.wake()

@@ -10,19 +10,16 @@ class WindowQueue:
     """Queue of waiting callers.
 
     Attributes:
+        queued: Number of callers in the queue, including the one whose turn it is.
         is_delayed: The callers wait because one of them has checked something, not because the window is full. That
             caller sets it; it ends when the queue is empty or the window is full.
     """
 
     def __init__(self) -> None:
+        self.queued = 0
         self.is_delayed = False
         self._tickets: deque[asyncio.Future[None]] = deque()
         self._waiter: asyncio.Future[None] | None = None
-
-    @property
-    def queued(self) -> int:
-        """Number of callers in the queue, including the one whose turn it is."""
-        return len(self._tickets)
 
     def turn(self) -> contextlib.AbstractAsyncContextManager[None]:
         """Join the queue now. The caller must enter the result, which waits for its turn and holds it."""
@@ -30,6 +27,7 @@ class WindowQueue:
         if not self._tickets:
             ticket.set_result(None)
         self._tickets.append(ticket)
+        self.queued += 1
         return self._holding(ticket)
 
     @contextlib.asynccontextmanager
@@ -39,6 +37,7 @@ class WindowQueue:
             yield
         finally:
             self._tickets.remove(ticket)
+            self.queued -= 1
             if not self._tickets:
                 self.is_delayed = False
             elif not self._tickets[0].done():

@@ -94,9 +94,16 @@ def addressing(service: int | str) -> Iterator[int]:
     try:
         yield number
     except SequencerError as error:
-        text = re.sub(rf"(?<=service {number} with version )\d{{1,20}}\b", _name_version, str(error))
-        error.args = (with_service_name(text, number, service),)
+        naming_service(error, service)
         raise
+
+
+def naming_service(error: SequencerError, service: int | str) -> SequencerError:
+    """Make the text of an error name a service as the caller did, and return the error."""
+    number = service_id(service) if isinstance(service, str) else service
+    text = re.sub(rf"(?<=service {number} with version )\d{{1,20}}\b", _name_version, str(error))
+    error.args = (with_service_name(text, number, service),)
+    return error
 
 
 def _name_version(number: re.Match[str]) -> str:

@@ -48,7 +48,7 @@ class DirectCalls:
             if (
                 native is not None
                 and self._portal.serves_this_thread
-                and not self._inner._check.is_needed(route)
+                and route.checked in self._state.checked
             ):
                 self._was_used = True
                 answer = native.call_directly(route.native, payload, timeout_s, where is None, call)
