@@ -1,6 +1,6 @@
 """Native functions and classes of the Rust crates, exported by the crate `sequencer-python`."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal, Self, TypeAlias, TypedDict, final, type_check_only
 
@@ -20,6 +20,8 @@ __all__ = [
     "CoreState",
     "Engine",
     "Frame",
+    "GatewayReader",
+    "GatewayShortcut",
     "LogWriter",
     "MachineContext",
     "NativeEcho",
@@ -208,6 +210,63 @@ def decode_inputs(
         UnsupportedError: This release does not know a frame kind.
         OverflowError: A number does not fit into its field.
     """
+
+# gateway_reader.rs
+
+@final
+class GatewayReader:
+    """Reads batches of the log for one gateway, and calls its `on_log_message` and `on_batch_end`.
+
+    Args:
+        gateway: A `sequencer.gateway.Gateway`.
+        decoder: A `sequencer.gateway._decoding.Decoder` for its classes.
+        on_frame: Called with each frame about sessions and roles, each record, and each message of a gateway's host.
+        on_hour: Called with the timestamp of the first frame of an hour, in front of that frame. Of several hours that
+            begin in one batch, only the newest counts.
+    """
+
+    position: Position
+    """Position up to which the log was read; in a handler, that of its frame."""
+    def __new__(
+        cls,
+        gateway: object,
+        decoder: object,
+        *,
+        on_frame: Callable[[_Input], None],
+        on_hour: Callable[[int], None],
+        hour_ns: int,
+    ) -> Self: ...
+    def read(self, frames: bytes, *, at: int, commit: int, end: int | None = None) -> None:
+        """Process the verified frames from `position` on; with `end`, only those in front of it.
+
+        Raises:
+            BaseException: The error of a handler, now or in an earlier call.
+        """
+    def shortcut(self, subscription: object, look: Callable[[], None]) -> GatewayShortcut:
+        """Return a replacement for the `check` of a `ContinuousSubscription`, which reads new batches at once.
+
+        Args:
+            look: Called after such a batch, if it had a frame for `on_frame`.
+        """
+    @property
+    def last(self) -> tuple[Position, Position, int] | None:
+        """Position, end and timestamp of the last frame that was processed."""
+    @property
+    def commit(self) -> Position:
+        """Highest commit position that a batch has named."""
+    @property
+    def messages(self) -> int:
+        """Number of messages that the gateway has received."""
+    @property
+    def has_failed(self) -> bool:
+        """Whether a handler has raised an error. The reader then processes no further frame."""
+
+@final
+class GatewayShortcut:
+    """Reads the batches that continue at its reader's position, and passes all other events to the subscription."""
+
+    def __call__(self, events: list[_Event]) -> Iterable[_Event]:
+        """Return the events for the queue. Their first batch may repeat frames, which `GatewayReader.read` skips."""
 
 # bodies.rs
 

@@ -252,6 +252,21 @@ def test_a_timeout_that_the_cluster_refuses_names_the_flag_and_a_value_that_work
     asyncio.run(story())
 
 
+def test_live_messages_reach_the_handler_without_a_task_and_its_error_ends_the_gateway(group):
+    class FailsWithoutTask(Counts):
+        def on_log_message(self, message):
+            super().on_log_message(message)
+            if asyncio.current_task() is None:
+                raise ZeroDivisionError
+
+    async def story():
+        async with group() as start:
+            with pytest.raises(ZeroDivisionError):
+                await asyncio.wait_for(start(FailsWithoutTask).task, WAIT_S)
+
+    asyncio.run(story())
+
+
 def test_a_gateway_ends_although_its_store_never_answers(group, monkeypatch, caplog):
     monkeypatch.setattr(_snapshots, "FINISH_S", 0.1)
 

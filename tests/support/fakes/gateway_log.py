@@ -134,6 +134,7 @@ class MemoryLink:
             self.position = Position(frame.position)
             if frame.message is not None:
                 self._gateway.on_log_message(_message_of(frame))
+        self._gateway.on_batch_end()
 
 
 def _message_of(frame: LoggedFrame) -> LogMessage:

@@ -4,7 +4,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyFrozenSet, PyInt, PyList, PyTuple};
 use sequencer_wire::bytes::{u16_at, u32_at, u64_at};
 use sequencer_wire::{
-    FrameKind, HEADER_BYTES, Position, Subject, header_kind, header_timestamp_ns, peek_length,
+    FrameKind, HEADER_BYTES, Position, Subject, WireError, header_kind, header_timestamp_ns, peek_length,
 };
 
 use crate::error::Error;
@@ -62,29 +62,29 @@ pub(crate) fn decode_inputs<'py>(
     let wanted = kinds | Subject::Service.kinds();
     let list = PyList::empty(py);
     let mut numbers = Numbers::new(py);
-    let (mut rest, mut position) = (frames, at);
     // Estimate the capacity: most frames are messages of at least this size.
     let mut times = Vec::with_capacity(frames.len() / 64 * TIME_BYTES);
-    while !rest.is_empty() {
-        let whole = peek_length(rest, Position(position)).map_err(Error::from)?;
-        let Some(frame) = rest.get(..whole) else {
-            let (at, needed, available) = (Position(position), whole, rest.len());
-            return Err(Error::from(sequencer_wire::WireError::Truncated { at, needed, available }).into());
-        };
+    for found in split(frames, at) {
+        let (position, head) = found?;
         times.extend_from_slice(&position.to_le_bytes());
-        times.extend_from_slice(&header_timestamp_ns(frame).to_le_bytes());
-        let kind = header_kind(frame).ok_or_else(|| {
-            Error::from(sequencer_wire::WireError::UnsupportedKind { at: Position(position), kind: frame[9] })
-        })?;
-        let end = position + whole as u64;
-        let head = Head { frame, kind };
-        if wanted & bit(kind) != 0 && head.is_wanted(&schemas, service) {
-            list.append(head.input(py, position, end, &mut numbers)?)?;
+        times.extend_from_slice(&header_timestamp_ns(head.frame).to_le_bytes());
+        if wanted & bit(head.kind) != 0 && head.is_wanted(&schemas, service) {
+            list.append(head.input(py, position, position + head.frame.len() as u64, &mut numbers)?)?;
         }
-        position = end;
-        rest = &rest[whole..];
     }
     Ok((list, PyBytes::new(py, &times)))
+}
+
+/// Splits whole, verified frames, and gives each with its position. Nothing follows an error.
+pub(crate) fn split(mut rest: &[u8], mut at: u64) -> impl Iterator<Item = Result<(u64, Head<'_>), Error>> {
+    std::iter::from_fn(move || {
+        let (frames, position) = (std::mem::take(&mut rest), at);
+        (!frames.is_empty()).then(|| {
+            let head = Head::first(frames, Position(position))?;
+            (rest, at) = (&frames[head.frame.len()..], position + head.frame.len() as u64);
+            Ok((position, head))
+        })
+    })
 }
 
 /// Return the kinds among verified frames as a mask, and the offset of the last frame.
@@ -119,7 +119,7 @@ impl<'py> Number<'py> {
 
 /// Numbers that a frame often shares with the previous one: it starts where that one ends, and the frames of a batch have one timestamp and often one source.
 /// Creating a Python object for each number is a large part of an input's cost.
-struct Numbers<'py> {
+pub(crate) struct Numbers<'py> {
     place: Number<'py>,
     timestamp_ns: Number<'py>,
     source_id: Number<'py>,
@@ -127,7 +127,7 @@ struct Numbers<'py> {
 }
 
 impl<'py> Numbers<'py> {
-    fn new(py: Python<'py>) -> Self {
+    pub(crate) fn new(py: Python<'py>) -> Self {
         let [place, timestamp_ns, source_id, schema_id] = std::array::from_fn(|_| Number::new(py));
         Self { place, timestamp_ns, source_id, schema_id }
     }
@@ -139,16 +139,24 @@ pub(crate) struct Head<'a> {
     pub(crate) kind: FrameKind,
 }
 
-impl Head<'_> {
+impl<'a> Head<'a> {
+    fn first(frames: &'a [u8], at: Position) -> Result<Self, WireError> {
+        let needed = peek_length(frames, at)?;
+        let frame =
+            frames.get(..needed).ok_or(WireError::Truncated { at, needed, available: frames.len() })?;
+        let kind = header_kind(frame).ok_or(WireError::UnsupportedKind { at, kind: frame[9] })?;
+        Ok(Self { frame, kind })
+    }
+
     pub(crate) fn source_id(&self) -> u32 {
         u32_at(self.frame, 12)
     }
 
-    fn schema_id(&self) -> u16 {
+    pub(crate) fn schema_id(&self) -> u16 {
         u16_at(self.frame, 40)
     }
 
-    fn schema_version(&self) -> u16 {
+    pub(crate) fn schema_version(&self) -> u16 {
         u16_at(self.frame, 42)
     }
 
@@ -156,11 +164,11 @@ impl Head<'_> {
         u32_at(self.frame, 44)
     }
 
-    fn sequence(&self) -> u64 {
+    pub(crate) fn sequence(&self) -> u64 {
         u64_at(self.frame, 16)
     }
 
-    fn cause(&self) -> u64 {
+    pub(crate) fn cause(&self) -> u64 {
         u64_at(self.frame, 32)
     }
 
@@ -180,7 +188,7 @@ impl Head<'_> {
     }
 
     /// Returns (position, end, timestamp, kind, source, epoch, sequence, schema id, schema version, cause, payload).
-    fn input<'py>(
+    pub(crate) fn input<'py>(
         &self,
         py: Python<'py>,
         position: u64,

@@ -11,6 +11,7 @@ mod direct_call;
 mod echo;
 mod error;
 mod frame;
+mod gateway_reader;
 mod hashing;
 mod inputs;
 mod kernel;
@@ -33,6 +34,9 @@ mod _native {
 
     #[pymodule_export]
     use super::inputs::{decode_inputs, survey_frames};
+
+    #[pymodule_export]
+    use super::gateway_reader::{GatewayReader, Shortcut};
 
     #[pymodule_export]
     use super::kernel::{Engine, MachineContext, ServiceClock};

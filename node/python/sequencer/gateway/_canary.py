@@ -56,12 +56,12 @@ class Canary:
 
     Args:
         role: Role and versions according to the log; the caller updates it.
+        messages: Returns the number of messages that the gateway has received since its start.
         spawn: Runs a coroutine as a background task.
         clock: Returns seconds.
 
     Attributes:
         routes: Routes that the gateway records.
-        messages: Number of messages that the gateway has received since its start; the caller counts them.
     """
 
     def __init__(
@@ -71,6 +71,7 @@ class Canary:
         role: RoleView,
         member: Member,
         *,
+        messages: Callable[[], int],
         spawn: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
         clock: Callable[[], float],
     ) -> None:
@@ -83,7 +84,7 @@ class Canary:
         self._group = group_id(settings.group)
         self._code = member.code
         self.routes = Routes()
-        self.messages = 0
+        self._messages = messages
         self._is_busy = False
         self._rest_until_s = self._ask_at_s = float("-inf")
         self._own: dict[int, tuple[Evidence, int]] = {}
@@ -137,7 +138,7 @@ class Canary:
 
     async def compare_with(self, reference: Reference) -> None:
         """Compare the state with a snapshot of other code. The gateway must have read the log up to its position."""
-        messages, own = self.messages, await state_digests(self._gateway.snapshot() or b"")
+        messages, own = self._messages(), await state_digests(self._gateway.snapshot() or b"")
         difference = state_difference(own, await state_digests(reference.state), reference.position)
         finding = Finding(self._group, self._code, reference.code, difference)
         if difference:
@@ -193,7 +194,7 @@ class Canary:
         if last is not None and self._covered >= self._settings.check_messages:
             return Finding(self._group, self._code, last[0].code, "")
         if self._role.grant is not None and versions.holder != RELEASED:
-            return Question(self._group) if last is None or self.messages > last[1] else None
+            return Question(self._group) if last is None or self._messages() > last[1] else None
         found = self._by_snapshot
         return found if found is not None and found.reference in versions.equal else None
 
@@ -235,7 +236,7 @@ class Canary:
             self._group, self._code, position, self._gateway.state_version, None, since, routes
         )
         self._is_busy = True
-        self._spawn(self._complete(evidence, state, self.messages, began_s))
+        self._spawn(self._complete(evidence, state, self._messages(), began_s))
 
     async def _complete(self, evidence: Evidence, state: bytes | None, messages: int, began_s: float) -> None:
         """Add the digests of the state to the evidence; keep it as a canary, or publish it as the holder."""

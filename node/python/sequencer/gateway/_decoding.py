@@ -1,6 +1,7 @@
 """Selects and decodes the messages of the log that a gateway needs."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -11,7 +12,6 @@ from sequencer.client import Batch
 from sequencer.client.messages import decode_message
 from sequencer.errors import RejectedError
 from sequencer.gateway._gateway import LogMessage
-from sequencer.gateway._role import RoleView
 from sequencer.state_machine import Input, schema_of
 from sequencer.state_machine.inputs import (
     AT,
@@ -27,11 +27,6 @@ from sequencer.state_machine.inputs import (
 )
 from sequencer.types import FrameKind, Position
 
-_KINDS: Final = (
-    1 << FrameKind.MESSAGE | 1 << FrameKind.OUTPUT | 1 << FrameKind.CLUSTER_VERSION | RoleView.kinds
-)
-_WANTED: Final = frozenset({int(FrameKind.MESSAGE), int(FrameKind.OUTPUT)})
-
 
 class Decoder:
     """Decodes frames for a gateway.
@@ -39,34 +34,44 @@ class Decoder:
     Args:
         messages: Message classes of the gateway.
 
+    Attributes:
+        current: Version and decoding function of each class, by schema id. The native reader uses them without any
+            Python code, together with `make` and `kinds`. It passes all other payloads to `message`.
+        prefix: Beginning of all heartbeats, announcements and checks. The reader skips other messages without a schema.
+
     Raises:
         MisuseError: A class is not a message.
     """
 
+    make: Final = staticmethod(partial(tuple.__new__, LogMessage))
+    kinds: Final = FrameKind.MESSAGE, FrameKind.OUTPUT
+    prefix: Final = b"seqgw"
+
     def __init__(self, messages: Iterable[type[msgspec.Struct]]) -> None:
-        self._classes = {schema_of(one, one.__qualname__).schema_id: one for one in messages}
-        self._schemas = frozenset({0, *self._classes})
+        schemas = {one: schema_of(one, one.__qualname__) for one in messages}
+        self._classes = {schema.schema_id: one for one, schema in schemas.items()}
+        self.current = {
+            schema.schema_id: (schema.version, msgspec.msgpack.Decoder(one).decode)
+            for one, schema in schemas.items()
+        }
 
-    def inputs(self, batch: Batch) -> list[Input]:
-        """Return the frames that the gateway needs.
-
-        These are frames about roles, records, messages without a schema, and messages and outputs of its classes.
-        """
+    def messages(self, batch: Batch) -> Iterator[LogMessage]:
+        """Return the messages and outputs of the gateway's classes."""
         inputs, _ = _native.decode_inputs(
             batch.bytes,
             at=batch.position,
             previous_term=batch.previous_term,
-            kinds=_KINDS,
-            schemas=self._schemas,
+            kinds=1 << FrameKind.MESSAGE,
+            schemas=frozenset(self._classes),
             service=NO_SERVICE,
         )
-        return inputs
+        return filter(None, map(self.message, inputs))
 
     def message(self, found: Input) -> LogMessage | None:
         """Decode a message. Return None if its class is not one of the gateway's."""
         schema_id, kind = found[SCHEMA_ID], found[KIND]
         struct = self._classes.get(schema_id)
-        if struct is None or kind not in _WANTED:
+        if struct is None or kind not in self.kinds:
             return None
         try:
             value = decode_message(struct, schema_id, found[SCHEMA_VERSION], found[PAYLOAD])

@@ -171,6 +171,13 @@ class Gateway:
         An active gateway also sends it to the clients that it concerns.
         """
 
+    def on_batch_end(self) -> None:
+        """Called after one or more messages that have arrived together, before any other method of the gateway.
+
+        Send here what `on_log_message` has gathered, with one write for each client. Check `link.may_speak` first. The
+        batches differ between gateways, so do not change the state.
+        """
+
     def on_cluster_restored(self, restore: Restore) -> None:
         """Called where the log of a restored cluster begins, in each process that reads this position.
 

@@ -2,8 +2,9 @@
 
 1. The host restores a snapshot and reads the existing log. Then it waits for the role (see _member.py). A new
    version must first prove that it behaves like the active gateway (see _canary.py).
-2. The host follows the log batch by batch. Other tasks run between two batches, so that heartbeats and timers are on
-   time even while much is to be read.
+2. The native reader calls the gateway's handlers, as soon as a batch is received. The host sees only the frames about
+   roles and restores. If much is to be read, batches wait in a queue, and other tasks run between two of them, so that
+   heartbeats and timers are on time.
 3. On a stop request the host hands over the role and saves a snapshot.
 """
 
@@ -12,13 +13,14 @@ import contextlib
 import logging
 import socket
 import time
-from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
-from sequencer._anchors import OTHER_HISTORY, Anchor, anchor_before
+from sequencer._anchors import OTHER_HISTORY, Anchor
+from sequencer._native import GatewayReader
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
 from sequencer.environment import SYSTEM, Environment
@@ -34,28 +36,23 @@ from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import GatewaySnapshots, Reference
 from sequencer.gateway._states import GatewayState
+from sequencer.hosting.intervals import AFTER_CHANGE_NS
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import Uploads
 from sequencer.state_machine import Input
-from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SOURCE_ID, TIMESTAMP_NS
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SOURCE_ID
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
-_MESSAGE: Final = int(FrameKind.MESSAGE)
-_RECORD: Final = int(FrameKind.CLUSTER_VERSION)
 _NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY)
 _STARTING_TURN_S: Final = 0.1
-_CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+now_s: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+"""Returns seconds, which also advance while the process is stopped or the host sleeps.
 
-
-def now_s() -> float:
-    """Return seconds, which also advance while the process is stopped or the host sleeps.
-
-    The event loop's own clock is not sufficient: it may return the time at which the current turn began, which is wrong
-    after a stop.
-    """
-    return time.clock_gettime(_CLOCK)
+The event loop's own clock is not sufficient: it may return the time at which the current turn began, which is wrong
+after a stop.
+"""
 
 
 class GatewayHost:
@@ -68,8 +65,6 @@ class GatewayHost:
     Attributes:
         member: Membership in the group.
         relay: Accepts clients while this gateway is warm.
-        position: Position up to which the log was read.
-        commit: Last known commit position.
     """
 
     def __init__(
@@ -83,6 +78,9 @@ class GatewayHost:
         self.gateway = gateway
         self._snapshots = keeper
         self._decoder = Decoder(gateway.messages)
+        self._reader = reader = GatewayReader(
+            gateway, self._decoder, on_frame=self._on_frame, on_hour=self._on_hour, hour_ns=AFTER_CHANGE_NS
+        )
         self._role = RoleView(group_id(settings.group))
         self._hours = Hours()
         self._is_live = False
@@ -103,13 +101,23 @@ class GatewayHost:
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
-        self._canary = Canary(settings, gateway, self._role, self.member, spawn=self.spawn, clock=now_s)
+        self._canary = Canary(
+            settings,
+            gateway,
+            self._role,
+            self.member,
+            messages=lambda: reader.messages,
+            spawn=self.spawn,
+            clock=now_s,
+        )
         self._lifeline = Lifeline(settings)
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._start: Anchor | None = None
-        self._batches = deque[Batch](maxlen=2)
-        self.position = Position(0)
-        self.commit = Position(0)
+
+    @property
+    def commit(self) -> Position:
+        """Last known commit position."""
+        return self._reader.commit
 
     # Methods for the gateway; see `Link`.
 
@@ -117,6 +125,11 @@ class GatewayHost:
     def state(self) -> GatewayState:
         """State of the gateway."""
         return self.member.state
+
+    @property
+    def position(self) -> Position:
+        """Position up to which the log was read."""
+        return self._reader.position
 
     @property
     def uploads(self) -> Uploads | None:
@@ -172,19 +185,17 @@ class GatewayHost:
             self._client.subscribe_batches(begin, at=self.settings.read_at)
         ) as batches:
             async for batch in batches:
-                for found in self._decoder.inputs(batch):
-                    if found[AT] >= end:
+                for message in self._decoder.messages(batch):
+                    if message.position >= end:
                         return
-                    wanted = self._decoder.message(found)
-                    if wanted is not None:
-                        yield wanted
+                    yield message
                 if batch.end >= end:
                     return
                 await asyncio.sleep(0)
 
     def record_route(self, recipient: int | str, number: int = 0, content: object = None) -> None:
         """Record a route of the current message, for the comparison with a canary."""
-        self._canary.routes.add(self.position, recipient, number, content)
+        self._canary.routes.add(self._reader.position, recipient, number, content)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run a coroutine as a background task."""
@@ -227,7 +238,7 @@ class GatewayHost:
         except BaseException:
             await self._client.close()
             raise
-        self.position = self._snapshots.begin(start, self._role)
+        self._reader.position = self._snapshots.begin(start, self._role)
         self._start = None if start is None else start.anchor
         try:
             await self.gateway.on_start()
@@ -297,13 +308,16 @@ class GatewayHost:
         self, position: Position, after: Anchor | None, *, live: bool
     ) -> AsyncGenerator[Batch, None]:
         at = self.settings.read_at if live else None
-        return self._client._follow(position, after, live=live, at=at)  # anchors are not public
+        shortcut = partial(self._reader.shortcut, look=self._look) if live else None
+        return self._client._follow(
+            position, after, live=live, at=at, shortcut=shortcut
+        )  # both are not public
 
     @property
     def _anchor(self) -> Anchor | None:
         """The last frame that the state includes."""
-        found = (anchor_before(one.bytes, one.position, self.position) for one in self._batches)
-        return next((one for one in (*found, self._start) if one and one.end == self.position), None)
+        found = self._start if self._reader.last is None else Anchor(*self._reader.last)
+        return found if found is not None and found.end == self.position else None
 
     async def _ends_before(self, task: "asyncio.Future[Any]", stopping: asyncio.Event) -> bool:
         """Wait for a task; cancel it and return False if a stop request comes first."""
@@ -319,12 +333,11 @@ class GatewayHost:
     async def _catch_up(self, reference: Reference | None) -> None:
         async with contextlib.aclosing(self._subscribe(self.position, self._anchor, live=False)) as batches:
             async for batch in batches:
-                begin = Position(0)
                 if reference is not None and batch.end >= reference.position:
                     self._read(batch, end=reference.position)
                     await self._canary.compare_with(reference)
-                    begin, reference = reference.position, None
-                self._on_batch(batch, begin)
+                    reference = None
+                self._on_batch(batch)
                 await asyncio.sleep(0)
 
     async def _prove(self) -> None:
@@ -356,9 +369,10 @@ class GatewayHost:
             self._turned_s = now_s()
             # Poll the cluster connections first, because thousands of client sockets may be ready before them.
             self._client.wake()
-            self.member.look()
+            self._look()
             self._lifeline.tell(*self.member.session)
-            self.relay.look()
+            if self._is_live:
+                self._save_if_due()
             if self.state is GatewayState.CANARY:
                 # Probes read this text in another thread.
                 self._waits_for = self._canary.waits_for
@@ -366,54 +380,37 @@ class GatewayHost:
             due_s = max(due_s + step_s, loop.time())
             await asyncio.sleep(max(0.0, due_s - loop.time()))
 
-    def _on_batch(self, batch: Batch, begin: int = 0) -> None:
-        self._read(batch, begin=begin)
-        self.position = batch.end
+    def _on_batch(self, batch: Batch) -> None:
+        self._read(batch)
         self._save_if_due()
+        self._look()
+
+    def _read(self, batch: Batch, *, end: Position | None = None) -> None:
+        self._reader.read(batch.bytes, at=batch.position, commit=batch.commit, end=end)
+
+    def _look(self) -> None:
         self.member.look()
         self.relay.look()
 
-    def _read(self, batch: Batch, *, begin: int = 0, end: int | None = None) -> None:
-        """Process the frames of a batch; with `begin` or `end`, only those between these positions."""
-        self.commit = max(self.commit, batch.commit)
-        self._batches.append(batch)
-        role, canary = self._role, self._canary
-        message, on_message = self._decoder.message, self.gateway.on_log_message
-        inputs = self._decoder.inputs(batch)
-        if begin or end is not None:
-            inputs = [found for found in inputs if begin <= found[AT] and (end is None or found[AT] < end)]
-        first_of_hour = self._hours.first_of_hour(inputs)
-        for found in inputs:
-            if found is first_of_hour:
-                self._begin_hour(found)
-            kind = found[KIND]
-            if kind == _MESSAGE and found[SCHEMA_ID] == 0:
-                source, epoch = found[SOURCE_ID], found[EPOCH]
-                if (sign := role.read_message(source, epoch, found[PAYLOAD])) is not None:
-                    self.member.on_sign(sign)
-                else:
-                    canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
-            elif kind == _RECORD:
-                if (restore := restore_in(found[AT], found[PAYLOAD])) is not None:
-                    self.position = restore.position
-                    self.gateway.on_cluster_restored(restore)
-            elif kind != _MESSAGE and kind != FrameKind.OUTPUT:
-                # Handle role changes at their position in the log, before the frames after them.
-                role.read(kind, found[SOURCE_ID], found[EPOCH], found[PAYLOAD])
-                self.position = Position(found[AT])
-                self.member.look()
-                self.relay.look()
-            elif (wanted := message(found)) is not None:
-                self.position = wanted.position
-                canary.messages += 1
-                on_message(wanted)
-        if end is not None:
-            self.position = Position(end)
+    def _on_frame(self, found: Input) -> None:
+        """Process a message of a gateway's host, a record, or a frame about sessions and roles."""
+        role, kind, source, epoch = self._role, found[KIND], found[SOURCE_ID], found[EPOCH]
+        if kind == FrameKind.MESSAGE:
+            if (sign := role.read_message(source, epoch, found[PAYLOAD])) is not None:
+                self.member.on_sign(sign)
+            else:
+                self._canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
+        elif kind == FrameKind.CLUSTER_VERSION:
+            if (restore := restore_in(found[AT], found[PAYLOAD])) is not None:
+                self.gateway.on_cluster_restored(restore)
+        else:
+            # Handle role changes at their position in the log, before the frames after them.
+            role.read(kind, source, epoch, found[PAYLOAD])
+            self._look()
 
-    def _begin_hour(self, first: Input) -> None:
+    def _on_hour(self, time_ns: int) -> None:
         """Take a snapshot for the stores in front of a frame, if one is due. The hours of old log get none."""
-        if self._is_live and self._hours.take_due(first[TIMESTAMP_NS], self._canary.messages):
-            self.position = Position(first[AT])
+        if self._is_live and self._hours.take_due(time_ns, self._reader.messages):
             self._snapshots.require()
             self._save_if_due()
 
@@ -425,7 +422,9 @@ class GatewayHost:
             self.spawn(self._save())
 
     def _may_save(self) -> bool:
-        """Invariant: unproved code saves no snapshot, since the other gateways of the group would start from it."""
+        """Invariant: neither unproved code nor a failed handler leaves a snapshot for the group to start from."""
+        if self._reader.has_failed:
+            return False
         if not self.settings.is_checked(self.member.code):
             return True
         return self.member.code in self._role.versions.equal and self._canary.is_admitted

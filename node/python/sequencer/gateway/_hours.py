@@ -4,28 +4,15 @@ Gateways have no markers in the log. Instead, they take it in front of their fir
 gateways of a group choose the same position, a store keeps one snapshot for all of them, and their digests must agree.
 """
 
-from collections.abc import Sequence
-
-from sequencer.hosting.intervals import AFTER_CHANGE_NS, AT_LEAST_NS
-from sequencer.state_machine import Input
-from sequencer.state_machine.inputs import TIMESTAMP_NS
+from sequencer.hosting.intervals import AT_LEAST_NS
 
 
 class Hours:
     """Hours and days begin as in UTC."""
 
     def __init__(self) -> None:
-        self._hour: int | None = None
         self._taken: tuple[int, int] | None = None
         """Day and number of messages at the last snapshot by time."""
-
-    def first_of_hour(self, inputs: Sequence[Input]) -> Input | None:
-        """Take the next frames of the log, and return the first one of the newest hour, if that begins among them."""
-        if not inputs:
-            return None
-        before = _hour_of(inputs[0]) if self._hour is None else self._hour
-        self._hour = hour = _hour_of(inputs[-1])
-        return None if hour == before else next(one for one in inputs if _hour_of(one) == hour)
 
     def take_due(self, time_ns: int, messages: int) -> bool:
         """Return whether a snapshot is due at the start of an hour, and count it as taken.
@@ -37,7 +24,3 @@ class Hours:
         """
         before, self._taken = self._taken, (time_ns // AT_LEAST_NS, messages)
         return before != self._taken
-
-
-def _hour_of(found: Input) -> int:
-    return found[TIMESTAMP_NS] // AFTER_CHANGE_NS

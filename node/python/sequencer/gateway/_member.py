@@ -295,7 +295,7 @@ class Member:
     def look(self) -> None:
         """Update the gateway's state from the log, the session and the clock, and act on changes.
 
-        Must be called after each frame about roles, after each batch, and periodically.
+        Must be called after each frame about roles, after each batch with a heartbeat, and periodically.
 
         Raises:
             FencedError: Another process has opened the session's name.

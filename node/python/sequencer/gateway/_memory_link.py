@@ -87,11 +87,14 @@ class MemoryLink:
 
     def follow(self, frames: int | None = None) -> None:
         """Pass the unread frames to the gateway, or only those among the first `frames`."""
+        has_messages = False
         for frame in self._group.log.inputs[self.read : frames]:
             if (message := self._decoder.message(frame)) is not None:
-                self.position = message.position
+                self.position, has_messages = message.position, True
                 self._gateway.on_log_message(message)
             self.read, self.position = self.read + 1, Position(frame[END])
+        if has_messages:
+            self._gateway.on_batch_end()
 
     async def stop(self) -> None:
         """End the gateway and its tasks."""

@@ -122,7 +122,7 @@ class Relay:
         return self._doors[door]
 
     def look(self) -> None:
-        """Act on changes of the role, of the lease and of the clock. Must be called after each batch and regularly."""
+        """Act on changes of the role, of the lease and of the clock. Must be called after `Member.look`."""
         if not self._doors:
             return
         grant, own = self._role.grant, self._member.role_epoch

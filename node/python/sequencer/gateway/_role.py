@@ -44,8 +44,6 @@ class RoleView:
         versions: Versions that may get the role.
     """
 
-    kinds: Final = 1 << FrameKind.SESSION_OPEN | 1 << FrameKind.SESSION_CLOSE | 1 << FrameKind.ROLE_GRANTED
-
     def __init__(self, group: int) -> None:
         self._group = group
         self.grant: Grant | None = None
