@@ -313,6 +313,7 @@ def test_thousands_of_followers_are_told_some_at_a_time_and_each_hears_every_num
 
         def __init__(self) -> None:
             self.heard: list[int] = []
+            self.subscriptions = {}
 
         def send_frame(self, frame: bytes) -> None:
             self.heard += [int(it) for it in re.findall(rb'"seq":(\d+)', frame)]
@@ -326,6 +327,7 @@ def test_thousands_of_followers_are_told_some_at_a_time_and_each_hears_every_num
         for one in first:
             followers.add(one, 1, 0)
         followers.tell(1, level(1))
+        followers.flush()
         await asyncio.sleep(0)
         assert [len(one.heard) for one in first] == [1] * AT_ONCE + [0] * 2 * AT_ONCE
         # Meanwhile more messages arrive, and a new follower subscribes with a snapshot of the book at number 2.
@@ -333,6 +335,7 @@ def test_thousands_of_followers_are_told_some_at_a_time_and_each_hears_every_num
         second = Reader()
         followers.add(second, 1, 2)
         followers.tell(1, level(3))
+        followers.flush()
         followers.drop(first[-1], 1)
         for _ in range(20):
             await asyncio.sleep(0)

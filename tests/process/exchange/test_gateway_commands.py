@@ -5,13 +5,15 @@ Gateway, sockets, risk and matching are real.
 """
 
 import asyncio
+import json
+from unittest.mock import patch
 
 from exchange.messages import Kind, NewOrder, Side
 from exchange.ws.client import WsClient
 from sequencer.errors import BackpressureError, NotActiveError, RejectedError
 from sequencer.gateway import DemoteReason
 from sequencer.testing import MemoryLog
-from support.exchange.memory_gateway import NEW, door, raw
+from support.exchange.memory_gateway import NEW, door, masked, raw, read_frame, upgraded
 from support.exchange.processes import until
 
 
@@ -37,6 +39,45 @@ def test_an_account_continues_behind_the_orders_that_a_program_sent_without_keys
             key = (await client.log_in())["lastClOrdId"] + 1
             await client.say(**{**NEW, "clOrdId": key})
             assert (key, (await client.hear("execution"))["event"]) == (41, "accepted")
+
+    asyncio.run(story())
+
+
+def test_a_command_is_published_without_a_task_but_never_in_front_of_an_earlier_message():
+    def frame(**message):
+        return masked(json.dumps(message).encode())
+
+    async def story():
+        async with door() as one:
+            one.link.is_held, tasks, publish = True, [], one.link.publish
+            one.link.publish = lambda message: (tasks.append(asyncio.current_task()), publish(message))[1]
+            reader, writer = await upgraded(one)
+            writer.write(frame(type="login", token="token-1") + frame(**NEW))  # noqa: S106  # of the test
+            await read_frame(reader)
+            await until(lambda: tasks, "the first command")
+            third = json.dumps({**NEW, "clOrdId": 3}).encode()
+            fragments = masked(third[:9], fin=False) + masked(third[9:], 0)
+            writer.write(frame(**{**NEW, "clOrdId": 2}) + fragments + frame(**{**NEW, "clOrdId": 4}))
+            await until(lambda: len(tasks) == 4, "all commands")
+            assert [command.key for command in one.link.published] == [1, 2, 3, 4]
+            assert [task is None for task in tasks] == [False, True, False, False]
+            writer.close()
+
+    asyncio.run(story())
+
+
+def test_a_client_gets_the_executions_and_increments_of_a_batch_in_one_write():
+    async def story():
+        async with door() as one, raw(one) as client:
+            await client.log_in(2)
+            await client.say(type="subscribe", instrument=1)
+            await client.hear("snapshot")
+            (socket,) = one.gateway._server.connections
+            with patch.object(socket, "transport", wraps=socket.transport) as transport:
+                one.trade(3)
+            assert transport.write.call_count == 1
+            assert [(await client.hear("execution"))["seq"] for _ in range(6)] == [1, 2, 3, 4, 5, 6]
+            assert [(await client.hear("level"))["seq"] for _ in range(3)] == [1, 2, 3]
 
     asyncio.run(story())
 

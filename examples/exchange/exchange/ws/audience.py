@@ -12,6 +12,7 @@
 
 import asyncio
 import contextlib
+from collections import defaultdict
 from collections.abc import AsyncIterator
 from typing import Final
 
@@ -56,6 +57,8 @@ class Audience:
         """Waiting clients whose welcome is scheduled."""
         self._welcome: dict[int, Connection] = {}
         """Welcomed clients, by account."""
+        self._executions: defaultdict[int, list[Execution]] = defaultdict(list)
+        """Executions of the current batch for welcomed clients, by account."""
         self._followers = Followers(self.may_speak, link.spawn)
         self._heard_s = 0.0
 
@@ -69,16 +72,28 @@ class Audience:
     # Messages from the log.
 
     def tell_account(self, account: int, execution: Execution) -> None:
-        """Send an execution to the client of its account."""
-        connection = self._welcome.get(account)
-        # A client that still lacks earlier executions gets this one after them.
-        if connection is not None and connection.executions_to + 1 == execution.seq and self.may_speak():
-            connection.executions_to = execution.seq
-            connection.send(execution)
+        """Keep an execution for the client of its account, until `flush`."""
+        if account in self._welcome:
+            self._executions[account].append(execution)
 
     def tell_market(self, instrument: int, increment: Level | Trade) -> None:
-        """Send an increment to all followers of an instrument."""
+        """Keep an increment for all followers of an instrument, until `flush`."""
         self._followers.tell(instrument, increment)
+
+    def flush(self) -> None:
+        """Send the results of a batch, with one write for each client. Clients with executions come first."""
+        for account, executions in self._executions.items():
+            connection = self._welcome.get(account)
+            # A client that still lacks earlier executions gets these after them.
+            if (
+                connection is not None
+                and connection.executions_to + 1 == executions[0].seq
+                and self.may_speak()
+            ):
+                connection.executions_to = executions[-1].seq
+                connection.send_frame(b"".join(map(frame_of, executions)) + self._followers.take(connection))
+        self._executions.clear()
+        self._followers.flush()
 
     # Clients that connect and disconnect.
 
@@ -104,7 +119,6 @@ class Audience:
         for connection in self._welcome.values():
             connection.is_welcome = False
             connection.last_execution = connection.executions_to
-            connection.subscriptions.clear()
             self._waiting[connection] = None
         self._welcome.clear()
         self._followers.clear()
@@ -124,9 +138,8 @@ class Audience:
         if self._welcome.get(connection.account) is connection:
             del self._welcome[connection.account]
         connection.is_welcome = False
-        for instrument in connection.subscriptions:
+        for instrument in tuple(connection.subscriptions):
             self._followers.drop(connection, instrument)
-        connection.subscriptions.clear()
 
     def tick(self) -> bool:
         """Send heartbeats if due, and new addresses to waiting clients; return whether heartbeats were due."""
@@ -161,12 +174,10 @@ class Audience:
         async with self._turn():
             if connection.is_welcome and self.may_speak():
                 connection.send(*self._view.market(instrument, said.after))
-                connection.subscriptions.add(instrument)
                 self._followers.add(connection, instrument, self._view.books.books[instrument].seq)
 
     def unsubscribe(self, connection: Connection, instrument: int) -> None:
         """End the subscription of a client to an instrument."""
-        connection.subscriptions.discard(instrument)
         self._followers.drop(connection, instrument)
 
     # Work in small steps.

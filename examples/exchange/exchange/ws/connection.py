@@ -6,13 +6,13 @@ pings and its closing handshake wait until the client reads, and so would never 
 """
 
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 import msgspec
 from websockets.asyncio.server import ServerConnection
 from websockets.frames import Frame, Opcode
-from websockets.protocol import State
+from websockets.protocol import Event, State
 
 from exchange.ws.config import WsConfig
 from exchange.ws.protocol import CloseCode, Problem, encode
@@ -27,6 +27,39 @@ def frame_of(message: msgspec.Struct) -> bytes:
     return Frame(Opcode.TEXT, encode(message)).serialize(mask=False)
 
 
+class Socket(ServerConnection):
+    """Connection of the library, whose messages can be processed in the call that has received them.
+
+    Invariant: messages are processed in order. `shortcut` gets one only while `read` waits and the queue is empty.
+
+    Attributes:
+        shortcut: Gets an unfragmented text message, and returns whether it has processed it. If not, `read` returns it.
+    """
+
+    shortcut: Callable[[bytes], bool] | None = None
+    _is_waiting = False
+    _queued = 0
+
+    async def read(self) -> str | bytes:
+        """Wait for the next message, like `recv`."""
+        self._is_waiting = True
+        try:
+            message = await self.recv()
+        finally:
+            self._is_waiting = False
+        self._queued -= 1
+        return message
+
+    def process_event(self, event: Event) -> None:
+        """Offer a message to `shortcut`; leave everything else to the library."""
+        if isinstance(event, Frame) and event.opcode in (Opcode.TEXT, Opcode.BINARY):
+            is_next = self._is_waiting and not self._queued and event.fin and event.opcode is Opcode.TEXT
+            if is_next and self.shortcut is not None and self.shortcut(bytes(event.data)):
+                return
+            self._queued += 1
+        super().process_event(event)
+
+
 class Connection:
     """See the module's description.
 
@@ -37,7 +70,7 @@ class Connection:
         last_execution: Number of the last execution that the client has seen, from its login, or from the messages sent
             before it had to wait.
         executions_to: Number of the newest execution sent to the client.
-        subscriptions: Instruments that the client follows.
+        subscriptions: Instruments that the client follows, each with the number of the last increment sent.
         refused_to: Highest key of a command that was refused here.
     """
 
@@ -59,7 +92,7 @@ class Connection:
         self.last_execution: int | None = None
         self.executions_to = 0
         self.refused_to = 0
-        self.subscriptions: set[int] = set()
+        self.subscriptions: dict[int, int] = {}
 
     @property
     def is_open(self) -> bool:
@@ -95,13 +128,15 @@ class Connection:
 
     def send_frame(self, frame: bytes) -> None:
         """Send frames of `frame_of`. Frames of a server have no mask, so one frame can serve thousands of clients."""
-        if self._is_ending or self._socket.state is not State.OPEN:
+        socket, size = self._socket, len(frame)
+        if self._is_ending or socket.protocol.state is not State.OPEN:
             return
         # Write whole frames, as the library does, so that frames are never interleaved.
-        self._socket.transport.write(frame)
-        self._written += len(frame)
-        self._largest = max(self._largest, len(frame))
-        if self._is_full(self._unread()):
+        socket.transport.write(frame)
+        self._written += size
+        if size > self._largest:
+            self._largest = size
+        if (unread := socket.transport.get_write_buffer_size()) and self._is_full(unread):
             self.cut()
 
     async def drained(self) -> None:
@@ -119,7 +154,7 @@ class Connection:
 
     def check(self) -> None:
         """Disconnect the client if it does not read. Must be called periodically."""
-        now_s, unread = time.monotonic(), self._unread()
+        now_s, unread = time.monotonic(), self._socket.transport.get_write_buffer_size()
         taken = self._written - unread
         if not unread or taken > self._taken:
             self._taken, self._taken_s = taken, now_s
@@ -144,9 +179,6 @@ class Connection:
     async def _end(self, code: CloseCode, why: str) -> None:
         await self.drained()
         await self._socket.close(code, why)
-
-    def _unread(self) -> int:
-        return self._socket.transport.get_write_buffer_size()
 
     def _is_full(self, unread: int) -> bool:
         # A book or a list of orders may be larger than the limit, and must still be delivered.

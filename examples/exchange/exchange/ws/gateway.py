@@ -10,10 +10,11 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import Iterable
+from functools import partial
+from typing import Final, cast
 
 import msgspec
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
-from sequencer.errors import NotActiveError
 from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.exceptions import ConnectionClosed
@@ -22,7 +23,7 @@ from exchange.messages import CancelOrder, NewOrder, ReplaceOrder
 from exchange.ws.audience import Audience
 from exchange.ws.commands import Commands, Order
 from exchange.ws.config import WsConfig, token_hash
-from exchange.ws.connection import CLOSE_S, Connection
+from exchange.ws.connection import CLOSE_S, Connection, Socket
 from exchange.ws.files import answer
 from exchange.ws.protocol import (
     CloseCode,
@@ -32,7 +33,6 @@ from exchange.ws.protocol import (
     Problem,
     Subscribe,
     Trade,
-    Unsubscribe,
     decode_from_client,
 )
 from exchange.ws.view import MESSAGES, View, new_view
@@ -41,6 +41,7 @@ _LOG = logging.getLogger(__name__)
 _LIBRARY_LOG = logging.getLogger(f"{__name__}.sockets")
 # The library would log each connection that opens or closes, and thousands may do so within a moment.
 _LIBRARY_LOG.setLevel(logging.WARNING)
+_MALFORMED: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 
 
 class WsGateway(Gateway):
@@ -69,6 +70,7 @@ class WsGateway(Gateway):
             self._serve,
             sock=self.link.listen(config.host, config.port),
             process_request=lambda _, request: answer(request, self.link),
+            create_connection=Socket,
             compression=None,
             max_size=config.message_bytes_max,
             max_queue=16,
@@ -83,11 +85,15 @@ class WsGateway(Gateway):
         _LOG.info("listening", extra={"facts": {"address": f"{config.host}:{port}"}})
 
     def on_log_message(self, message: LogMessage) -> None:
-        """Apply a message to the view. An active gateway also notifies the affected clients."""
+        """Apply a message to the view. An active gateway also gathers the results for the affected clients."""
         value = message.value
         self._view.apply(message, self._tell_account, self._tell_market)
         if isinstance(value, NewOrder | CancelOrder | ReplaceOrder) and value.key:
             self._commands.arrived(value.account, value.key)
+
+    def on_batch_end(self) -> None:
+        """Send the gathered results."""
+        self._audience.flush()
 
     def _tell_account(self, account: int, execution: Execution) -> None:
         self.link.record_route(account, execution.seq, execution)
@@ -152,7 +158,8 @@ class WsGateway(Gateway):
 
     # Messages from clients.
 
-    async def _serve(self, socket: ServerConnection) -> None:
+    async def _serve(self, accepted: ServerConnection) -> None:
+        socket = cast(Socket, accepted)
         connection = Connection(socket, self._config)
         if len(self._connections) >= self._config.connections_max:
             await connection.end(CloseCode.FULL, f"too many connections: {len(self._connections)}")
@@ -160,22 +167,25 @@ class WsGateway(Gateway):
         self._connections.add(connection)
         try:
             await self._log_in(connection, socket)
+            socket.shortcut = partial(self._take_order, connection)
             # Keep reading while the connection closes: the client's answer to the close message comes last.
-            async for text in socket:
+            while True:
+                text = await socket.read()
                 if connection.is_open:
                     await self._take(connection, text)
         except ConnectionClosed:
             pass
         finally:
+            socket.shortcut = None
             self._connections.discard(connection)
             self._audience.forget(connection)
 
-    async def _log_in(self, connection: Connection, socket: ServerConnection) -> None:
+    async def _log_in(self, connection: Connection, socket: Socket) -> None:
         """Wait for the login. Afterwards, the connection is logged in or closes."""
         try:
             async with asyncio.timeout(self._config.login_timeout_s):
                 while not connection.account and connection.is_open:
-                    await self._take(connection, await socket.recv())
+                    await self._take(connection, await socket.read())
         except TimeoutError:
             self._end(connection, CloseCode.IDLE, f"no login within {self._config.login_timeout_s:g} s")
         if connection.is_open:
@@ -184,18 +194,14 @@ class WsGateway(Gateway):
     async def _take(self, connection: Connection, text: str | bytes) -> None:
         """Process a message of a client."""
         is_within = connection.takes()
-        if connection.is_flooded:
-            self._counts["floods"] += 1
-            self._end(
-                connection, CloseCode.FLOOD, "the client has sent far more messages than the limits allow"
-            )
+        if self._ends_flood(connection):
             return
         if isinstance(text, bytes):
             self._end(connection, CloseCode.BAD_MESSAGES, "messages must be text frames")
             return
         try:
             said = decode_from_client(text)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        except _MALFORMED as error:
             self._counts["malformed"] += 1
             connection.send(Problem(code="malformed", message=str(error)))
             if connection.is_bad():
@@ -203,8 +209,37 @@ class WsGateway(Gateway):
             return
         if isinstance(said, Login):
             self._on_login(connection, said)
-            return
-        key = said.cl_ord_id if isinstance(said, Order) else 0
+        elif isinstance(said, Order):
+            self._on_order(connection, said, is_within=is_within)
+        elif self._admits(connection, 0, is_within=is_within):
+            if isinstance(said, Subscribe):
+                await self._audience.subscribe(connection, said)
+            else:
+                self._audience.unsubscribe(connection, said.instrument)
+
+    def _take_order(self, connection: Connection, data: bytes) -> bool:
+        """Process a message like `_take` if it is a valid command, which never waits. Return whether it was one."""
+        try:
+            said = decode_from_client(data.decode())
+        except _MALFORMED:
+            return False
+        if not isinstance(said, Order) or not connection.is_open:
+            return False
+        is_within = connection.takes()
+        if not self._ends_flood(connection):
+            self._on_order(connection, said, is_within=is_within)
+        return True
+
+    def _ends_flood(self, connection: Connection) -> bool:
+        if is_flooded := connection.is_flooded:
+            self._counts["floods"] += 1
+            self._end(
+                connection, CloseCode.FLOOD, "the client has sent far more messages than the limits allow"
+            )
+        return is_flooded
+
+    def _admits(self, connection: Connection, key: int, *, is_within: bool) -> bool:
+        """Return whether a request may be executed now; if not, answer it. `key` is 0 unless it is a command."""
         if not connection.account:
             # The answer does not refer to the command, since its account and its earlier outcome are unknown.
             connection.send(Problem(code="not_logged_in", message="Log in first."))
@@ -216,8 +251,15 @@ class WsGateway(Gateway):
             self._counts["rate_limited"] += 1
             why = f"At most {self._config.messages_per_s:g} messages per second are accepted."
             connection.refuse(Problem(code="rate_limited", message=why, cl_ord_id=key))
-        elif self._audience.may_speak():
-            await self._on_said(connection, said)
+        else:
+            return self._audience.may_speak()
+        return False
+
+    def _on_order(self, connection: Connection, said: Order, *, is_within: bool) -> None:
+        if self._admits(connection, said.cl_ord_id, is_within=is_within):
+            self._commands.take(connection, said)
+            # If the command was refused because this gateway is no longer active, this puts the client on hold.
+            self._audience.may_speak()
 
     def _on_login(self, connection: Connection, login: Login) -> None:
         if connection.account:
@@ -232,15 +274,3 @@ class WsGateway(Gateway):
 
     def _end(self, connection: Connection, code: CloseCode, why: str) -> None:
         self.link.spawn(connection.end(code, why))
-
-    async def _on_said(self, connection: Connection, said: Order | Subscribe | Unsubscribe) -> None:
-        match said:
-            case Subscribe():
-                await self._audience.subscribe(connection, said)
-            case Unsubscribe():
-                self._audience.unsubscribe(connection, said.instrument)
-            case _:
-                with contextlib.suppress(NotActiveError):
-                    self._commands.take(connection, said)
-                # If the command was refused because this gateway is no longer active, this puts the client on hold.
-                self._audience.may_speak()
