@@ -4,20 +4,26 @@
 of them repeats the fault, and measures how long clients wait for a decision while they send continuously. `fanout` lets
 thousands of connections follow the market, and checks whether each message reaches them and whether the memory of the
 gateways grows. `trip` sends the same orders alternately through the gateway and through the Python client, and measures
-the time from the due time of an order to the decision of risk. All processes share the cores of this host.
+the time from the due time of an order to the decision of risk.
+
+`order` sends one order at a time, and measures the time until its execution report; see `PATHS`. It prints one line of
+JSON for each run. All processes share the cores of this host.
 """
 
 import argparse
 import asyncio
 import contextlib
+import itertools
 import re
 import selectors
 import signal
 import statistics
+import subprocess
 import sys
 import tempfile
+import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -26,18 +32,21 @@ from urllib.request import urlopen
 
 import msgspec
 from sequencer.client import Client
-from sequencer.local import Process, RunningCluster, free_ports
+from sequencer.local import Process, RunningCluster, cpu_s, free_ports
 
 ROOT: Final = Path(__file__).parents[1]
 sys.path.insert(0, str(ROOT / "examples/exchange"))
 
 from exchange.answers import percentiles_us  # noqa: E402
+from exchange.messages import ExecutionReport, Kind, NewOrder, Side, order_id  # noqa: E402
 from exchange.opening import ACCOUNTS  # noqa: E402
-from exchange.processes import running, start, wait_for  # noqa: E402
+from exchange.processes import WAIT_S, running, start, wait_for  # noqa: E402
 from exchange.serve import TIMING, gateway, open_exchange, state_at, token, url, wait_for_all  # noqa: E402
+from exchange.wire import DECODERS, schema_id_of  # noqa: E402
 from exchange.ws.client import WsClient  # noqa: E402
 from exchange.ws.direct import LogClient  # noqa: E402
 from exchange.ws.load import WsLoad  # noqa: E402
+from exchange.ws.protocol import Execution, FromGateway, Problem  # noqa: E402
 
 NODES: Final = 3
 CROWD: Final = range(1001, 100_000)
@@ -56,6 +65,14 @@ LIMITS: Final = {
     "connections_max": 100_000,
 }
 """Limits that are high enough for the gateway to refuse nothing."""
+PATHS: Final = {
+    "log": "the log alone, in a cluster of its own: `sequencer bench`",
+    "client": "an order through `sequencer.client`, in an exchange without gateways",
+    "gateway": "an order through the active gateway",
+    "beside": "an order through `sequencer.client`, while both gateways follow the log",
+    "hop": "a request that the active gateway answers without the log",
+}
+"""What `order` measures. The last two divide the gateway's cost into its parts, and need `--parts`."""
 
 
 @dataclass
@@ -72,6 +89,7 @@ class Pair:
     metrics: list[int]
     gateways: list[Process]
     cluster: RunningCluster
+    replicas: list[Process]
 
     @property
     def urls(self) -> list[str]:
@@ -97,15 +115,17 @@ class Pair:
 
 
 @contextlib.contextmanager
-def exchange(accounts: range, **limits: float) -> Iterator[Pair]:
+def exchange(accounts: range, *, has_gateways: bool = True, **limits: float) -> Iterator[Pair]:
     """Run an exchange during the block."""
     with (
         tempfile.TemporaryDirectory(prefix="bench-gateway-") as name,
-        running(Path(name), NODES, TIMING) as (cluster, _),
+        running(Path(name), NODES, TIMING) as (cluster, replicas),
     ):
         asyncio.run(open_exchange(Path(name)))
-        ports = free_ports(4)
-        pair = Pair(Path(name), ports[:2], ports[2:], [], cluster)
+        ports = free_ports(4) if has_gateways else []
+        pair = Pair(
+            Path(name), ports[:2], ports[2:], [], cluster, [one for two in replicas.values() for one in two]
+        )
         try:
             for number, port in enumerate(pair.metrics):
                 options = ("--metrics", f"127.0.0.1:{port}")
@@ -113,7 +133,8 @@ def exchange(accounts: range, **limits: float) -> Iterator[Pair]:
                 pair.gateways.append(
                     gateway(Path(name), number, pair.ports, *options, accounts=allowed, **LIMITS | limits)
                 )
-            wait_for_all(pair.ports, pair.gateways)
+            if has_gateways:
+                wait_for_all(pair.ports, pair.gateways)
             yield pair
         finally:
             for one in pair.gateways:
@@ -199,9 +220,11 @@ async def fan_out(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
                 load.run(wishes.messages / wishes.connections / CHANGES, 0, stopping)
             )
             memory_mib: dict[str, list[float]] = defaultdict(list)
+            active, used_s = pair.gateways[await asyncio.to_thread(pair.acting)], []
             while crowd.poll() is None:
                 client.check()
                 if events:
+                    used_s.append((time.monotonic(), cpu_s(active.pid)))
                     for one in pair.gateways:
                         memory_mib[one.name].append(rss_mib(one.pid))
                 await asyncio.sleep(0.5)
@@ -214,6 +237,7 @@ async def fan_out(pair: Pair, wishes: argparse.Namespace) -> dict[str, Any]:
         raise SystemExit(f"The clients of `fanout` ended without a result:\n{crowd.log_tail()}")
     return events[-1] | {
         "memory_mib_by_quarter": {name: _quarters(found) for name, found in memory_mib.items()},
+        "gateway_cores": round((used_s[-1][1] - used_s[0][1]) / (used_s[-1][0] - used_s[0][0]), 2),
         "demotions": pair.demotions(),
         "decisions_ms": {name: trip / 1000 for name, trip in percentiles_us(load.trips_s).items()},
     }
@@ -263,30 +287,140 @@ async def _trips_s(load: WsLoad, wishes: argparse.Namespace) -> list[float]:
     return list(load.trips_s)
 
 
+# One order at a time.
+
+Trip = Callable[[], Awaitable[float]]
+"""Sends one request, and returns the time at which its answer has arrived."""
+
+
+async def order(pair: Pair, plain: Pair, wishes: argparse.Namespace) -> bool:
+    """Measure all paths in turn, and print each run. Return whether all runs were valid.
+
+    Args:
+        plain: An exchange without gateways.
+    """
+    arrived = asyncio.Queue[float]()
+
+    def on_message(message: FromGateway) -> None:
+        if isinstance(message, Problem) or (isinstance(message, Execution) and message.event == "entered"):
+            arrived.put_nowait(time.perf_counter())
+
+    async def through_gateway() -> float:
+        await through.new(1, "buy", 1, 1)
+        return await arrived.get()
+
+    async def hop() -> float:
+        # The gateway answers that there is no such instrument.
+        await through.subscribe(2)
+        return await arrived.get()
+
+    keys, is_valid = itertools.count(1), True
+    async with WsClient(pair.urls, token(ACCOUNTS[0]), on_message=on_message, kept=KEPT) as through:
+        for path in wishes.times * list(PATHS)[: None if wishes.parts else 3]:
+            if path == "log":
+                found = await asyncio.to_thread(_log_alone, wishes.seconds)
+            elif path in ("gateway", "hop"):
+                found = await _one_by_one(hop if path == "hop" else through_gateway, pair, wishes.seconds)
+                # After a change of the gateway, the run has measured an outage.
+                found["ok"] = through.welcomes == 1
+            else:
+                where = plain if path == "client" else pair
+                async with _direct(where, keys) as send:
+                    found = await _one_by_one(send, where, wishes.seconds)
+            is_valid &= found["ok"]
+            print(msgspec.json.encode({"what": "order", "path": path} | found).decode(), flush=True)
+    return is_valid
+
+
+def _log_alone(seconds: float) -> dict[str, Any]:
+    options = ["--window=1", "--durability=fsync", f"--warmup={WARMUP_S}", f"--seconds={seconds}"]
+    command = [sys.executable, "-m", "sequencer.cli", "bench", *options, "--output=json"]
+    output = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
+    found = msgspec.json.decode(output.splitlines()[-1])
+    return {name: found[name] for name in ("received", "rtt_us", "ok")}
+
+
+@contextlib.asynccontextmanager
+async def _direct(pair: Pair, keys: Iterator[int]) -> AsyncIterator[Trip]:
+    """Send orders with a session, and read their reports with a subscription."""
+    report, account = schema_id_of(ExecutionReport), ACCOUNTS[1]
+
+    async def send() -> float:
+        key = next(keys)
+        session.publish_nowait(NewOrder(account, key, 1, Side.BUY, Kind.LIMIT, 1, 1, key))
+        async for batch in batches:
+            for frame in batch.frames():
+                found = DECODERS[report](frame.payload) if frame.schema_id == report else None
+                if isinstance(found, ExecutionReport) and found.order == order_id(account, key):
+                    return time.perf_counter()
+        raise SystemExit("The subscription has ended.")
+
+    async with (
+        Client.from_directory(pair.directory) as client,
+        await client.open_session("trader") as session,
+        contextlib.aclosing(client.subscribe_batches(await session.publish(b""))) as batches,
+    ):
+        yield send
+
+
+async def _one_by_one(send: Trip, pair: Pair, seconds: float) -> dict[str, Any]:
+    """Return the times of requests, and the CPU time that each kind of process has used for one."""
+    groups = {"nodes": pair.cluster.nodes.values(), "replicas": pair.replicas, "gateways": pair.gateways}
+
+    def used_s() -> dict[str, float]:
+        found = {name: sum(cpu_s(one.pid) for one in group) for name, group in groups.items()}
+        return found | {"client": time.process_time()}
+
+    async def times_s(span_s: float) -> list[float]:
+        found, end_s = list[float](), time.perf_counter() + span_s
+        async with asyncio.timeout(span_s + WAIT_S):
+            while (began_s := time.perf_counter()) < end_s:
+                found.append(await send() - began_s)
+        return found
+
+    await times_s(WARMUP_S)
+    before_s = used_s()
+    trips_s = await times_s(seconds)
+    cpu_us = {name: round((now_s - before_s[name]) / len(trips_s) * 1e6) for name, now_s in used_s().items()}
+    return {"received": len(trips_s), "rtt_us": percentiles_us(trips_s), "cpu_us": cpu_us, "ok": True}
+
+
 def main() -> int:
     """Run the measurement given on the command line."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("what", choices=("takeover", "handover", "failover", "fanout", "trip"))
+    parser.add_argument("what", choices=("takeover", "handover", "failover", "fanout", "trip", "order"))
     parser.add_argument(
         "--rate", type=float, default=1000.0, help="commands per second of all clients; not for `fanout`"
     )
-    parser.add_argument("--times", type=int, default=10, help="number of failures, or of rounds of `trip`")
+    parser.add_argument(
+        "--times", type=int, help="number of failures or of rounds (default: 10; 5 for `order`)"
+    )
+    parser.add_argument(
+        "--parts", action="store_true", help="let `order` also measure parts of the gateway's cost"
+    )
     parser.add_argument(
         "--seconds",
         type=float,
-        help="duration of `fanout` (default: 240) or of each round of `trip` (default: 3)",
+        help="duration of `fanout` (default: 240) or of each run of `trip` (3) and `order` (2)",
     )
     parser.add_argument("--connections", type=int, default=2000, help="number of connections of `fanout`")
     parser.add_argument(
         "--messages", type=float, default=20_000.0, help="messages per second to all connections of `fanout`"
     )
     wishes = parser.parse_args()
-    wishes.seconds = wishes.seconds or (240.0 if wishes.what == "fanout" else 3.0)
+    wishes.seconds = wishes.seconds or {"fanout": 240.0, "order": 2.0}.get(wishes.what, 3.0)
+    wishes.times = wishes.times or (5 if wishes.what == "order" else 10)
+    if wishes.what == "order":
+        with (
+            exchange(CROWD[:0], messages_per_s=10**6) as pair,
+            exchange(CROWD[:0], has_gateways=False) as plain,
+        ):
+            return 0 if asyncio.run(order(pair, plain, wishes)) else 1
     measure = {"fanout": fan_out, "trip": trip}.get(wishes.what, fail)
     is_crowded = wishes.what == "fanout"
     crowd = CROWD[: wishes.connections] if is_crowded else CROWD[:0]
     with (
-        exchange(crowd, **{"kept": KEPT} if is_crowded else {}) as pair,
+        exchange(crowd, has_gateways=True, **{"kept": KEPT} if is_crowded else {}) as pair,
         # An event loop that uses epoll wakes up to a millisecond late.
         asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selectors.SelectSelector())) as runner,
     ):
