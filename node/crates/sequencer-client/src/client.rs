@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mio::Waker;
 use sequencer_names::{Found, Names};
-use sequencer_protocol::{Command, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT_BYTES_MAX, Record};
+use sequencer_protocol::{Command, Filter, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT_BYTES_MAX, Record};
 use sequencer_sockets::{Certificates, Network, Ready};
 use sequencer_wire::{ClusterVersion, NodeId, Position};
 
@@ -277,6 +277,26 @@ impl<S: System> Client<S> {
     /// `verify` the caller has to check the checksums of the frames.
     pub fn subscribe(&mut self, from: Option<Position>, at: SubscribeAt, verify: bool) {
         self.engine.subscribe(from, at, verify);
+    }
+
+    /// Like [`Client::subscribe`], for the frames that match a filter: [`Event::Selected`], [`Event::Passed`] and [`Event::Reached`] follow. The node filters
+    /// if it can, and otherwise the client does. For a session, only its messages from `from` on count, and the caller must call [`Client::forget_before`].
+    ///
+    /// # Errors
+    /// [`ClientError::Setting`].
+    pub fn subscribe_filtered(
+        &mut self,
+        from: Option<Position>,
+        at: SubscribeAt,
+        filter: Filter,
+    ) -> Result<(), ClientError> {
+        self.engine.subscribe_filtered(from, at, filter)
+    }
+
+    /// Declares that the outputs of the session's messages before a position are no longer wanted. This frees their memory, and a new connection makes the
+    /// node read the log only from the oldest remaining message on.
+    pub fn forget_before(&mut self, position: Position) {
+        self.engine.forget_before(position);
     }
 
     /// Ends the subscription; no more frames are delivered.

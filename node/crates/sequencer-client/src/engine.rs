@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
-use sequencer_protocol::{Ask, Command, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer, Record, Serve};
-use sequencer_wire::{ClusterVersion, PAYLOAD_BYTES_MAX, Position};
+use sequencer_protocol::{
+    Ask, Command, FILTER_SCHEMAS_MAX, Filter, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer, Record, Serve,
+};
+use sequencer_wire::{PAYLOAD_BYTES_MAX, Position};
 
 use crate::calls::{Calls, Expected};
 use crate::commands::Commands;
@@ -224,6 +226,30 @@ impl Engine {
         self.subscription = Some(Subscription::new(from, at, verifies));
     }
 
+    pub(crate) fn subscribe_filtered(
+        &mut self,
+        from: Option<Position>,
+        at: SubscribeAt,
+        filter: Filter,
+    ) -> Result<(), ClientError> {
+        let (field, found, most) = match &filter {
+            Filter::Schemas(ids) => ("the number of schemas", ids.len() as u64, FILTER_SCHEMAS_MAX as u64),
+            Filter::Session(id) => ("the session", u64::from(*id), u64::from(u32::MAX)),
+        };
+        if !(1..=most).contains(&found) {
+            return Err(ClientError::Setting { field, found, least: 1, most });
+        }
+        self.subscribe(from, at, true);
+        self.subscription.iter_mut().for_each(|held| held.set_filter(filter.clone()));
+        Ok(())
+    }
+
+    pub(crate) fn forget_before(&mut self, position: Position) {
+        if let Some(selector) = self.subscription.as_mut().and_then(|held| held.selector.as_mut()) {
+            selector.forget_before(position);
+        }
+    }
+
     pub(crate) fn unsubscribe(&mut self) {
         if let Some(subscription) = self.subscription.take() {
             // A reader's connection is closed instead, unless it continues with a new subscription, which replaces this one.
@@ -313,7 +339,7 @@ impl Engine {
         if let Some(subscription) = subscription.as_mut().filter(|held| held.purpose() == purpose)
             && (purpose == Purpose::Reader || connection.is_leader_here())
         {
-            subscription.ask(into, tags, connection.supported > ClusterVersion::FIRST, now_ns);
+            subscription.ask(into, tags, connection.supported, now_ns);
         }
         if is_pinged && now_ns >= connection.ping_due_ns() {
             // No session has this id. Every node replies that it does not lead, or that it knows no such session.

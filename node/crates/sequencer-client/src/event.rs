@@ -1,7 +1,7 @@
 //! Events that a client reports to its caller.
 
 use sequencer_protocol::{Content, EndReason, Leader, Positions, QueryAnswered, QueryWanted, Reply};
-use sequencer_wire::{NodeId, Position, Term};
+use sequencer_wire::{Frame, NodeId, Position, Term};
 use serde_json::{Map, Value};
 
 use crate::calls::CallEnd;
@@ -208,6 +208,32 @@ pub enum Event<'a> {
         commit: Position,
         /// The frames; `sequencer_wire::Frames` iterates over them.
         frames: &'a [u8],
+    },
+    /// A committed frame that matches the filter of the subscription. Each one is reported once, in the order of the log.
+    Selected {
+        /// The verified frame.
+        frame: Frame<'a>,
+        /// Position of the session's message at the start of the frame's chain of causes; for a filter of schemas, that of the frame. If a node of release
+        /// 0.2.0 hides the messages from the identity, all outputs that it may read match, and this is their cause.
+        origin: Position,
+        /// Commit position, as far as the node knows.
+        commit: Position,
+    },
+    /// For the filter of a session: the service has no further outputs with a cause before this position.
+    Passed {
+        /// Id of the service.
+        service: u32,
+        /// The position; it increases with each event of the service.
+        before: Position,
+    },
+    /// A filtered subscription has reported all matching frames before a position. While the log grows, this follows at least once a second.
+    Reached {
+        /// The position.
+        position: Position,
+        /// Term of the frame before it.
+        previous: Term,
+        /// Commit position, as far as the node knows.
+        commit: Position,
     },
     /// The subscription has ended permanently.
     SubscriptionEnded {

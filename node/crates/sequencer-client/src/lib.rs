@@ -42,6 +42,6 @@ pub use sequencer_sockets::Certificates;
 
 // Types of the protocol that callers need.
 pub use sequencer_protocol::{
-    Command, Content, Done, EndReason, Leader, Positions, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer,
-    QueryAnswered, QueryOutcome, QueryWanted, Record, Reply, Role, split_record,
+    Command, Content, Done, EndReason, FILTER_SCHEMAS_MAX, Filter, Leader, Positions, QUERY_ANSWER_BYTES_MAX,
+    Query, QueryAnswer, QueryAnswered, QueryOutcome, QueryWanted, Record, Reply, Role, split_record,
 };

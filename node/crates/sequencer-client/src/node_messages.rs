@@ -106,7 +106,14 @@ impl Engine {
                 let is_wanted = |held: &&mut Subscription| held.expects(purpose, head.tag);
                 let Some(subscription) = self.subscription.as_mut().filter(is_wanted) else { return Ok(()) };
                 subscription.on_frames(from, previous, frames)?;
-                on_event(Event::Frames { from, previous, commit, frames });
+                subscription.deliver(from, previous, commit, frames, on_event);
+                self.connection(purpose).works(now_ns);
+                Ok(())
+            }
+            Tell::Selected(selected) => {
+                let is_wanted = |held: &&mut Subscription| held.expects(purpose, head.tag);
+                let Some(subscription) = self.subscription.as_mut().filter(is_wanted) else { return Ok(()) };
+                subscription.on_selected(&selected, on_event)?;
                 self.connection(purpose).works(now_ns);
                 Ok(())
             }

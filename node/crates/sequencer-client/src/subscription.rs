@@ -2,13 +2,13 @@
 //!
 //! Invariant: frames are delivered in order of position, each once and without a gap, whichever nodes they come from. Only complete messages with verified
 //! frames advance the position, and the client requests frames from there on at every new connection. The only gaps are frames that the identity
-//! may not read.
+//! may not read, or that a filter leaves out.
 
-use sequencer_protocol::{Ask, EndReason, FROM_END};
-use sequencer_wire::{Frames, NodeId, Position, Term};
+use sequencer_protocol::{Ask, EndReason, FROM_END, Filter, Kind, LinkError, Selected, Selector};
+use sequencer_wire::{ClusterVersion, Frames, NodeId, Position, Term};
 
 use crate::error::Disconnect;
-use crate::event::Purpose;
+use crate::event::{Event, Purpose};
 use crate::session::send;
 use crate::settings::SubscribeAt;
 
@@ -58,7 +58,7 @@ pub(crate) struct Subscription {
     /// Position of the next frame; `None` until a node has reported the end of its log.
     pub(crate) position: Option<Position>,
     /// Term of the frame before the position, if the client has read that frame.
-    term: Option<Term>,
+    pub(crate) term: Option<Term>,
     verifies: bool,
     /// Tag of the request on the current connection, if it was sent.
     pub(crate) tag: Option<u32>,
@@ -76,6 +76,8 @@ pub(crate) struct Subscription {
     pub(crate) is_filtered: bool,
     /// When a client that had to return to the crowded leader tries the followers again, in ns.
     move_again_ns: u64,
+    /// `None` without a filter.
+    pub(crate) selector: Option<Selector>,
 }
 
 impl Subscription {
@@ -99,7 +101,13 @@ impl Subscription {
             is_crowded: false,
             is_filtered: false,
             move_again_ns: 0,
+            selector: None,
         }
+    }
+
+    /// Limits a new subscription to the frames that match a filter.
+    pub(crate) fn set_filter(&mut self, filter: Filter) {
+        self.selector.insert(Selector::new(filter)).forget_before(self.position.unwrap_or_default());
     }
 
     /// Purpose of the connection that serves the subscription.
@@ -108,8 +116,8 @@ impl Subscription {
     }
 
     /// Appends the request if it is due.
-    pub(crate) fn ask(&mut self, into: &mut Vec<u8>, tags: &mut u32, can_locate: bool, now_ns: u64) {
-        if std::mem::take(&mut self.has_to_locate) && can_locate {
+    pub(crate) fn ask(&mut self, into: &mut Vec<u8>, tags: &mut u32, supported: ClusterVersion, now_ns: u64) {
+        if std::mem::take(&mut self.has_to_locate) && supported > ClusterVersion::FIRST {
             send(into, tags, &Ask::Locate);
         }
         if let Source::Files { is_announced: is_announced @ false } = &mut self.source {
@@ -117,8 +125,11 @@ impl Subscription {
             send(into, tags, &Ask::ReadLocally);
         }
         if self.tag.is_none() && now_ns >= self.ask_ns {
-            let from = self.position.unwrap_or(FROM_END);
-            self.tag = Some(send(into, tags, &Ask::Subscribe { from }));
+            let ask = match self.selector.as_ref().filter(|_| supported >= ClusterVersion::STORES) {
+                Some(selector) => Ask::SubscribeFiltered(selector.request(self.position)),
+                None => Ask::Subscribe { from: self.position.unwrap_or(FROM_END) },
+            };
+            self.tag = Some(send(into, tags, &ask));
         }
     }
 
@@ -136,8 +147,9 @@ impl Subscription {
     /// Handles the answer to [`Ask::Locate`].
     pub(crate) fn on_located(&mut self, offer: Offer, is_crowded: bool) {
         if self.source == Source::Undecided {
-            self.source =
-                if offer.directory.is_empty() { Source::Connection } else { Source::Offered(offer) };
+            // Each batch wakes a reader of the files, whatever its filter.
+            let is_remote = offer.directory.is_empty() || self.selector.is_some();
+            self.source = if is_remote { Source::Connection } else { Source::Offered(offer) };
         }
         self.is_crowded = is_crowded;
     }
@@ -181,12 +193,8 @@ impl Subscription {
         previous: Term,
         frames: &[u8],
     ) -> Result<(), Disconnect> {
-        let is_skip = self.is_filtered && self.position < Some(from);
-        if let Some(expected) = self.position.filter(|expected| *expected != from && !is_skip) {
-            return Err(Disconnect::Gap { found: from, expected });
-        }
-        if let Some(expected) = self.term.filter(|expected| *expected != previous && !is_skip) {
-            return Err(Disconnect::History { at: from, found: previous, expected });
+        if !(self.is_filtered && self.position.is_some_and(|position| position < from)) {
+            self.check_continues(from, previous)?;
         }
         // The checksums in the files depend on the term, which only a walk over the frames finds.
         let (position, term) = if self.verifies || matches!(self.source, Source::Offered(_) | Source::Opening)
@@ -201,6 +209,73 @@ impl Subscription {
         };
         self.advance(position, term);
         Ok(())
+    }
+
+    /// Reports the frames that [`Self::on_frames`] has accepted, or those of them that match the filter.
+    pub(crate) fn deliver(
+        &mut self,
+        from: Position,
+        previous: Term,
+        commit: Position,
+        frames: &[u8],
+        on_event: &mut dyn FnMut(Event<'_>),
+    ) {
+        let Some(selector) = &mut self.selector else {
+            return on_event(Event::Frames { from, previous, commit, frames });
+        };
+        if self.is_filtered {
+            selector.hide_until(from.advanced(frames.len() as u64));
+        }
+        for frame in Frames::new(frames, from, previous).flatten() {
+            if let Some(origin) = selector.take_frame(&frame) {
+                on_event(Event::Selected { frame, origin, commit });
+            }
+        }
+        self.report_position(commit, on_event);
+    }
+
+    /// Reports the matching frames among those that the node has selected, and advances the position.
+    ///
+    /// # Errors
+    /// The message does not continue those read before. The subscription is unchanged.
+    pub(crate) fn on_selected(
+        &mut self,
+        selected: &Selected<'_>,
+        on_event: &mut dyn FnMut(Event<'_>),
+    ) -> Result<(), Disconnect> {
+        self.check_continues(selected.from, selected.previous)?;
+        let Some(selector) = &mut self.selector else {
+            return Err(Disconnect::Protocol(LinkError::Kind { kind: Kind::Selected as u8 }));
+        };
+        let commit = selected.commit;
+        selector.take(selected, |frame, origin| on_event(Event::Selected { frame, origin, commit }));
+        self.advance(selected.end, Some(selected.term));
+        self.report_position(commit, on_event);
+        Ok(())
+    }
+
+    fn report_position(&mut self, commit: Position, on_event: &mut dyn FnMut(Event<'_>)) {
+        for (service, before) in self.selector.iter_mut().flat_map(Selector::passed) {
+            on_event(Event::Passed { service, before });
+        }
+        if let Some((position, previous)) = self.position.zip(self.term) {
+            on_event(Event::Reached { position, previous, commit });
+        }
+    }
+
+    /// Checks that a part of the log begins where the last one ended. The first part of a subscription at the end of the log may begin anywhere.
+    fn check_continues(&mut self, from: Position, previous: Term) -> Result<(), Disconnect> {
+        match (self.position, self.term) {
+            (Some(expected), _) if expected != from => Err(Disconnect::Gap { found: from, expected }),
+            (_, Some(expected)) if expected != previous => {
+                Err(Disconnect::History { at: from, found: previous, expected })
+            }
+            (Some(_), _) => Ok(()),
+            (None, _) => {
+                self.selector.iter_mut().for_each(|selector| selector.forget_before(from));
+                Ok(())
+            }
+        }
     }
 
     /// Moves the position behind frames that are delivered.

@@ -9,6 +9,7 @@
 mod batch;
 mod buffer;
 mod error;
+mod filter;
 mod handshake;
 mod hello;
 mod message;
@@ -22,6 +23,9 @@ pub use batch::{
 };
 pub use buffer::{InputBuffer, OutputBuffer};
 pub use error::LinkError;
+pub use filter::{
+    Dispatcher, DispatcherLimits, FILTER_SCHEMAS_MAX, Filter, FilteredRequest, Selected, Selector, Shows,
+};
 pub use handshake::{Acceptor, Credential, Initiator, Introduced, Keys, Welcomed};
 pub use hello::{
     ADDRESS_BYTES_MAX, Challenge, Hello, IDENTITY_BYTES_MAX, NONCE_BYTES, RefusalCode, Refused, Role,

@@ -9,6 +9,7 @@
 use sequencer_wire::{NodeId, Position, Term, bytes::u64_at};
 
 use crate::batch::Batch;
+use crate::filter::{FilteredRequest, Selected};
 use crate::query::{Query, QueryAnswer, QueryAnswered, QueryWanted, Serve};
 
 /// Size of a message's header, in bytes.
@@ -65,6 +66,8 @@ pub enum Kind {
     Halted = 29,
     /// Newest report of a replica.
     Report = 30,
+    /// Request for the committed frames that match a filter.
+    SubscribeFiltered = 31,
 
     /// Acknowledgement: messages are committed.
     Admitted = 64,
@@ -82,6 +85,8 @@ pub enum Kind {
     QueryAnswered = 70,
     /// Location of the node's log.
     Located = 71,
+    /// Committed frames that a filter has selected.
+    Selected = 72,
 }
 
 /// Request of a client to a node.
@@ -112,6 +117,8 @@ pub enum Ask<'a> {
         /// Position of the first frame, or [`FROM_END`].
         from: Position,
     },
+    /// Like [`Ask::Subscribe`], with a filter; the answers are [`Tell::Selected`] or [`Tell::Frames`]. Only for nodes that support cluster version 4.
+    SubscribeFiltered(FilteredRequest<'a>),
     /// Ends the subscription.
     Unsubscribe,
     /// Sends an unsequenced query to a service. The answer is [`Tell::QueryAnswered`], or a refusal.
@@ -204,6 +211,8 @@ pub enum Tell<'a> {
         /// Encoded frames; decode them with `sequencer_wire::Frames`.
         frames: &'a [u8],
     },
+    /// Committed frames that may match the filter of the subscription.
+    Selected(Selected<'a>),
     /// Current leader; sent after the handshake and after each change.
     Leader(Leader<'a>),
     /// The node has ended the subscription.

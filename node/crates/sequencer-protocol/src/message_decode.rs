@@ -8,6 +8,7 @@ use sequencer_wire::{ALIGNMENT, NodeId, Position, Term};
 
 use crate::batch::{BATCH_HEAD_BYTES, Batch, BatchKind};
 use crate::error::LinkError;
+use crate::filter::{FilteredRequest, Selected};
 use crate::message::{
     Ask, Command, EndReason, HEAD_BYTES, Kind, Leader, MESSAGE_BYTES_MAX, Open, Positions, REPORT_BYTES_MAX,
     Tell,
@@ -204,6 +205,7 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
             body.exactly(8 + length)?;
             Ask::Report { is_standby: flag(&body, 4, "the flag for a standby")?, data: &bytes[8..8 + length] }
         }
+        Kind::SubscribeFiltered => Ask::SubscribeFiltered(FilteredRequest::decode(&body)?),
         Kind::Query => Ask::Query(Query::decode(&body)?),
         Kind::Serve => Ask::Serve(Serve::decode(&body)?),
         Kind::QueryAnswer => Ask::QueryAnswer(QueryAnswer::decode(&body)?),
@@ -284,6 +286,7 @@ pub fn decode_tell(message: &[u8]) -> Result<(Head, Tell<'_>), LinkError> {
                 is_filtered: bytes[11] != 0,
             }
         }
+        Kind::Selected => Tell::Selected(Selected::decode(&body)?),
         Kind::QueryWanted => Tell::QueryWanted(QueryWanted::decode(&body)?),
         Kind::QueryAnswered => Tell::QueryAnswered(QueryAnswered::decode(&body)?),
         other => return Err(LinkError::Kind { kind: other as u8 }),

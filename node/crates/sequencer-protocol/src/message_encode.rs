@@ -102,6 +102,7 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
             into[at + 4] = u8::from(*is_standby);
             into[at + 8..][..data.len()].copy_from_slice(data);
         }
+        Ask::SubscribeFiltered(request) => request.encode(into, tag),
         Ask::Query(query) => query.encode(into, tag),
         Ask::Serve(serve) => serve.encode(into, tag),
         Ask::QueryAnswer(answer) => answer.encode(into, tag),
@@ -151,6 +152,7 @@ pub fn encode_tell(into: &mut Vec<u8>, tag: u32, tell: &Tell<'_>) {
             into[at + 11] = u8::from(*is_filtered);
             into[at + 16..][..directory.len()].copy_from_slice(directory.as_bytes());
         }
+        Tell::Selected(selected) => selected.encode(into, tag),
         Tell::QueryWanted(wanted) => wanted.encode(into, tag),
         Tell::QueryAnswered(answered) => answered.encode(into, tag),
     }

@@ -10,8 +10,8 @@ use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PySequence, PyString, PyTuple};
 use sequencer_client::{
-    ClientError, Command, Content, Expected, Os, OutputSettings, Query, QueryAnswer, QueryOutcome, Record,
-    Role, SessionSettings, Settings, SubscribeAt, System, Waker, split_record,
+    ClientError, Command, Content, Expected, Filter, Os, OutputSettings, Query, QueryAnswer, QueryOutcome,
+    Record, Role, SessionSettings, Settings, SubscribeAt, System, Waker, split_record,
 };
 use sequencer_wire::{ClusterId, Position};
 
@@ -331,15 +331,25 @@ impl Client {
         Ok(self.state()?.client.close_session()?)
     }
 
-    #[pyo3(signature = (from_position, *, at = "any", verify = true))]
-    fn subscribe(&self, from_position: Option<u64>, at: &str, verify: bool) -> Result<(), Error> {
+    #[pyo3(signature = (from_position, *, at = "any", verify = true, schemas = None))]
+    fn subscribe(
+        &self,
+        from_position: Option<u64>,
+        at: &str,
+        verify: bool,
+        schemas: Option<Vec<u16>>,
+    ) -> Result<(), Error> {
         let at = match at {
             "any" => SubscribeAt::Any,
             "leader" => SubscribeAt::Leader,
             near if near.starts_with("near:") => SubscribeAt::Near(near["near:".len()..].to_owned()),
             address => SubscribeAt::Address(address.to_owned()),
         };
-        self.state()?.client.subscribe(from_position.map(Position), at, verify);
+        let (from, client) = (from_position.map(Position), &mut self.state()?.client);
+        match schemas {
+            Some(ids) => client.subscribe_filtered(from, at, Filter::Schemas(ids))?,
+            None => client.subscribe(from, at, verify),
+        }
         Ok(())
     }
 

@@ -226,6 +226,24 @@ impl Heard {
                 commit: commit.0,
                 frames: self.keep(frames),
             },
+            // Python reads a filtered subscription as batches with gaps.
+            Event::Selected { frame, commit, .. } => {
+                let bytes = self.keep(frame.bytes);
+                if let Some(Told::Frames { from, frames, .. }) = self.events.last_mut()
+                    && *from + frames.len() as u64 == frame.at.0
+                {
+                    frames.end = bytes.end;
+                    return;
+                }
+                Told::Frames { from: frame.at.0, previous: frame.term.0, commit: commit.0, frames: bytes }
+            }
+            Event::Reached { position, previous, commit } => Told::Frames {
+                from: position.0,
+                previous: previous.0,
+                commit: commit.0,
+                frames: self.keep(&[]),
+            },
+            Event::Passed { .. } => return,
             Event::SubscriptionEnded { reason, position } => {
                 Told::SubscriptionEnded { reason: reason.into(), position: position.0 }
             }

@@ -15,6 +15,7 @@ mod counters;
 mod egress;
 mod error;
 mod event_loop;
+mod filtered_egress;
 mod handshakes;
 mod hot_loop;
 mod housekeeping;

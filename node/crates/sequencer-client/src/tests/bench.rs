@@ -161,7 +161,11 @@ impl Bench {
                 Ask::KeepAlive { session, .. } => Asked::KeepAlive { session },
                 Ask::Close { .. } => Asked::Close,
                 Ask::Subscribe { from } => Asked::Subscribe { from: from.0 },
-                Ask::Locate | Ask::ReadLocally | Ask::Halted { .. } | Ask::Report { .. } => {
+                Ask::SubscribeFiltered(_)
+                | Ask::Locate
+                | Ask::ReadLocally
+                | Ask::Halted { .. }
+                | Ask::Report { .. } => {
                     panic!("a node of the first release refuses {ask:?}")
                 }
                 Ask::Unsubscribe => Asked::Unsubscribe,

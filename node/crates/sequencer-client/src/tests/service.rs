@@ -33,7 +33,11 @@ impl ModelNode {
                 self.subscribe(index, head.tag, from);
                 return true;
             }
-            Ask::Locate | Ask::ReadLocally | Ask::Halted { .. } | Ask::Report { .. } => {
+            Ask::SubscribeFiltered(_)
+            | Ask::Locate
+            | Ask::ReadLocally
+            | Ask::Halted { .. }
+            | Ask::Report { .. } => {
                 panic!("a node of the first release refuses {ask:?}")
             }
             Ask::Unsubscribe => {

@@ -5,15 +5,17 @@
 //!    by one piece however many subscribers lag.
 //! 3. A subscriber gets new frames only after the earlier ones have left. A slow reader therefore delays only itself, and holds one piece of memory.
 //! 4. A subscriber on this host continues in the files. All of those together cost one system call per turn (`sequencer_storage::local_readers`).
+//! 5. A filtered subscriber gets only some frames (`filtered_egress`).
 
-use sequencer_protocol::{EndReason, Tell, encode_frames_head, encode_tell};
+use sequencer_core::Core;
+use sequencer_protocol::{Dispatcher, EndReason, FROM_END, Tell, encode_frames_head, encode_tell};
 use sequencer_sockets::{Network, Stream};
 use sequencer_storage::local_readers::SharedLog;
 use sequencer_storage::{Disk, ReadError};
-use sequencer_wire::{Frames, Position, Term};
+use sequencer_wire::{ClusterVersion, Frames, Position, Term};
 
 use crate::node::catch_up::{CatchUp, Piece, Wanted};
-use crate::node::connections::{Link, Links, Stage};
+use crate::node::connections::{ClientLink, Link, Links, Stage};
 use crate::replica::Replica;
 
 /// Size of the frames that one subscriber gets in a turn, in bytes.
@@ -36,14 +38,62 @@ pub(crate) struct Subscription {
     is_boundary: bool,
     /// The catch-up thread is reading a piece for this subscription.
     pub(crate) is_reading: bool,
+    /// The frames pass through [`Egress::filters`].
+    pub(crate) is_filtered: bool,
 }
 
 impl Subscription {
     pub(crate) fn new(tag: u32, from: Position, readable: Position) -> Self {
         // A position inside the log may not be a frame boundary; the catch-up thread checks that.
         let is_end = from == readable;
-        Self { tag, at: from, is_live: is_end, is_boundary: is_end, is_reading: false }
+        Self { tag, at: from, is_live: is_end, is_boundary: is_end, is_reading: false, is_filtered: false }
     }
+}
+
+/// Begins a subscription, or tells the client why it cannot.
+pub(crate) fn subscribe(
+    from: Position,
+    tag: u32,
+    link: &mut Link<impl Stream>,
+    client: &mut ClientLink,
+    core: &Core,
+) {
+    let Some(from) = check_start(from, tag, link, client, core) else { return };
+    let readable = core.readable_end();
+    client.subscription = Some(Subscription::new(tag, from, readable));
+    if from == readable {
+        // A subscriber at the end of the log learns its position before any frames arrive.
+        encode_frames_head(link.tail(), tag, from, core.terms().term_before(from), readable, 0);
+    }
+}
+
+/// Ends the client's subscription, and returns the position of its next one. If there is none, tells the client why.
+pub(super) fn check_start(
+    from: Position,
+    tag: u32,
+    link: &mut Link<impl Stream>,
+    client: &mut ClientLink,
+    core: &Core,
+) -> Option<Position> {
+    let (start, readable) = (core.log_start(), core.readable_end());
+    (client.subscription, client.reads_locally) = (None, false);
+    let from = if from == FROM_END { readable } else { from };
+    let (reason, position) = if client.filter().is_some_and(|may| may.read == Some(Vec::new())) {
+        (EndReason::NotPermitted, Position::START)
+    } else if (start..=readable).contains(&from) {
+        return Some(from);
+    } else {
+        match core.ledger().retention().restore_across(from) {
+            Some(restore) if client.supported >= ClusterVersion::STORES => {
+                (EndReason::Restored, restore.position)
+            }
+            None if from < start => (EndReason::Trimmed, start),
+            // After `trimmed`, an older reader would continue at the start, and never learn that it has read lost frames.
+            _ => (EndReason::NoSuchPosition, readable.max(start)),
+        }
+    };
+    encode_tell(link.tail(), tag, &Tell::Ended { reason, position });
+    None
 }
 
 /// State shared by all subscribers.
@@ -55,6 +105,9 @@ pub(crate) struct Egress {
     pub(crate) shared: Option<SharedLog>,
     /// Subscribers that get frames over their connections.
     pub(crate) subscribers: usize,
+    /// Those among them with a filter. They cost the leader little, so they do not crowd it.
+    pub(super) filtered: usize,
+    pub(super) filters: Dispatcher,
     pub(crate) local_readers: usize,
     pub(crate) frames_bytes: u64,
     head: Vec<u8>,
@@ -67,6 +120,8 @@ impl Egress {
             next: 0,
             shared,
             subscribers: 0,
+            filtered: 0,
+            filters: Dispatcher::default(),
             local_readers: 0,
             frames_bytes: 0,
             head: Vec::new(),
@@ -83,15 +138,20 @@ impl Egress {
             token,
             directory,
             is_filtered,
-            is_crowded: is_leader && self.subscribers > LEADER_SUBSCRIBERS,
+            is_crowded: is_leader && self.subscribers > self.filtered + LEADER_SUBSCRIBERS,
         }
     }
 
     /// Sends new frames at the end of a turn; returns true when a subscriber has more to get at once.
-    pub(crate) fn serve<D: Disk, N: Network>(&mut self, replica: &Replica<D>, links: &mut Links<N>) -> bool {
+    pub(crate) fn serve<D: Disk, N: Network>(
+        &mut self,
+        replica: &Replica<D>,
+        links: &mut Links<N>,
+        now_ns: u64,
+    ) -> bool {
         let core = replica.core();
         let (readable, buffered) = (core.readable_end(), core.buffered_from());
-        let mut wants_more = false;
+        let mut wants_more = self.serve_filtered(core, links, now_ns);
         (self.subscribers, self.local_readers) = (0, 0);
         for index in links.places() {
             let mut sent_bytes = 0;
@@ -100,6 +160,9 @@ impl Egress {
             self.local_readers += usize::from(client.reads_locally);
             let Some(mut subscription) = client.subscription else { continue };
             self.subscribers += 1;
+            if subscription.is_filtered {
+                continue;
+            }
             subscription.is_live &= subscription.at >= buffered;
             let mut budget = LIVE_BYTES;
             while subscription.is_live && subscription.at < readable && budget > 0 && !link.is_blocked() {
@@ -201,8 +264,30 @@ impl Egress {
             && let Some(mut subscription) = client.subscription.filter(|held| held.at == wanted.from)
         {
             subscription.is_reading = false;
-            match outcome {
-                Ok(_) => {
+            let is_trimmed = matches!(outcome, Err(ReadError::BelowStart { .. }));
+            let skipped = (is_trimmed && subscription.is_filtered)
+                .then(|| self.filters.skip_start(wanted.index))
+                .flatten();
+            match (outcome, skipped) {
+                (_, Some(from)) => {
+                    client.subscription = Some(Subscription {
+                        is_filtered: true,
+                        ..Subscription::new(subscription.tag, from, readable)
+                    });
+                }
+                (Ok(_), _)
+                    if subscription.is_filtered && self.filters.feed(wanted.index, &bytes).is_err() =>
+                {
+                    client.subscription = None;
+                    let ended = Tell::Ended { reason: EndReason::NoSuchPosition, position: wanted.from };
+                    encode_tell(link.tail(), subscription.tag, &ended);
+                }
+                (Ok(_), _) if subscription.is_filtered => {
+                    let at = self.filters.own_position(wanted.index).unwrap_or(wanted.from);
+                    client.subscription =
+                        Some(Subscription { at, is_live: at >= buffered, is_boundary: true, ..subscription });
+                }
+                (Ok(_), _) => {
                     let before = subscription;
                     subscription.at = wanted.from.advanced(bytes.len() as u64);
                     subscription.is_live = subscription.at >= buffered;
@@ -212,8 +297,8 @@ impl Egress {
                     self.frames_bytes += bytes.len() as u64;
                 }
                 // The piece is requested again.
-                Err(ReadError::NoDescriptor { .. }) => client.subscription = Some(subscription),
-                Err(error) => {
+                (Err(ReadError::NoDescriptor { .. }), _) => client.subscription = Some(subscription),
+                (Err(error), _) => {
                     client.subscription = None;
                     let (reason, position) = match error {
                         ReadError::BelowStart { first, .. } => {

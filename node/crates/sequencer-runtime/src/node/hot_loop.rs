@@ -203,7 +203,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         self.answers.tell(self.replica.core(), &mut self.links);
         self.told = self.replica.core().readable_end();
         self.tell_leader();
-        let wants_more = self.egress.serve(&self.replica, &mut self.links);
+        let wants_more = self.egress.serve(&self.replica, &mut self.links, now.monotonic_ns);
         // Queries come after all traffic of the log.
         let wants_more = self.queries.turn(self.replica.core(), &mut self.links, now) | wants_more;
         let wants_more = self.links.flush() | wants_more;

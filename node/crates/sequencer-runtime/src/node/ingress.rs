@@ -9,18 +9,15 @@
 
 use sequencer_core::{Answer, Message, Now, Open, Outcome, Output, OutputEnd, Progress, Refusal, Request};
 use sequencer_protocol::{
-    Ask, Batch, BatchKind, Command, EndReason, FROM_END, LinkError, Role, Tell, decode_ask, decode_ask_again,
-    encode_frames_head, encode_tell, peek_message,
+    Ask, Batch, BatchKind, Command, LinkError, Role, decode_ask, decode_ask_again, encode_tell, peek_message,
 };
 use sequencer_sockets::Stream;
 use sequencer_storage::Disk;
-use sequencer_wire::{
-    Body, ClusterVersion, ExportPurpose, FrameKind, NamedRequest, Position, Record, Retention, Term,
-};
+use sequencer_wire::{Body, ExportPurpose, FrameKind, NamedRequest, Position, Record, Retention, Term};
 
 use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
-use crate::node::egress::{Egress, Subscription};
+use crate::node::egress::{self, Egress};
 use crate::node::pending_replies::{Answers, Asker};
 use crate::node::permissions::is_of_replicas;
 use crate::node::queries::{Place, Queries};
@@ -107,7 +104,18 @@ pub(crate) fn take_in<D: Disk>(
                     break;
                 }
             },
-            Ask::Subscribe { from } => subscribe(from, head.tag, link, &mut client, desk.replica),
+            Ask::Subscribe { from } => {
+                egress::subscribe(from, head.tag, link, &mut client, desk.replica.core())
+            }
+            Ask::SubscribeFiltered(request) => {
+                desk.egress.subscribe_filtered(
+                    request,
+                    (index, head.tag),
+                    link,
+                    &mut client,
+                    desk.replica.core(),
+                );
+            }
             Ask::Unsubscribe => (client.subscription, client.reads_locally) = (None, false),
             Ask::ReadLocally => (client.subscription, client.reads_locally) = (None, true),
             Ask::Locate => encode_tell(
@@ -347,44 +355,6 @@ fn take_batch<D: Disk>(
     wrong.map_or(Ok(intake), Err)
 }
 
-fn subscribe<D: Disk>(
-    from: Position,
-    tag: u32,
-    link: &mut Link<impl Stream>,
-    client: &mut ClientLink,
-    replica: &Replica<D>,
-) {
-    let readable = replica.core().readable_end();
-    let start = replica.core().log_start();
-    client.reads_locally = false;
-    let from = if from == FROM_END { readable } else { from };
-    if client.filter().is_some_and(|may| may.read == Some(Vec::new())) {
-        encode_tell(
-            link.tail(),
-            tag,
-            &Tell::Ended { reason: EndReason::NotPermitted, position: Position::START },
-        );
-    } else if from < start || from > readable {
-        let (reason, position) = match replica.core().ledger().retention().restore_across(from) {
-            Some(restore) if client.supported >= ClusterVersion::STORES => {
-                (EndReason::Restored, restore.position)
-            }
-            None if from < start => (EndReason::Trimmed, start),
-            // After `trimmed`, an older reader would continue at the start, and never learn that it has read lost frames.
-            _ => (EndReason::NoSuchPosition, readable.max(start)),
-        };
-        encode_tell(link.tail(), tag, &Tell::Ended { reason, position });
-        client.subscription = None;
-    } else {
-        client.subscription = Some(Subscription::new(tag, from, readable));
-        if from == readable {
-            // A subscriber at the end of the log learns its position before any frames arrive.
-            let previous = replica.core().terms().term_before(from);
-            encode_frames_head(link.tail(), tag, from, previous, readable, 0);
-        }
-    }
-}
-
 /// Converts a request that is neither a batch nor a subscription.
 fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Refusal> {
     match *ask {
@@ -426,6 +396,7 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
         }
         Ask::Batch(_)
         | Ask::Subscribe { .. }
+        | Ask::SubscribeFiltered(_)
         | Ask::Unsubscribe
         | Ask::Halted { .. }
         | Ask::Report { .. }

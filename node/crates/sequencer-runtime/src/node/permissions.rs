@@ -72,6 +72,7 @@ impl Permissions {
             Ask::Serve(serve) => self.check_run(serve.service),
             // The last three have an effect only after an offer.
             Ask::Subscribe { .. }
+            | Ask::SubscribeFiltered(_)
             | Ask::Unsubscribe
             | Ask::Locate
             | Ask::ReadLocally
@@ -99,10 +100,13 @@ impl Permissions {
 
     /// Every reader knows the ids and epochs of all sessions, so they prove nothing. The core refuses an unknown session.
     fn check_session(&self, session: u32, ledger: &Ledger) -> Result<(), Refusal> {
-        let is_own = |(name, class): (&str, u16)| {
-            self.has_sessions() && class == self.class && name.starts_with(&self.sessions)
-        };
-        need(ledger.session_name_and_class(session).is_none_or(is_own), "sessions", "session", session)
+        let is_own = ledger.session_name_and_class(session).is_none_or(|it| self.owns_session(it));
+        need(is_own, "sessions", "session", session)
+    }
+
+    /// Whether the identity may use the session with this name and class.
+    pub(crate) fn owns_session(&self, (name, class): (&str, u16)) -> bool {
+        self.has_sessions() && class == self.class && name.starts_with(&self.sessions)
     }
 
     fn check_run(&self, service: u32) -> Result<(), Refusal> {
