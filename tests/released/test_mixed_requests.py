@@ -5,6 +5,7 @@ All tests here share one cluster. Processes, loopback sockets and files are real
 
 import asyncio
 import contextlib
+import itertools
 import json
 from collections.abc import Iterator, Sequence
 
@@ -122,5 +123,9 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
             if len(answers) == MESSAGES:
                 break
         assert answers == payloads
+        # Members of the releases send everything, and the client filters.
+        for address in cluster.addresses.values():
+            with client.subscribe(schemas=[ECHO_ANSWER], at=address) as frames:
+                assert [frame.payload for frame in itertools.islice(frames, MESSAGES)] == payloads
         compare_snapshots(cluster, CURRENT, "native", replicas)
         assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 3

@@ -1054,13 +1054,22 @@ class Client:
             SessionClosedError: The client has no session.
         """
 
-    def subscribe(self, from_position: int | None, *, at: str = "any", verify: bool = True) -> None:
+    def subscribe(
+        self,
+        from_position: int | None,
+        *,
+        at: str = "any",
+        verify: bool = True,
+        schemas: Sequence[int] | None = None,
+    ) -> None:
         """Read the committed log from a position on; None starts at its end. Replaces an earlier subscription.
 
         Args:
             at: Node to read from: `any`; the `leader`; an address; or `near:HOST` for the node on this host, and any
                 other node while that one does not serve.
             verify: Verify each frame. The client fetches invalid frames from another node.
+            schemas: Read only messages, sequenced queries and outputs with these ids. There are gaps between the
+                `frames` events then, and one without frames reports the position.
         """
 
     def unsubscribe(self) -> None:

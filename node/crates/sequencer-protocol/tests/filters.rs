@@ -208,7 +208,7 @@ impl Subscriber {
                     expected.push((at, at))
                 }
                 Filter::Session(id) if is_published && fields.source_id == *id => {
-                    drop(origins.insert(at, at))
+                    origins.insert(at, at);
                 }
                 Filter::Session(_) if is_output && may_read => {
                     if let Some(origin) = origins.get(&fields.cause).copied().filter(is_wanted) {
@@ -276,7 +276,7 @@ fn run(seed: u64) {
                 (2..30, _) if subscriber.is_alone => {
                     subscriber.read_alone(&log, log.boundary(subscriber.position, log.end(), rng))
                 }
-                (2, Some(_)) => drop(node.skip_start(slot)),
+                (2, Some(_)) => _ = node.skip_start(slot),
                 (3..30, Some(at)) => {
                     node.feed(slot, log.between(at, log.boundary(at, log.end(), rng)))
                         .expect("the log is valid");

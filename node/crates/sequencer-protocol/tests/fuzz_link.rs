@@ -3,8 +3,8 @@
 #[path = "../../sequencer-wire/tests/support/fuzz.rs"]
 mod fuzz;
 
-use sequencer_protocol::{Acceptor, Ask, Keys, decode_ask, decode_tell, peek_message};
-use sequencer_wire::{ClusterId, NodeId, crc};
+use sequencer_protocol::{Acceptor, Ask, Dispatcher, Keys, decode_ask, decode_tell, peek_message};
+use sequencer_wire::{ClusterId, NodeId, Term, crc};
 
 /// Most bytes stay zero, so that the lengths inside of a message are often right.
 fn message((kind, words, changes): &(u8, u8, Vec<(u8, u8)>)) -> Vec<u8> {
@@ -13,7 +13,7 @@ fn message((kind, words, changes): &(u8, u8, Vec<(u8, u8)>)) -> Vec<u8> {
     for (at, value) in changes.iter().take(6) {
         bytes[12 + usize::from(*at) % (size - 12)] = value >> (at % 7);
     }
-    (bytes[0], bytes[8]) = (size as u8, kind % 72);
+    (bytes[0], bytes[8]) = (size as u8, kind % 80);
     let checksum = crc::append(0, &bytes[8..]);
     bytes[4..8].copy_from_slice(&checksum.to_le_bytes());
     bytes
@@ -30,6 +30,9 @@ fn sealed_messages_are_decoded_or_refused() {
                 assert!(decode_tell(&bytes).is_err());
                 if let Ask::Batch(batch) = ask {
                     assert!(batch.records().map_while(Result::ok).count() <= batch.count as usize);
+                }
+                if let Ask::SubscribeFiltered(request) = ask {
+                    Dispatcher::default().add(0, 1, &request, None, |_| Term(1));
                 }
             }
             let _any = decode_tell(&bytes);

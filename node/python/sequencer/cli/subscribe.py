@@ -52,7 +52,8 @@ def subscribe(
             _check_services(wanted, options.connection(), follow=follow)
         if follow:
             start = None if from_end else from_position or 0
-            with options.client() as client, client.subscribe_batches(start) as batches:
+            schemas = wanted.schemas or None
+            with options.client() as client, client.subscribe_batches(start, schemas=schemas) as batches:
                 print_selected((batch.frames() for batch in batches), wanted, count, output, known)
             return
         # This loads the SDK, which is slow. Unlike a subscription, it does not wait for a leader without a limit.

@@ -1,9 +1,12 @@
 """A part of the committed log as bytes, which are decoded to frames on request."""
 
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from sequencer._native import Frame, decode_frames
-from sequencer.types import Position, Term
+from sequencer.types import FrameKind, Position, Term
+
+_WITH_SCHEMA = (FrameKind.MESSAGE, FrameKind.SEQUENCED_QUERY, FrameKind.OUTPUT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,3 +33,11 @@ class Batch:
     def frames(self) -> list[Frame]:
         """Decode the frames."""
         return decode_frames(self.bytes, at=self.position, previous_term=self.previous_term)
+
+
+def select_schemas(batch: Batch, schemas: Collection[int]) -> Iterator[Batch]:
+    """Apply a filter of schemas as a node does: yield each matching frame as a batch."""
+    for frame in batch.frames():
+        if frame.kind in _WITH_SCHEMA and frame.schema_id in schemas:
+            content = batch.bytes[frame.at - batch.position : frame.end - batch.position]
+            yield Batch(frame.at, frame.term, batch.commit, content)

@@ -12,14 +12,14 @@ import msgspec
 from sequencer._anchors import Anchor, anchor_before
 from sequencer._native import Client as NativeClient
 from sequencer._native import Frame
-from sequencer.client._batch import Batch
+from sequencer.client._batch import Batch, select_schemas
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._driver import Driver
 from sequencer.client._environment import arguments_from_environment
 from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed, Shortcut
-from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message
+from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message, schema_filter
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position, QueryAnswer
@@ -283,6 +283,7 @@ class Client:
         *,
         live: bool = True,
         kinds: Collection[FrameKind] | None = None,
+        schemas: Collection[int | type[msgspec.Struct]] | None = None,
         at: str | None = None,
         verify: bool = True,
     ) -> AsyncGenerator[Frame, None]:
@@ -292,7 +293,7 @@ class Client:
             kinds: Return only frames of these kinds.
         """
         wanted = None if kinds is None else frozenset(kinds)
-        batches = self.subscribe_batches(from_position, live=live, at=at, verify=verify)
+        batches = self.subscribe_batches(from_position, live=live, schemas=schemas, at=at, verify=verify)
         try:
             async for batch in batches:
                 for frame in batch.frames():
@@ -306,6 +307,7 @@ class Client:
         from_position: int | None = 0,
         *,
         live: bool = True,
+        schemas: Collection[int | type[msgspec.Struct]] | None = None,
         at: str | None = None,
         verify: bool = True,
     ) -> AsyncGenerator[Batch, None]:
@@ -319,6 +321,8 @@ class Client:
             at: `any` node, the `leader`, or the node at this address. Default: any node, or the leader if `live` is
                 false, since only the leader knows every acknowledged message.
             verify: Check each frame's checksum, and read damaged frames again from another node.
+            schemas: Read only messages, sequenced queries and outputs of these classes or schema ids, in all their
+                versions. The node leaves out all other frames, so there are gaps between the batches.
 
         Raises:
             SubscriptionEndedError: Neither the nodes nor the stores have the log from this position on, or the cluster
@@ -326,7 +330,9 @@ class Client:
             RejectedError: Every node refuses the connection.
         """
         begin = None if from_position is None else Position(from_position)
-        async with contextlib.aclosing(self._follow(begin, None, live=live, at=at, verify=verify)) as batches:
+        ids = None if schemas is None else schema_filter(schemas)
+        following = self._follow(begin, None, live=live, at=at, verify=verify, schemas=ids)
+        async with contextlib.aclosing(following) as batches:
             async for batch in batches:
                 yield batch
 
@@ -338,6 +344,7 @@ class Client:
         live: bool,
         at: str | None,
         verify: bool = True,
+        schemas: Sequence[int] | None = None,
         shortcut: "Shortcut | None" = None,
     ) -> AsyncGenerator[Batch, None]:
         """As `subscribe_batches`, if the log has the frame `after` in front of `begin`. Gateways use this too."""
@@ -348,7 +355,9 @@ class Client:
 
         while True:
             try:
-                reading = self._read(begin, anchor(), live=live, at=at, verify=verify, shortcut=shortcut)
+                reading = self._read(
+                    begin, anchor(), live=live, at=at, verify=verify, schemas=schemas, shortcut=shortcut
+                )
                 async with contextlib.aclosing(reading) as batches:
                     async for batch in batches:
                         begin, last = batch.end, batch
@@ -365,7 +374,8 @@ class Client:
                     raise
             async for batch in stored:
                 last = batch
-                yield batch
+                for part in (batch,) if schemas is None else select_schemas(batch, schemas):
+                    yield part
             begin = stored.end
 
     async def _read(
@@ -376,6 +386,7 @@ class Client:
         live: bool,
         at: str | None,
         verify: bool,
+        schemas: Sequence[int] | None,
         shortcut: "Shortcut | None",
     ) -> AsyncGenerator[Batch, None]:
         """Read the log from the nodes."""
@@ -387,6 +398,7 @@ class Client:
             live=live,
             at=at or ("any" if live else "leader"),
             verify=verify,
+            schemas=schemas,
             shortcut=shortcut,
         )
         self._open.add(feed)

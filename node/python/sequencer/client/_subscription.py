@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
@@ -38,6 +38,7 @@ class Feed:
         after: Frame in front of that position, which the log must have; None for any.
         live: Follow the log without an end. Otherwise stop at the commit position of the first batch.
         at: `any` node, the `leader`, or the node at this address.
+        schemas: Read only messages, sequenced queries and outputs with these schema ids; None for all frames.
     """
 
     def __init__(
@@ -50,6 +51,7 @@ class Feed:
         live: bool,
         at: str,
         verify: bool,
+        schemas: Sequence[int] | None = None,
         shortcut: "Shortcut | None" = None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
@@ -63,7 +65,7 @@ class Feed:
         self._has_read = False
         self._position = from_position
         self._until: Position | None = None
-        subscription = ContinuousSubscription(native, at=at, verify=verify)
+        subscription = ContinuousSubscription(native, at=at, verify=verify, schemas=schemas)
         subscription.subscribe(from_position, after)
         check = subscription.check if shortcut is None else shortcut(subscription)
         self._driver = Driver(native, on_event=self._on_event, on_failure=self._fail, check=check)

@@ -7,10 +7,10 @@ of the state from which it continues.
 2. If the node sends another frame, or none begins there, the subscription ends with the reason `other_history`.
 3. A shorter log proves nothing, because the node may lag. The subscription then follows the end of the log until that
    passes the anchor, or until a frame before the anchor is younger than it: timestamps in one log never fall.
-4. A frame that the nodes have trimmed, or that the identity may not read, cannot be compared. It counts as present.
+4. A frame that is trimmed, hidden from the identity or left out by a filter cannot be compared. It counts as present.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from sequencer import _native
@@ -25,17 +25,20 @@ class ContinuousSubscription:
     """The subscription of a native client. All events of that client must pass through `check`.
 
     Args:
-        at, verify: As `subscribe` of the native client takes them.
+        at, verify, schemas: As `subscribe` of the native client takes them.
 
     Attributes:
         is_confirmed: Whether the current node has passed the check, and has begun to send.
         missing: The anchor that has ended the subscription.
     """
 
-    def __init__(self, native: _native.Client, *, at: str, verify: bool = True) -> None:
+    def __init__(
+        self, native: _native.Client, *, at: str, verify: bool = True, schemas: Sequence[int] | None = None
+    ) -> None:
         self._native = native
         self._at = at
         self._verify = verify
+        self._schemas = schemas
         self._purpose = "leader" if at == "leader" else "reader"
         self._position: Position | None = None
         self._after: Anchor | None = None
@@ -112,7 +115,7 @@ class ContinuousSubscription:
     def _ask(self) -> None:
         self._is_replaced, self._follows_end, self.is_confirmed = True, False, False
         begin = self._unproved[0].at if self._unproved else self._position
-        self._native.subscribe(begin, at=self._at, verify=self._verify)
+        self._native.subscribe(begin, at=self._at, verify=self._verify, schemas=self._schemas)
 
     def _on_disconnected(self) -> None:
         # The native client repeats a request by itself, and remembers which nodes it has tried.

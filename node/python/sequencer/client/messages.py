@@ -2,7 +2,7 @@
 
 import contextlib
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -23,6 +23,7 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 DECODING_ERRORS: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """Errors of `msgspec` for an invalid payload: it does not wrap those for invalid text and for deep nesting."""
+_FILTER_SCHEMAS_MAX: Final = 1024
 
 
 def encode_message(message: msgspec.Struct) -> tuple[int, int, bytes]:
@@ -110,6 +111,24 @@ def _name_version(number: re.Match[str]) -> str:
     """Decode a version that a node has printed as in the log. After a rollback in the replicas, it holds two."""
     code, runner = decode_version(int(number[0]))
     return str(code) if code == runner else f"{runner}, which runs version {code},"
+
+
+def schema_filter(schemas: "Collection[int | type[msgspec.Struct]]") -> list[int]:
+    """Return the ids of the schemas that a subscription selects, given as ids or as message classes.
+
+    Raises:
+        MisuseError: A class is not a message.
+        RejectedError: An id is out of range, or there are no or too many schemas (`unknown_schema`).
+    """
+    ids = sorted({one if isinstance(one, int) else _schema_of(one).schema_id for one in schemas})
+    if not 0 < len(ids) <= _FILTER_SCHEMAS_MAX:
+        text = f"A subscription selects 1 to {_FILTER_SCHEMAS_MAX} schemas, not {len(ids)}. Pass None for all frames."
+        raise RejectedError(text, kind="unknown_schema")
+    if wrong := [one for one in ids if not 0 <= one < 2**16]:
+        raise RejectedError(
+            f"No schema has the id {wrong[0]}: ids are from 0 to {2**16 - 1}.", kind="unknown_schema"
+        )
+    return ids
 
 
 def version_of(schema_id: int, version: int | None) -> int:

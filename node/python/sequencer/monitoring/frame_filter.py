@@ -28,6 +28,9 @@ class FrameFilter:
         classes: Names of classes in `types`, or schema ids.
         services: Names or ids of services.
 
+    Attributes:
+        schemas: Schema ids of the classes.
+
     Raises:
         ConfigError: A class is unknown.
     """
@@ -40,7 +43,7 @@ class FrameFilter:
         types: "MessageTypes | None",
     ) -> None:
         self._kinds = frozenset(kinds)
-        self._schemas = {schema for name in classes for schema in _schemas_of(name, types)}
+        self.schemas = {schema for name in classes for schema in _schemas_of(name, types)}
         self._services = {parse_service(one): one for one in services}
         self._seen: set[int] = set()
 
@@ -50,7 +53,7 @@ class FrameFilter:
             if not (is_from_service(frame) and frame.source_id in self._services):
                 return False
             self._seen.add(frame.source_id)
-        if self._schemas and not (frame.kind in WITH_MESSAGES and frame.schema_id in self._schemas):
+        if self.schemas and not (frame.kind in WITH_MESSAGES and frame.schema_id in self.schemas):
             return False
         if (
             frame.kind == FrameKind.CLUSTER_VERSION
@@ -72,7 +75,7 @@ class FrameFilter:
 
 
 def _schemas_of(name: str, types: "MessageTypes | None") -> list[int]:
-    if name.isascii() and name.isdigit() and len(name) <= 5:
+    if name.isascii() and name.isdigit() and len(name) <= 5 and int(name) < 2**16:
         return [int(name)]
     known = {} if types is None else {schema: one.__name__ for schema, one in types.classes.items()}
     if name not in known.values():

@@ -216,6 +216,7 @@ class Client:
         *,
         live: bool = True,
         kinds: Collection[FrameKind] | None = None,
+        schemas: Collection[int | type[msgspec.Struct]] | None = None,
         at: str | None = None,
         verify: bool = True,
     ) -> Frames:
@@ -228,7 +229,7 @@ class Client:
         return Frames(
             self,
             self._portal,
-            lambda: inner.subscribe_batches(from_position, live=live, at=at, verify=verify),
+            lambda: inner.subscribe_batches(from_position, live=live, schemas=schemas, at=at, verify=verify),
             kinds,
         )
 
@@ -237,6 +238,7 @@ class Client:
         from_position: int | None = 0,
         *,
         live: bool = True,
+        schemas: Collection[int | type[msgspec.Struct]] | None = None,
         at: str | None = None,
         verify: bool = True,
     ) -> Batches:
@@ -251,6 +253,8 @@ class Client:
             at: `any` node, the `leader`, or the node at this address. Default: any node, or the leader if `live` is
                 false, since only the leader knows every acknowledged message.
             verify: Check each frame's checksum, and read damaged frames again from another node.
+            schemas: Read only messages, sequenced queries and outputs of these classes or schema ids, in all their
+                versions. The node leaves out all other frames, so there are gaps between the batches.
 
         Raises:
             SubscriptionEndedError: The log does not contain this position.
@@ -260,7 +264,7 @@ class Client:
         return Batches(
             self,
             self._portal,
-            lambda: inner.subscribe_batches(from_position, live=live, at=at, verify=verify),
+            lambda: inner.subscribe_batches(from_position, live=live, schemas=schemas, at=at, verify=verify),
         )
 
     def close(self) -> None:
