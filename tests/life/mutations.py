@@ -226,7 +226,7 @@ MUTATIONS = {
     "failing-code-passes-its-check": _mutation(
         43,
         "patch",
-        (f"{_SERVICE}._host:Host._check_code", "", "if self.halt: self.snapshots.code.accept()"),
+        (f"{_SERVICE}._code_acceptance:has_passed", "", "if follower.halt: return True"),
     ),
     # A good version fails, or a status is not true.
     "trial-begins-in-an-earlier-epoch": _mutation(

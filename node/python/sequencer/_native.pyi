@@ -741,6 +741,7 @@ _Event: TypeAlias = (
     | tuple[Literal["query_wanted"], int, Position, int, int, int, bytes]
     # position of the first frame, term of the frame before it, commit position, complete frames
     | tuple[Literal["frames"], Position, Term, Position, bytes]
+    | tuple[Literal["uncommitted"], Position, Term, bytes]
     # reason, position
     | tuple[Literal["subscription_ended"], str, Position]
 )
@@ -1088,19 +1089,21 @@ class Client:
         """
 
     def follow(
-        self, engine: object, *, events: list[_Event], limit_s: float, idle: str = "wait"
-    ) -> tuple[
-        list[_Event], tuple[tuple[Position, Position, bytes] | None, object, int, float, BaseException | None]
-    ]:
+        self, engine: object, *, run: Run, events: list[_Event], limit_s: float, idle: str = "wait"
+    ) -> None:
         """Let an engine apply ordinary frames, send its outputs, and poll again; see `sequencer.service._steady_runs`.
 
         Args:
-            events: Result of the last poll.
+            run: Receives the result. While it is ahead, the next call must continue it.
+            events: Events so far. The call removes those that it processes, and appends new ones.
+        """
 
-        Returns:
-            The events that are left. And position, commit position and frames of the last applied part, if any; what
-            the engine's `apply` has returned for it; the number of outputs sent; the time spent in `apply`, in seconds;
-            and the error that has ended the run, if any.
+    def send_pending(self, engine: object) -> int:
+        """Queue the new outputs of an engine, as far as there is room, and return their number."""
+    def report_steady(self, schemas: Sequence[int]) -> None:
+        """Tell the leader that the replica may run ahead on frames with these schemas; without any, that it may not.
+
+        The notice counts for three seconds. Events `uncommitted` may follow.
         """
 
     def fileno(self) -> int:
@@ -1113,6 +1116,40 @@ class Client:
     @property
     def session(self) -> tuple[int, int] | None:
         """Id and epoch of the session; None without a session."""
+
+# replica_loop.rs
+
+@final
+class Run:
+    """State and result of one run of `Client.follow`."""
+
+    def __new__(cls) -> Self: ...
+    @property
+    def part(self) -> tuple[Position, Position, bytes] | None:
+        """Position, commit position and frames of the last applied part."""
+    @property
+    def stop(self) -> object:
+        """What the engine's `apply` has returned for that part."""
+    @property
+    def error(self) -> BaseException | None:
+        """Error of the engine or of its outputs that has ended the run."""
+    @property
+    def outputs(self) -> int:
+        """Number of outputs sent."""
+    @property
+    def apply_s(self) -> float:
+        """Time spent in `apply`, in seconds."""
+    @property
+    def parts_ahead(self) -> int:
+        """Number of parts that were applied before their commit."""
+    @property
+    def is_ahead(self) -> bool:
+        """Whether the committed log has not confirmed all of them."""
+    @property
+    def is_lost(self) -> bool:
+        """Whether it never will."""
+    def next(self) -> Run:
+        """Return the run that follows this confirmed one; it takes over the frames that the leader has offered."""
 
 # log.rs
 

@@ -87,7 +87,7 @@ def test_a_snapshot_behind_the_end_of_the_log_is_skipped_once_the_log_has_a_youn
 
 def test_pending_outputs_of_lost_log_are_not_sent(bank):
     with bank.replica(Till, 1) as host:
-        host._native.send_outputs = lambda *_: 0
+        host._native.send_pending = lambda *_: 0
         bank.deposit(50)
         bank.run(host)
         host.save()

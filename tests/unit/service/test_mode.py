@@ -60,7 +60,7 @@ def watched(bank, machine, number, **settings):
     with bank.replica(machine, number, **settings) as host:
         client = host._native
         deliver_slowly(client)
-        watch(client, "send_outputs", lambda *_: "output")
+        watch(client, "send_pending", lambda _: "output" if host.kernel.unsent_len else None)
         watch(client, "command", lambda kind, _: REPORTS.get(kind))
         watch(
             client,

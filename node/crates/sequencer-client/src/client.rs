@@ -9,7 +9,7 @@ use mio::Waker;
 use sequencer_names::{Found, Names};
 use sequencer_protocol::{Command, Filter, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT_BYTES_MAX, Record};
 use sequencer_sockets::{Certificates, Network, Ready};
-use sequencer_wire::{ClusterVersion, NodeId, Position};
+use sequencer_wire::{ClusterVersion, LogEnd, NodeId, Position, Term};
 
 use crate::calls::Expected;
 use crate::connection::{Intake, Link};
@@ -199,6 +199,12 @@ impl<S: System> Client<S> {
         Ok(())
     }
 
+    /// Tells the leader that the replica of [`Client::open_queries`] answers at the end of the log, and may run ahead on frames with these schemas. The notice
+    /// must be repeated each second; one without schemas withdraws it.
+    pub fn report_steady(&mut self, schemas: &[u16]) {
+        self.engine.serving.iter_mut().for_each(|serving| serving.report_steady(schemas));
+    }
+
     /// Answers a query. The answer is dropped if the leader that asked is gone.
     ///
     /// # Errors
@@ -251,7 +257,23 @@ impl<S: System> Client<S> {
     /// [`ClientError::NoOutputs`], [`ClientError::TooLarge`].
     #[inline]
     pub fn send_output(&mut self, epoch: u32, k: u64, record: &Record<'_>) -> Result<bool, ClientError> {
-        self.engine.send_output(epoch, k, record)
+        self.engine.send_output(epoch, k, record, None)
+    }
+
+    /// As [`Client::send_output`], for a replica that may have applied [`Event::Uncommitted`]. `basis` is the term and end of the last such frame, until that
+    /// is committed. Only the leader that has sent the frames is sure to understand a basis.
+    ///
+    /// # Errors
+    /// As for [`Client::send_output`].
+    #[inline]
+    pub fn send_output_ahead(
+        &mut self,
+        epoch: u32,
+        k: u64,
+        record: &Record<'_>,
+        basis: Option<LogEnd>,
+    ) -> Result<bool, ClientError> {
+        self.engine.send_output(epoch, k, record, basis)
     }
 
     /// Queues the last output of an epoch, like [`Client::send_output`]; the next epoch begins at `at`.
@@ -307,6 +329,11 @@ impl<S: System> Client<S> {
     /// Position of the next frame to deliver; `None` without a subscription, and before the end of the log is known.
     pub fn subscribed_to(&self) -> Option<Position> {
         self.engine.subscribed_to()
+    }
+
+    /// Term of the frame before [`Client::subscribed_to`], if the client has verified that frame.
+    pub fn subscribed_term(&self) -> Option<Term> {
+        self.engine.subscription.as_ref()?.term
     }
 
     /// Number of published records that are not acknowledged.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sequencer_protocol::{
     Ask, Command, FILTER_SCHEMAS_MAX, Filter, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer, Record, Serve,
 };
-use sequencer_wire::{PAYLOAD_BYTES_MAX, Position};
+use sequencer_wire::{LogEnd, PAYLOAD_BYTES_MAX, Position};
 
 use crate::calls::{Calls, Expected};
 use crate::commands::Commands;
@@ -192,9 +192,10 @@ impl Engine {
         epoch: u32,
         k: u64,
         record: &Record<'_>,
+        basis: Option<LogEnd>,
     ) -> Result<bool, ClientError> {
         let Some(outputs) = &mut self.outputs else { return Err(ClientError::NoOutputs) };
-        outputs.push(epoch, k, record, self.payload_bytes_max)
+        outputs.push(epoch, k, record, basis, self.payload_bytes_max)
     }
 
     pub(crate) fn end_outputs(&mut self, epoch: u32, k: u64, at: Position) -> Result<bool, ClientError> {

@@ -235,6 +235,16 @@ pub enum Event<'a> {
         /// Commit position, as far as the node knows.
         commit: Position,
     },
+    /// Complete frames that may never be committed; only for a replica that has called [`crate::Client::report_steady`]. The subscription still delivers
+    /// those that are committed.
+    Uncommitted {
+        /// Position of the first frame.
+        from: Position,
+        /// Term of the leader, and of all these frames.
+        term: Term,
+        /// The frames.
+        frames: &'a [u8],
+    },
     /// The subscription has ended permanently.
     SubscriptionEnded {
         /// Reason.

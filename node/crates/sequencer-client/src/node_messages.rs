@@ -159,6 +159,12 @@ impl Engine {
                 self.connection(purpose).works(now_ns);
                 Ok(())
             }
+            Tell::Uncommitted { term, from, frames } => {
+                if self.serving.is_some() {
+                    on_event(Event::Uncommitted { from, term, frames });
+                }
+                Ok(())
+            }
             Tell::QueryWanted(wanted) => {
                 if self.serving.as_ref().is_some_and(Serving::is_told) {
                     on_event(Event::QueryWanted { wanted });

@@ -19,7 +19,7 @@ use sequencer_protocol::{
     record_bytes,
 };
 use sequencer_wire::bytes::{put, u32_at};
-use sequencer_wire::{FrameKind, PAYLOAD_BYTES_MAX, Position, Term};
+use sequencer_wire::{FrameKind, LogEnd, PAYLOAD_BYTES_MAX, Position, Term};
 
 use crate::error::ClientError;
 use crate::event::Event;
@@ -41,6 +41,7 @@ struct OpenBatch {
     epoch: u32,
     /// Output sequence that continues the batch.
     next_k: u64,
+    basis: Option<LogEnd>,
 }
 
 /// See the module's description.
@@ -133,6 +134,7 @@ impl Outputs {
         epoch: u32,
         k: u64,
         record: &Record<'_>,
+        basis: Option<LogEnd>,
         limit_bytes: usize,
     ) -> Result<bool, ClientError> {
         let bytes = record.payload.len();
@@ -147,16 +149,19 @@ impl Outputs {
         }
         let Self { settings, buffer, open, tags, .. } = self;
         let continues = open.as_ref().is_some_and(|open| {
-            (open.epoch, open.next_k) == (epoch, k)
+            (open.epoch, open.next_k, open.basis) == (epoch, k, basis)
                 && buffer.len() - open.start + record_bytes(bytes) <= BATCH_BYTES_MAX
         });
         if !continues {
             seal(open, buffer);
             let start = buffer.len();
             let kind = BatchKind::Outputs;
-            let writer = BatchWriter::begin(buffer, kind, settings.service, epoch, k, settings.replica);
+            let mut writer = BatchWriter::begin(buffer, kind, settings.service, epoch, k, settings.replica);
+            if let Some(basis) = basis {
+                writer.name_basis(buffer, basis);
+            }
             put(buffer, start + TAG_AT, tags.back().copied().unwrap_or(0).to_le_bytes());
-            *open = Some(OpenBatch { writer, start, epoch, next_k: k });
+            *open = Some(OpenBatch { writer, start, epoch, next_k: k, basis });
         }
         let open = open.as_mut().expect("the batch was just opened");
         open.writer.push(buffer, record);
@@ -257,7 +262,7 @@ mod tests {
     }
 
     fn push(outputs: &mut Outputs, epoch: u32, k: u64, payload: &[u8]) -> bool {
-        outputs.push(epoch, k, &record(payload), 1 << 20).expect("it is small enough")
+        outputs.push(epoch, k, &record(payload), None, 1 << 20).expect("it is small enough")
     }
 
     /// All messages that leave now: for a batch its epoch, first output sequence and payloads; for an end its epoch, output sequence and position.
@@ -308,7 +313,7 @@ mod tests {
         assert!(push(&mut outputs, 1, 2, &[2; 1000]), "alone");
         assert!(!push(&mut outputs, 1, 3, b""));
         assert_eq!(sent(&mut outputs).len(), 1);
-        let large = outputs.push(1, 3, &record(&[0; 200]), 199);
+        let large = outputs.push(1, 3, &record(&[0; 200]), None, 199);
         assert!(matches!(large, Err(ClientError::TooLarge { bytes: 200, limit_bytes: 199 })));
     }
 

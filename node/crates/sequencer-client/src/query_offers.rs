@@ -23,6 +23,8 @@ pub(crate) struct Serving {
     /// Newest report, with whether the replica is a standby; and whether the leader has to be sent it.
     report: Option<(Vec<u8>, bool)>,
     is_report_due: bool,
+    /// Schemas of a notice that the replica is steady, until it is sent.
+    steady: Option<Vec<[u8; 2]>>,
     answers: VecDeque<Vec<u8>>,
     /// The answer that was returned last.
     leaving: Vec<u8>,
@@ -38,6 +40,7 @@ impl Serving {
             is_halt_due: false,
             report: replaced.and_then(|replaced| replaced.report),
             is_report_due: false,
+            steady: None,
             answers: VecDeque::new(),
             leaving: Vec::new(),
         }
@@ -59,6 +62,13 @@ impl Serving {
         {
             encode_ask(into, next_tag(tags), &Ask::Report { is_standby: *is_standby, data });
         }
+        if let Some(schemas) = self.steady.take().filter(|_| supported >= ClusterVersion::STORES) {
+            encode_ask(into, next_tag(tags), &Ask::Steady { schemas: &schemas });
+        }
+    }
+
+    pub(crate) fn report_steady(&mut self, schemas: &[u16]) {
+        self.steady = Some(schemas.iter().map(|id| id.to_le_bytes()).collect());
     }
 
     pub(crate) fn report(&mut self, data: &[u8], is_standby: bool) {

@@ -119,7 +119,8 @@ impl Core {
             Request::Open(open) => self.admit_open(open, now),
             Request::Close { session, epoch } => self.admit_close(*session, *epoch, now),
             Request::KeepAlive { session, epoch } => self.hear_session(*session, *epoch, now),
-            Request::Output(output) => self.admit_output(output, now),
+            Request::Output(output) => self.admit_output(output, self.commit, now),
+            Request::OutputAhead { output, basis } => self.admit_output_ahead(output, *basis, now),
             Request::OutputEnd(end) => self.admit_output_end(end, now),
             Request::Progress(progress) => {
                 let outcome = self.admit_progress(progress, now)?;

@@ -113,6 +113,8 @@ pub enum Refusal {
     CauseBackward { cause: Position, last: Position },
     #[error("position {position} is not committed yet; the commit position is {committed}")]
     NotCommitted { position: Position, committed: Position },
+    #[error("the output was computed from frames of term {term} up to {end}, which the log does not contain")]
+    BasisReplaced { term: Term, end: Position },
     #[error("service {service} has no pending switch to epoch {epoch}, or the log already extends beyond it")]
     NoSwitch { service: u32, epoch: u32 },
     #[error(
@@ -260,6 +262,7 @@ impl Refusal {
                 | Self::NotActive { .. }
                 | Self::EpochNotOpen { .. }
                 | Self::NotCommitted { .. }
+                | Self::BasisReplaced { .. }
                 | Self::SwitchPending { .. }
                 | Self::TrimHeld { .. }
                 | Self::ChangePending { .. }

@@ -1,7 +1,8 @@
 //! Requests to a leader.
 
 use sequencer_wire::{
-    ClusterVersion, Divergence, FrameKind, NodeId, Position, Retention, Schema, Service, SnapshotMarker,
+    ClusterVersion, Divergence, FrameKind, LogEnd, NodeId, Position, Retention, Schema, Service,
+    SnapshotMarker,
 };
 
 /// One request to a leader. The result is an [`crate::Answer`].
@@ -39,6 +40,13 @@ pub enum Request<'a> {
     },
     /// An output of a service.
     Output(Output<'a>),
+    /// An output of a replica that runs ahead, so its cause may be uncommitted.
+    OutputAhead {
+        /// The output.
+        output: Output<'a>,
+        /// Term and end of the last frame that the replica has applied.
+        basis: LogEnd,
+    },
     /// The last output of an epoch.
     OutputEnd(OutputEnd),
     /// Progress of a service.

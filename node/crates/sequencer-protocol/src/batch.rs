@@ -5,9 +5,10 @@
 //! record:          0 u32 payload bytes | 4 u16 schema id | 6 u16 schema version | 8 u64 cause | 16 the payload, padded with zeros to 8
 //! ```
 //! The field at 20 contains the replica for `outputs`. For `publish` it contains the service that answers a sequenced query, or 0 for messages.
+//! In `outputs_ahead`, the basis stands in front of the records: 24 u64 term | 32 u64 end.
 
 use sequencer_wire::bytes::{put, u16_at, u32_at, u64_at};
-use sequencer_wire::{Position, padded};
+use sequencer_wire::{LogEnd, Position, padded};
 
 use crate::error::LinkError;
 use crate::message::{HEAD_BYTES, Kind, MESSAGE_BYTES_MAX};
@@ -17,6 +18,8 @@ use crate::message_encode::{seal, seal_split};
 pub const RECORD_HEAD_BYTES: usize = 16;
 /// Size of the batch header between the message header and the records, in bytes.
 pub(crate) const BATCH_HEAD_BYTES: usize = 24;
+/// Size of the basis in a batch of a replica that runs ahead, in bytes.
+pub(crate) const BASIS_BYTES: usize = 16;
 /// Size of a batch without its records, in bytes.
 pub const BATCH_BYTES: usize = HEAD_BYTES + BATCH_HEAD_BYTES;
 
@@ -44,6 +47,8 @@ pub struct Batch<'a> {
     pub count: u32,
     /// Service that answers the query, or number of the replica.
     pub extra: u32,
+    /// Term and end of the last frame that the replica has applied, if that may be uncommitted.
+    pub basis: Option<LogEnd>,
     pub(crate) records: &'a [u8],
 }
 
@@ -214,6 +219,17 @@ impl BatchWriter {
         put(batch, HEAD_BYTES + 8, first.to_le_bytes());
         put(batch, HEAD_BYTES + 20, extra.to_le_bytes());
         Self { start, count: 0 }
+    }
+
+    /// Marks a batch of outputs as computed from uncommitted frames.
+    ///
+    /// # Panics
+    /// If the batch has more than its head.
+    pub fn name_basis(&mut self, into: &mut Vec<u8>, basis: LogEnd) {
+        assert!(into.len() == self.start + BATCH_BYTES, "the basis directly follows the head");
+        into[self.start + 8] = Kind::OutputsAhead as u8;
+        into.extend_from_slice(&basis.term.0.to_le_bytes());
+        into.extend_from_slice(&basis.position.0.to_le_bytes());
     }
 
     /// Returns whether a record with a payload of this size still fits into the largest message.

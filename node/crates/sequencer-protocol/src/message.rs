@@ -68,6 +68,10 @@ pub enum Kind {
     Report = 30,
     /// Request for the committed frames that match a filter.
     SubscribeFiltered = 31,
+    /// Notice of a replica that it may run ahead.
+    Steady = 32,
+    /// Outputs of a replica that runs ahead.
+    OutputsAhead = 33,
 
     /// Acknowledgement: messages are committed.
     Admitted = 64,
@@ -87,6 +91,8 @@ pub enum Kind {
     Located = 71,
     /// Committed frames that a filter has selected.
     Selected = 72,
+    /// Frames for a replica that runs ahead.
+    Uncommitted = 74,
 }
 
 /// Request of a client to a node.
@@ -144,6 +150,11 @@ pub enum Ask<'a> {
         is_standby: bool,
         /// Up to [`REPORT_BYTES_MAX`] bytes that the leader does not interpret.
         data: &'a [u8],
+    },
+    /// Says that the replica of this connection's offer answers at the end of the log, and may run ahead. Only for nodes that support cluster version 4.
+    Steady {
+        /// Ids of the schemas that it handles, with two bytes each; none if the replica is no longer steady.
+        schemas: &'a [[u8; 2]],
     },
 }
 
@@ -213,6 +224,15 @@ pub enum Tell<'a> {
     },
     /// Committed frames that may match the filter of the subscription.
     Selected(Selected<'a>),
+    /// Whole frames that may never be committed; only for a replica that has sent [`Ask::Steady`].
+    Uncommitted {
+        /// Term of the leader, and of all these frames.
+        term: Term,
+        /// Position of the first.
+        from: Position,
+        /// Encoded frames.
+        frames: &'a [u8],
+    },
     /// Current leader; sent after the handshake and after each change.
     Leader(Leader<'a>),
     /// The node has ended the subscription.

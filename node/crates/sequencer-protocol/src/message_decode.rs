@@ -4,9 +4,9 @@
 
 use sequencer_wire::bytes::{u16_at, u32_at, u64_at};
 use sequencer_wire::crc;
-use sequencer_wire::{ALIGNMENT, NodeId, Position, Term};
+use sequencer_wire::{ALIGNMENT, LogEnd, NodeId, Position, Term};
 
-use crate::batch::{BATCH_HEAD_BYTES, Batch, BatchKind};
+use crate::batch::{BASIS_BYTES, BATCH_HEAD_BYTES, Batch, BatchKind};
 use crate::error::LinkError;
 use crate::filter::{FilteredRequest, Selected};
 use crate::message::{
@@ -122,8 +122,10 @@ pub fn decode_ask_again(message: &[u8]) -> Result<(Head, Ask<'_>), LinkError> {
 fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkError> {
     let bytes = body.bytes;
     let ask = match head.kind {
-        Kind::Publish | Kind::Outputs => {
-            body.at_least(BATCH_HEAD_BYTES)?;
+        Kind::Publish | Kind::Outputs | Kind::OutputsAhead => {
+            let is_ahead = head.kind == Kind::OutputsAhead;
+            let records_at = BATCH_HEAD_BYTES + if is_ahead { BASIS_BYTES } else { 0 };
+            body.at_least(records_at)?;
             let kind = if head.kind == Kind::Publish { BatchKind::Publish } else { BatchKind::Outputs };
             let batch = Batch {
                 kind,
@@ -132,7 +134,9 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
                 first: u64_at(bytes, 8),
                 count: u32_at(bytes, 16),
                 extra: u32_at(bytes, 20),
-                records: &bytes[BATCH_HEAD_BYTES..],
+                basis: is_ahead
+                    .then(|| LogEnd { term: Term(u64_at(bytes, 24)), position: Position(u64_at(bytes, 32)) }),
+                records: &bytes[records_at..],
             };
             if batch.count == 0 {
                 return Err(body.wrong("the number of records", 0));
@@ -206,6 +210,15 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
             Ask::Report { is_standby: flag(&body, 4, "the flag for a standby")?, data: &bytes[8..8 + length] }
         }
         Kind::SubscribeFiltered => Ask::SubscribeFiltered(FilteredRequest::decode(&body)?),
+        Kind::Steady => {
+            body.at_least(8)?;
+            let count = u32_at(bytes, 0) as usize;
+            if count > 1 << 16 {
+                return Err(body.wrong("the number of schemas", count as u64));
+            }
+            body.exactly(8 + 2 * count)?;
+            Ask::Steady { schemas: &bytes[8..].as_chunks().0[..count] }
+        }
         Kind::Query => Ask::Query(Query::decode(&body)?),
         Kind::Serve => Ask::Serve(Serve::decode(&body)?),
         Kind::QueryAnswer => Ask::QueryAnswer(QueryAnswer::decode(&body)?),
@@ -251,6 +264,14 @@ pub fn decode_tell(message: &[u8]) -> Result<(Head, Tell<'_>), LinkError> {
                 previous: Term(u64_at(bytes, 8)),
                 commit: Position(u64_at(bytes, 16)),
                 frames: &bytes[FRAMES_HEAD_BYTES..],
+            }
+        }
+        Kind::Uncommitted => {
+            body.at_least(16)?;
+            Tell::Uncommitted {
+                from: Position(u64_at(bytes, 0)),
+                term: Term(u64_at(bytes, 8)),
+                frames: &bytes[16..],
             }
         }
         Kind::Leader => {

@@ -45,6 +45,9 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
         Ask::Batch(batch) => {
             let mut writer =
                 BatchWriter::begin(into, batch.kind, batch.source, batch.epoch, batch.first, batch.extra);
+            if let Some(basis) = batch.basis {
+                writer.name_basis(into, basis);
+            }
             for record in batch.records() {
                 writer.push(into, &record.expect("the records of a batch are valid"));
             }
@@ -103,6 +106,11 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
             into[at + 8..][..data.len()].copy_from_slice(data);
         }
         Ask::SubscribeFiltered(request) => request.encode(into, tag),
+        Ask::Steady { schemas } => {
+            let at = begin(into, Kind::Steady, tag, 8 + 2 * schemas.len());
+            put(into, at, (schemas.len() as u32).to_le_bytes());
+            into[at + 8..][..2 * schemas.len()].copy_from_slice(schemas.as_flattened());
+        }
         Ask::Query(query) => query.encode(into, tag),
         Ask::Serve(serve) => serve.encode(into, tag),
         Ask::QueryAnswer(answer) => answer.encode(into, tag),
@@ -130,6 +138,12 @@ pub fn encode_tell(into: &mut Vec<u8>, tag: u32, tell: &Tell<'_>) {
         Tell::Frames { from, previous, commit, frames } => {
             encode_frames_head(into, tag, *from, *previous, *commit, frames.len());
             return into.extend_from_slice(frames);
+        }
+        Tell::Uncommitted { term, from, frames } => {
+            let at = begin(into, Kind::Uncommitted, tag, 16 + frames.len());
+            put(into, at, from.0.to_le_bytes());
+            put(into, at + 8, term.0.to_le_bytes());
+            into[at + 16..][..frames.len()].copy_from_slice(frames);
         }
         Tell::Leader(leader) => {
             let at = begin(into, Kind::Leader, tag, 16 + leader.address.len());

@@ -9,7 +9,7 @@ use sequencer_protocol::{
     Positions, Query, QueryAnswer, QueryAnswered, QueryOutcome, QueryWanted, Record, Serve, Tell, decode_ask,
     decode_ask_again, decode_tell, encode_ask, encode_tell, peek_message,
 };
-use sequencer_wire::{NodeId, Position, Term};
+use sequencer_wire::{LogEnd, NodeId, Position, Term};
 
 fn text() -> impl Strategy<Value = String> {
     "[a-zäß0-9.:-]{0,40}"
@@ -31,6 +31,7 @@ enum OwnedAsk {
     Locate,
     ReadLocally,
     Report(bool, Vec<u8>),
+    Steady(Vec<[u8; 2]>),
     Query([u32; 2], u64, bool, u16, Vec<u8>),
     Serve([u32; 2], u64, bool),
     QueryAnswer([u64; 3], u8, u16, String),
@@ -62,6 +63,7 @@ impl OwnedAsk {
             Self::Subscribe(from) => Ask::Subscribe { from: Position(*from) },
             Self::Unsubscribe => Ask::Unsubscribe,
             Self::Locate => Ask::Locate,
+            Self::Steady(schemas) => Ask::Steady { schemas },
             Self::ReadLocally => Ask::ReadLocally,
             Self::Report(is_standby, data) => Ask::Report { is_standby: *is_standby, data },
             Self::Query([service, timeout_ms], at_least, is_latest, schema, payload) => Ask::Query(Query {
@@ -105,6 +107,7 @@ fn ask() -> impl Strategy<Value = OwnedAsk> {
         any::<u64>().prop_map(OwnedAsk::Subscribe),
         Just(OwnedAsk::Unsubscribe),
         Just(OwnedAsk::Locate),
+        prop::collection::vec(any::<[u8; 2]>(), 0..9).prop_map(OwnedAsk::Steady),
         Just(OwnedAsk::ReadLocally),
         (any::<bool>(), bytes()).prop_map(|(is_standby, data)| OwnedAsk::Report(is_standby, data)),
         (any::<[u32; 2]>(), any::<u64>(), any::<bool>(), any::<u16>(), bytes())
@@ -141,10 +144,15 @@ proptest! {
         [source, epoch, extra] in any::<[u32; 3]>(),
         first in 0..u64::MAX / 2,
         is_publish in any::<bool>(),
+        basis in any::<Option<[u64; 2]>>(),
     ) {
         let kind = if is_publish { BatchKind::Publish } else { BatchKind::Outputs };
         let mut into = vec![1, 2, 3];
         let mut writer = BatchWriter::begin(&mut into, kind, source, epoch, first, extra);
+        let basis = basis.filter(|_| !is_publish).map(|[term, end]| LogEnd { term: Term(term), position: Position(end) });
+        if let Some(basis) = basis {
+            writer.name_basis(&mut into, basis);
+        }
         let written: Vec<Record<'_>> = records
             .iter()
             .map(|(schema_id, schema_version, cause, payload)| Record {
@@ -159,6 +167,7 @@ proptest! {
         let (_, ask) = decode_ask(&into[3..]).expect("it was written just now");
         let Ask::Batch(batch) = ask else { panic!("a batch became something else") };
         prop_assert_eq!((batch.kind, batch.source, batch.epoch, batch.first, batch.extra), (kind, source, epoch, first, extra));
+        prop_assert_eq!(batch.basis, basis);
         let found: Vec<_> = batch.records().map(|record| record.expect("each record is whole")).collect();
         prop_assert_eq!(found, written);
         // Encoding the decoded message gives the same bytes.
@@ -179,6 +188,7 @@ proptest! {
         let tells = [
             Tell::Admitted { session, epoch, first, positions: Positions::new(&places) },
             Tell::Answer { json: &json },
+            Tell::Uncommitted { term: Term(term), from: Position(from), frames: &frames },
             Tell::Frames { from: Position(from), previous: Term(term), commit: Position(first), frames: &frames },
             Tell::Leader(Leader { term: Term(term), id: (session != 0).then_some(NodeId(session)), address: &address, is_here }),
             Tell::Located { token: from, directory: "/data/log", is_crowded: from % 2 == 0, is_filtered: from % 3 == 0 },

@@ -13,13 +13,13 @@ use sequencer_client::{
     ClientError, Command, Content, Expected, Filter, Os, OutputSettings, Query, QueryAnswer, QueryOutcome,
     Record, Role, SessionSettings, Settings, SubscribeAt, System, Waker, split_record,
 };
-use sequencer_wire::{ClusterId, Position};
+use sequencer_wire::{ClusterId, LogEnd, Position, Term};
 
 use crate::client_event::Heard;
 use crate::direct_call::{OpenCall, wait_for_answer};
 use crate::error::Error;
 use crate::node::seconds;
-use crate::replica_loop::{ReplicaLoop, Run};
+use crate::replica_loop::{ReplicaLoop, Run, send_pending};
 use crate::system::{AnySystem, Either};
 
 /// Client with one session, one subscription, and the outputs of one replica. It works only inside its methods, and starts no threads.
@@ -220,22 +220,19 @@ impl Client {
     }
 
     #[pyo3(signature = (epoch, first_k, records, end_at = None))]
-    pub(crate) fn send_outputs(
+    fn send_outputs(
         &self,
         epoch: u32,
         first_k: u64,
         records: &Bound<'_, PyAny>,
         end_at: Option<u64>,
     ) -> PyResult<usize> {
-        let mut state = self.state()?;
-        let (taken, is_all) = match records.cast::<PyBytes>() {
-            Ok(records) => send_records(&mut state.client, epoch, first_k, records.as_bytes())?,
-            Err(_) => send_tuples(&mut state.client, epoch, first_k, records.cast::<PyList>()?)?,
-        };
-        let Some(at) = end_at.filter(|_| is_all) else { return Ok(taken) };
-        let k = first_k + taken as u64;
-        let is_taken = state.client.end_outputs(epoch, k, Position(at)).map_err(Error::from)?;
-        Ok(taken + usize::from(is_taken))
+        self.send_batch(epoch, first_k, records, end_at, None)
+    }
+
+    fn send_pending(&self, engine: &Bound<'_, PyAny>) -> PyResult<usize> {
+        let mut sent = 0;
+        send_pending(self, engine, None, &mut sent).map(|_| sent)
     }
 
     #[pyo3(signature = (service, payload, *, timeout_s, schema_id = 0, schema_version = 0, at_least = 0, latest = false))]
@@ -273,6 +270,11 @@ impl Client {
     #[pyo3(signature = (data, *, is_standby = false))]
     fn report(&self, data: &[u8], is_standby: bool) -> Result<(), Error> {
         Ok(self.state()?.client.report(data, is_standby)?)
+    }
+
+    fn report_steady(&self, schemas: Vec<u16>) -> Result<(), Error> {
+        self.state()?.client.report_steady(&schemas);
+        Ok(())
     }
 
     #[pyo3(signature = (version, *, metrics_port = 0))]
@@ -363,15 +365,16 @@ impl Client {
         self.poll_for(py, timeout_s.map(seconds).transpose()?, idle)
     }
 
-    #[pyo3(signature = (engine, *, events, limit_s, idle = "wait"))]
+    #[pyo3(signature = (engine, *, run, events, limit_s, idle = "wait"))]
     fn follow<'py>(
         &self,
         engine: &Bound<'py, PyAny>,
-        events: Bound<'py, PyList>,
+        mut run: PyRefMut<'py, Run>,
+        events: &Bound<'py, PyList>,
         limit_s: f64,
         idle: &str,
-    ) -> PyResult<(Bound<'py, PyList>, Run<'py>)> {
-        Ok(ReplicaLoop { client: self, engine, idle, events, run: Run::default() }.run(seconds(limit_s)?))
+    ) -> PyResult<()> {
+        ReplicaLoop::new(self, engine, events, &mut run)?.run(seconds(limit_s)?, idle)
     }
 
     fn fileno(&self) -> Result<i32, Error> {
@@ -417,6 +420,30 @@ impl Client {
         })
         .map_err(Error::from)?;
         heard.tell(py)
+    }
+
+    /// Queues consecutive outputs, and the end of their epoch; returns how many the client has taken.
+    pub(crate) fn send_batch(
+        &self,
+        epoch: u32,
+        first_k: u64,
+        records: &Bound<'_, PyAny>,
+        end_at: Option<u64>,
+        basis: Option<LogEnd>,
+    ) -> PyResult<usize> {
+        let mut state = self.state()?;
+        let (taken, is_all) = match records.cast::<PyBytes>() {
+            Ok(records) => send_records(&mut state.client, epoch, first_k, records.as_bytes(), basis)?,
+            Err(_) => send_tuples(&mut state.client, epoch, first_k, records.cast::<PyList>()?, basis)?,
+        };
+        let Some(at) = end_at.filter(|_| is_all) else { return Ok(taken) };
+        let k = first_k + taken as u64;
+        let is_taken = state.client.end_outputs(epoch, k, Position(at)).map_err(Error::from)?;
+        Ok(taken + usize::from(is_taken))
+    }
+
+    pub(crate) fn subscribed_term(&self) -> Result<Option<Term>, Error> {
+        Ok(self.state()?.client.subscribed_term())
     }
 
     /// Monotonic time of the client's system.
@@ -512,12 +539,13 @@ fn send_records(
     epoch: u32,
     first_k: u64,
     records: &[u8],
+    basis: Option<LogEnd>,
 ) -> Result<(usize, bool), Error> {
     let (mut rest, mut taken) = (records, 0);
     while !rest.is_empty() {
         let (record, after) =
             split_record(rest).ok_or(Error::Choice { field: "records", expected: "whole records" })?;
-        if !client.send_output(epoch, first_k + taken as u64, &record)? {
+        if !client.send_output_ahead(epoch, first_k + taken as u64, &record, basis)? {
             return Ok((taken, false));
         }
         (rest, taken) = (after, taken + 1);
@@ -531,9 +559,10 @@ fn send_tuples(
     epoch: u32,
     first_k: u64,
     records: &Bound<'_, PyList>,
+    basis: Option<LogEnd>,
 ) -> PyResult<(usize, bool)> {
     for (index, record) in records.iter().enumerate() {
-        if !send_output(client, epoch, first_k + index as u64, record.cast::<PyTuple>()?)? {
+        if !send_output(client, epoch, first_k + index as u64, record.cast::<PyTuple>()?, basis)? {
             return Ok((index, false));
         }
     }
@@ -541,7 +570,13 @@ fn send_tuples(
 }
 
 /// Sends one output: schema id, schema version, cause, payload.
-fn send_output(client: &mut AnyClient, epoch: u32, k: u64, record: &Bound<'_, PyTuple>) -> PyResult<bool> {
+fn send_output(
+    client: &mut AnyClient,
+    epoch: u32,
+    k: u64,
+    record: &Bound<'_, PyTuple>,
+    basis: Option<LogEnd>,
+) -> PyResult<bool> {
     let payload = record.get_item(3)?;
     let record = Record {
         schema_id: record.get_item(0)?.extract()?,
@@ -549,7 +584,7 @@ fn send_output(client: &mut AnyClient, epoch: u32, k: u64, record: &Bound<'_, Py
         cause: Position(record.get_item(2)?.extract()?),
         payload: payload.cast::<PyBytes>()?.as_bytes(),
     };
-    Ok(client.send_output(epoch, k, &record).map_err(Error::from)?)
+    Ok(client.send_output_ahead(epoch, k, &record, basis).map_err(Error::from)?)
 }
 
 /// Publishes the items from `start` on, until one does not fit. Returns the number of the first message, and how many were accepted. An error is returned

@@ -120,6 +120,11 @@ enum Told {
         commit: u64,
         frames: Range<usize>,
     },
+    Uncommitted {
+        from: u64,
+        term: u64,
+        frames: Range<usize>,
+    },
     SubscriptionEnded {
         reason: &'static str,
         position: u64,
@@ -244,6 +249,9 @@ impl Heard {
                 frames: self.keep(&[]),
             },
             Event::Passed { .. } => return,
+            Event::Uncommitted { from, term, frames } => {
+                Told::Uncommitted { from: from.0, term: term.0, frames: self.keep(frames) }
+            }
             Event::SubscriptionEnded { reason, position } => {
                 Told::SubscriptionEnded { reason: reason.into(), position: position.0 }
             }
@@ -379,6 +387,9 @@ fn tuple<'py>(
         }
         Told::Frames { from, previous, commit, frames } => {
             any((intern!(py, "frames"), from, previous, commit, bytes(frames)).into_pyobject(py))
+        }
+        Told::Uncommitted { from, term, frames } => {
+            any((intern!(py, "uncommitted"), from, term, bytes(frames)).into_pyobject(py))
         }
         Told::SubscriptionEnded { reason, position } => {
             any((intern!(py, "subscription_ended"), word(py, reason), position).into_pyobject(py))

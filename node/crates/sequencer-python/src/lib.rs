@@ -63,6 +63,9 @@ mod _native {
     use super::client::{Client, certified_name};
 
     #[pymodule_export]
+    use super::replica_loop::Run;
+
+    #[pymodule_export]
     use super::log::{LogWriter, read_log, scan_log};
 
     #[pymodule_export]

@@ -28,6 +28,7 @@ mod queries;
 mod replica_outputs;
 mod restored_log;
 mod retention;
+mod running_ahead;
 mod service_view;
 mod sockets;
 mod stepped_node;

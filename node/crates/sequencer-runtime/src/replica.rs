@@ -190,11 +190,21 @@ impl<D: Disk> Replica<D> {
     /// # Errors
     /// [`ReplicaError`] when this replica's disk failed: the replica is out of action.
     pub fn turn(&mut self, now: Now, host: &mut impl Host) -> Result<(), ReplicaError> {
+        self.turn_holding(false, now, host)
+    }
+
+    /// As [`Replica::turn`]. With `holds`, the admitted frames are neither sent nor written, so that later ones can share their sync.
+    ///
+    /// # Errors
+    /// As for [`Replica::turn`].
+    pub fn turn_holding(&mut self, holds: bool, now: Now, host: &mut impl Host) -> Result<(), ReplicaError> {
         self.take_durable(now, host)?;
         if now.monotonic_ns >= self.core.next_deadline_ns() {
             self.step(Event::Tick, now, host)?;
         }
-        self.step(Event::Flush, now, host)?;
+        if !holds {
+            self.step(Event::Flush, now, host)?;
+        }
         let started = self.log.start_sync();
         self.or_fail(started, now, host)?;
         // Without syncs, and where no other node has to acknowledge, the frames just written count at once.

@@ -1,7 +1,7 @@
 //! Actors that use the cluster: clients, gateways, services and an operator, and their interface to it.
 //!
 //! An actor sees what any outside program sees: the committed log, as served by some node, and the replies to its requests. Requests and replies are delayed,
-//! and may be lost.
+//! and may be lost. In some seeds, replicas of services also get uncommitted frames.
 
 mod client;
 mod conversion;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 use sequencer_core::{Outcome, Refusal};
 use sequencer_storage::SplitMix64;
-use sequencer_wire::{NodeId, Position};
+use sequencer_wire::{NodeId, Position, Term};
 
 use crate::checker::{Committed, Rules};
 use crate::profile::Profile;
@@ -109,6 +109,9 @@ pub(crate) enum Told {
     Acting { group: u32, session: u32, role_epoch: u32 },
 }
 
+/// Returns the term of a leader that lets a service run ahead from a position on, and its frames from there.
+pub(crate) type Uncommitted<'a> = dyn Fn(u32, Position) -> Option<(Term, Vec<u8>)> + 'a;
+
 /// The world as one actor sees it.
 pub(crate) struct View<'a> {
     pub(crate) now_ns: u64,
@@ -120,6 +123,7 @@ pub(crate) struct View<'a> {
     pub(crate) rules: &'a Rules,
     /// Range of the log that each node serves now; `None` if the node is down or paused.
     pub(crate) readable: &'a [Option<(Position, Position)>],
+    pub(crate) uncommitted: &'a Uncommitted<'a>,
     /// For each node: whether it may have lost acknowledged frames. For the operator.
     pub(crate) weak: &'a [bool],
     /// For each node: whether it will never take part again. For the operator.

@@ -27,6 +27,19 @@ impl World {
         let weak: Vec<bool> = self.nodes.iter().map(SimNode::is_weak).collect();
         let gone: Vec<bool> = self.nodes.iter().map(SimNode::is_gone).collect();
         let leader = self.leader();
+        let (nodes, now_ns, runs_ahead) = (&self.nodes, self.now_ns, self.runs_ahead);
+        let uncommitted = |service, from| {
+            let awake = nodes.iter().filter(|node| runs_ahead && node.paused_until_ns <= now_ns);
+            awake.filter_map(|node| node.replica.as_ref()).map(|replica| replica.core()).find_map(|core| {
+                let (term, end) = (core.leader().0, core.log_end());
+                let is_allowed =
+                    core.admits() && core.ledger().service(service).is_some_and(|it| it.agree == 1);
+                let has_frames =
+                    (core.buffered_from()..end).contains(&from) && core.terms().term_before(from) == term;
+                (is_allowed && has_frames)
+                    .then(|| (term, core.log_bytes(from, end).flatten().copied().collect()))
+            })
+        };
         let Checker { committed, rules, .. } = &mut self.checker;
         let mut view = View {
             now_ns: self.now_ns,
@@ -35,6 +48,7 @@ impl World {
             log: committed,
             rules,
             readable: &readable,
+            uncommitted: &uncommitted,
             weak: &weak,
             gone: &gone,
             leader,
@@ -289,6 +303,7 @@ fn refusal_name(kind: &'static str) -> &'static str {
         "not_owner" => "refused: schema of another owner",
         "epoch_over" => "refused: epoch over",
         "epoch_not_open" => "refused: epoch not open",
+        "basis_replaced" => "refused: basis replaced",
         "output_gap" => "refused: output gap",
         "cause_outside" => "refused: cause outside of the epoch",
         "trim_held" => "refused: trim held",

@@ -130,6 +130,8 @@ pub(crate) struct World {
     queue: BinaryHeap<Reverse<Due>>,
     pub(crate) queued: u64,
     pub(crate) releases: Releases,
+    /// Replicas of services apply uncommitted frames.
+    pub(crate) runs_ahead: bool,
     pub(crate) nodes: Vec<SimNode>,
     pub(crate) actors: Vec<Box<dyn Actor>>,
     founders: Vec<NodeId>,
@@ -163,6 +165,7 @@ impl World {
             now_ns: 0,
             queue: BinaryHeap::new(),
             queued: 0,
+            runs_ahead: matches!(seed % 5, 2 | 3),
             releases: Releases::new(seed, is_plain),
             nodes,
             actors,

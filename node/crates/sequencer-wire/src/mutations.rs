@@ -137,6 +137,12 @@ pub enum Bug {
     PassGapOfStore,
     /// A replaced cluster admits outputs and appends ticks.
     AnswerWhenReplaced,
+    /// A leader admits the output of a replica that ran ahead, although its cause was replaced.
+    AdmitReplacedCause,
+    /// A replica that runs ahead takes a snapshot of its uncommitted state.
+    SnapshotAhead,
+    /// A replica that ran ahead continues after its frames were replaced.
+    ContinueAfterReplacement,
 }
 
 impl Bug {
@@ -206,6 +212,9 @@ impl Bug {
         Bug::TrustFastestStore,
         Bug::PassGapOfStore,
         Bug::AnswerWhenReplaced,
+        Bug::AdmitReplacedCause,
+        Bug::SnapshotAhead,
+        Bug::ContinueAfterReplacement,
     ];
 
     /// Returns the name for command lines and reports.
@@ -235,6 +244,9 @@ impl Bug {
             Bug::TwoMembershipChanges => "two-membership-changes",
             Bug::AdmitBeforeEnd => "admit-before-end",
             Bug::DropOutbox => "drop-outbox",
+            Bug::AdmitReplacedCause => "admit-replaced-cause",
+            Bug::SnapshotAhead => "snapshot-ahead",
+            Bug::ContinueAfterReplacement => "continue-after-replacement",
             Bug::AdmitOldRole => "admit-old-role",
             Bug::AdmitBothVersions => "admit-both-versions",
             Bug::AdmitOutputGap => "admit-output-gap",

@@ -47,6 +47,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
         standbys: Numbers of the connected replicas that are not active, by their version.
         pending: The switch that is in the log and has not taken effect, as a sentence; empty for none.
         last_void: Why the newest switch did not happen, as a sentence; empty if it did, or if there is none.
+        runs_ahead: Number of the replica that gets frames before they are committed; None if none does.
     """
 
     name: str
@@ -59,6 +60,7 @@ class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
     standbys: dict[int, list[int]] = {}
     pending: str = ""
     last_void: str = ""
+    runs_ahead: int | None = None
 
     def lines(self) -> list[str]:
         """Return the problem and its remedies as lines of text; none if there is no problem."""
@@ -131,6 +133,7 @@ def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:
         standbys=_standbys(service),
         pending=_describe_pending(service),
         last_void=_describe_last_void(service),
+        runs_ahead=next((one.replica for one in active if one.runs_ahead), None),
     )
 
 

@@ -201,7 +201,7 @@ class Limits(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class Timing(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Raft timeouts; the same on all members."""
+    """Timeouts; the same on all members."""
 
     election_timeout_ms: Annotated[
         Milliseconds,
@@ -219,6 +219,15 @@ class Timing(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="Heartbeat interval of the leader; at most a third of `election_timeout_ms`.",
         ),
     ] = 50
+    run_ahead_us: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=10_000,
+            description="Longest wait of the leader for the answer of a replica that runs ahead, so that a message and "
+            "its answer share one sync. With 0, no replica runs ahead.",
+        ),
+    ] = 100
 
 
 class NodeConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -38,6 +38,9 @@ COUNTERS = {
     "queries_answered": "Queries that a replica has answered.",
     "queries_refused": "Queries that ended with a refusal.",
     "queries_asked_again": "Number of times that a query was sent to another replica.",
+    "replicas_ahead": "Replicas that this leader lets run ahead; at most one of each service.",
+    "ahead_waits_answered": "Waits of the leader for a replica that runs ahead, which that replica answered in time.",
+    "ahead_waits_expired": "Such waits that reached `timing.run_ahead_us` without an answer.",
     "campaigns": "Elections that this node has started.",
     "elections_won": "Elections that this node has won.",
     "quorums_lost": "Number of times that this node stopped leading because no majority responded.",
@@ -52,7 +55,7 @@ COUNTERS = {
 """Meaning of the values of the counters file that become metrics."""
 
 # Values of the counters file that can decrease, and values that the status already contains.
-_GAUGES = {"subscribers_local", "answers_waiting", "queries_waiting", "query_replicas"}
+_GAUGES = {"subscribers_local", "answers_waiting", "queries_waiting", "query_replicas", "replicas_ahead"}
 _IN_STATUS = {
     "is_leader",
     "term",

@@ -272,6 +272,7 @@ class ConnectedReplica(Struct, frozen=True, kw_only=True):
     ] = 0
     halted_at: Annotated[int | None, Meta(description="Position of an input that it cannot process.")] = None
     reason: Annotated[str, Meta(description="Error at that input.")] = ""
+    runs_ahead: Annotated[bool, Meta(description="Whether it gets frames before they are committed.")] = False
 
 
 class PendingSwitch(Struct, frozen=True, kw_only=True):

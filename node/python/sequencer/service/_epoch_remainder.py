@@ -11,11 +11,11 @@ This is true whichever version wrote the outputs in the log: each of them replac
 input.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from sequencer._bodies import is_take_over
-from sequencer.state_machine import Input, OutputBatch, Record
+from sequencer.state_machine import Input, Record
 from sequencer.state_machine.engine_view import OUTPUT_OVERHEAD_BYTES
 from sequencer.state_machine.inputs import CAUSE, EPOCH, KIND, PAYLOAD, SCHEMA_ID, SEQUENCE, Awaited
 from sequencer.types import FrameKind, Position
@@ -143,8 +143,12 @@ class EpochRemainder:
         """Number of remaining outputs that have not been returned by `outputs`."""
         return len(self._left) - self._sent + (not self._is_end_sent) if self._may_send else 0
 
-    def outputs(self, limit_bytes: int) -> OutputBatch | None:
-        """Return the next outputs, each only once until `rewind`; see `Kernel.outputs`."""
+    def send_with(self, send: Callable[[object], int]) -> int:
+        """Let `send_pending` of a native client take the next outputs, and return their number."""
+        return send(self)
+
+    def outputs(self, limit_bytes: int) -> tuple[int, int, int, Position | None, list[Record]] | None:
+        """Return the next outputs as an engine does, each only once until `rewind`."""
         if not self._may_send:
             return None
         begin, bytes_ = self._sent, 0
@@ -158,7 +162,7 @@ class EpochRemainder:
             self._is_end_sent, end = True, self._end
         if self._sent == begin and end is None:
             return None
-        return OutputBatch(self.epoch, self._k + 1 + begin, self._left[begin : self._sent], end)
+        return self.epoch, self._k + 1 + begin, self._sent - begin, end, self._left[begin : self._sent]
 
     def rewind(self) -> None:
         """Send again from the first output that has not been read back from the log."""

@@ -29,6 +29,7 @@ from sequencer.hosting.exports import LoggedExport
 from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
+from sequencer.service._code_acceptance import has_passed
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._identity import Identity
@@ -63,8 +64,6 @@ _CANARY_WAIT_S = 0.01
 """Maximum wait while a worker of the canary is about to answer."""
 _DUTIES_EVERY_S = 0.01
 """Time after a look at the duties in which turns with ordinary frames omit it. It costs more than such a turn."""
-_UNCHECKED = (Mode.CHECKING, Mode.STANDBY, Mode.CONVERTING)
-"""Modes in which changed code is accepted at the end of the log. Without a state, there is nothing to compare."""
 
 
 class Host(ReplicaView):
@@ -91,6 +90,7 @@ class Host(ReplicaView):
         switches: Its part in switches of versions.
         timing: Processing times of messages.
         sending: Queue of outputs.
+        runs: Native runs, and running ahead.
         queries: Queue of queries.
         outputs: Number of outputs sent so far, repeats included.
         term: Term of the leader that accepts outputs; 0 while there is none.
@@ -145,7 +145,14 @@ class Host(ReplicaView):
             listener=Listener(self._on_kernel, self._on_applied, self._on_passed),
         )
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
-        self._runs = SteadyRuns(native, self._follower, self.reader, self.timing, idle=settings.idle)
+        self.runs = SteadyRuns(
+            native,
+            self._follower,
+            self.reader,
+            self.timing,
+            idle=settings.idle,
+            clock=environment.clock.monotonic,
+        )
         self.queries = QueryQueue(native, self.kernel, clock=environment.clock.monotonic)
         self._exporter = Exporter(native, settings, keeper, environment)
         self.switches = Switches(
@@ -225,15 +232,18 @@ class Host(ReplicaView):
     def turn(self) -> None:
         """Run one turn; it waits for an event, but at most `WAIT_S_MAX`."""
         reader, kernel, outputs = self.reader, self.kernel, self.outputs
-        wait_s, may_run, sent = self._wait_s(), self._may_run_natively, None
+        is_ahead, sent = self.runs.is_ahead, None
+        wait_s, may_run = (WAIT_S_MAX, True) if is_ahead else (self._wait_s(), self._may_run_natively)
         events = self._native.poll(wait_s, idle=self.settings.idle)
-        if events and may_run:
-            events, sent = self._runs.run(events, wait_s)
+        if is_ahead or (events and may_run):
+            events, sent = self.runs.run(events, wait_s)
+        if self.runs.is_ahead:
+            return
         if sent is not None:
             self.outputs += sent
             self._send_outputs()
         for event in reader.subscription.check(events):
-            if event[0] != "frames":
+            if event[0] not in ("frames", "uncommitted"):
                 self._duties_due_s = -math.inf
             self._on_event(event)
         if reader.reads_store:
@@ -260,15 +270,16 @@ class Host(ReplicaView):
         return is_as_before and self.reader.has_read_all and follower.mode is Mode.RUNNING
 
     @property
-    def _may_run_natively(self) -> bool:
-        """Whether nothing but the kernel needs the next ordinary frames, and its outputs may leave at once."""
+    def _has_runs(self) -> bool:
+        """Whether nothing but the kernel needs ordinary frames."""
         kernel = self.kernel
-        return (
-            self._is_steady
-            and self.sending.is_idle_for(kernel)
-            and not (self._canary_reads_always or self.switches.is_pending or self.queries or kernel.reported)
-            and kernel.awaited is None
-        )
+        is_watched = self._canary_reads_always or self.switches.is_pending or kernel.reported
+        return self._is_steady and not is_watched and kernel.awaited is None
+
+    @property
+    def _may_run_natively(self) -> bool:
+        """Whether a run may begin now: no query waits, and new outputs may leave at once."""
+        return self._has_runs and self.sending.is_idle_for(self.kernel) and not self.queries
 
     def _do_duties(self, now_s: float) -> None:
         follower, reader = self._follower, self.reader
@@ -280,8 +291,11 @@ class Host(ReplicaView):
         elif reader.has_read_all and mode is not Mode.WAITING:
             self._reports.stand_by(self.epoch, self.position)
         self._readiness.turn(self._observe(mode), now_s)
-        if self.snapshots.code.is_new:
-            mode = self._check_code(mode, now_s)
+        if self.snapshots.code.is_new and reader.has_read_all:
+            is_ready = self._readiness.state(now_s) is ReadyState.READY
+            if has_passed(mode, follower, self.snapshots, is_ready=is_ready):
+                self.snapshots.code.accept()
+            mode = self.mode
         is_current = reader.has_read_all and self.term > 0
         self.switches.turn(now_s, mode, is_current=is_current)
         self._bad_inputs.turn(self.kernel, now_s)
@@ -308,8 +322,9 @@ class Host(ReplicaView):
             self.requests.request_marker()
 
     def save(self) -> None:
-        """Take the last snapshot, before the replica stops."""
-        self.snapshots.save()
+        """Take the last snapshot, before the replica stops; none of a state that may be uncommitted."""
+        if not self.runs.is_ahead:
+            self.snapshots.save()
 
     def close(self) -> None:
         """End the copies of the process that export or rehearse."""
@@ -348,22 +363,6 @@ class Host(ReplicaView):
             is_connected=self.term > 0 and self.reader.is_connected,
             lacks_state=mode is Mode.WAITING,
         )
-
-    def _check_code(self, mode: Mode, now_s: float) -> Mode:
-        """Accept changed code if it has passed its check, and return the mode then.
-
-        Invariant: code is accepted only if it has computed all that the log has of its epoch. Code that stops at an
-        input which no replica has handled meets this too, and a switch needs its last outputs and its state.
-        """
-        follower, ahead = self._follower, self._follower.ahead
-        if mode is Mode.CHECK_STOPPED:
-            is_compared = ahead is not None and not self.snapshots.awaits_digest(self.position)
-            has_passed = is_compared and not follower.stops.is_passed
-        else:
-            has_passed = mode in _UNCHECKED and self._readiness.state(now_s) is ReadyState.READY
-        if has_passed and self.reader.has_read_all and (ahead is None or not ahead.differs):
-            self.snapshots.code.accept()
-        return self.mode
 
     # Received events.
 
@@ -523,6 +522,7 @@ class Host(ReplicaView):
             self._follower.stops.report(kernel, kernel.stopped)
         if (offered := self._reports.offered) is not None:
             self._replica_reports.turn(mode, now_s, offered=offered)
+            self.runs.notify(self.reads, now_s, is_steady=self._has_runs)
 
     def _wait_s(self) -> float:
         mode, now_s = self.mode, self._clock()

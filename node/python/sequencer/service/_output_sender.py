@@ -17,7 +17,6 @@ from sequencer.errors import RejectedError, RetryableError, SequencerError
 from sequencer.service._epoch_remainder import EpochRemainder
 from sequencer.service._native_kernel import NativeKernel
 from sequencer.state_machine import Kernel
-from sequencer.state_machine.engine_view import EncodedBatch, EngineView
 
 if TYPE_CHECKING:
     from sequencer._native import _Why as Why
@@ -100,7 +99,7 @@ class OutputSender:
         due_s = self._moved_s + self._resend_s if self._rewind_at_s is None else self._rewind_at_s
         if now_s >= due_s:
             self._rewind(now_s)
-        return self._hand_in() if self._rewind_at_s is None else 0
+        return kernel.send_with(self._native.send_pending) if self._rewind_at_s is None else 0
 
     def due_s(self, now_s: float) -> float | None:
         """Return the time in seconds until `turn` must run without an event; None if there is no such time."""
@@ -116,22 +115,6 @@ class OutputSender:
         self._moved_s = now_s
         self._rewind_at_s = None
         self.resends += 1
-
-    def _hand_in(self) -> int:
-        kernel, native = self._kernel, self._native
-        handed_in = 0
-        while room := native.output_room:
-            batch = kernel.encoded_outputs(room) if isinstance(kernel, EngineView) else kernel.outputs(room)
-            if batch is None:
-                break
-            records = batch.record_count if isinstance(batch, EncodedBatch) else len(batch.records)
-            count = records + (batch.end_at is not None)
-            taken = native.send_outputs(batch.epoch, batch.first_k, batch.records, batch.end_at)
-            handed_in += taken
-            if taken < count:
-                kernel.rewind_to(batch.epoch, batch.first_k + taken)
-                break
-        return handed_in
 
 
 def _foreign_schema(facts: dict[str, object]) -> RejectedError:

@@ -65,15 +65,14 @@ class ProcessingTimes:
         Messages to state machines in Rust are not measured.
         """
         before = self._clock()
-        self.begin(kernel, at, len(frames))
+        self.begin(kernel, at, len(frames), before)
         try:
             return kernel.apply_frames(frames, at)
         finally:
             self.end(self._clock() - before)
 
-    def begin(self, kernel: Kernel | NativeKernel, at: Position, size: int) -> None:
+    def begin(self, kernel: Kernel | NativeKernel, at: Position, size: int, now_s: float) -> None:
         """Choose the message to measure in about `size` bytes of log from a position on, if one is due."""
-        now_s = self._clock()
         if now_s >= self._next_s and isinstance(kernel, Kernel):
             self._measuring = kernel, now_s
             # After a random position without a message behind it, the first message of the next frames is measured.

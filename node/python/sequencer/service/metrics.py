@@ -97,6 +97,16 @@ class ServiceCollector(Collector):
         yield self._counter(
             "resends", "Number of times that pending outputs were sent again.", host.sending.resends
         )
+        yield self._counter(
+            "ahead_parts",
+            "Parts of the log that the replica has applied before their commit.",
+            host.runs.parts_ahead,
+        )
+        yield self._counter(
+            "ahead_restarts",
+            "Restarts from a snapshot because such parts were not committed.",
+            host.runs.restarts,
+        )
         yield self._counter("snapshots", "Saved snapshots.", host.snapshots.taken)
         yield self._counter("apply_seconds", "Time spent applying the log.", host.timing.apply_s)
         yield from self._stores()

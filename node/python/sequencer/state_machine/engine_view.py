@@ -5,7 +5,7 @@ call that may change them. Other threads, such as the one for metrics, read thes
 """
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from sequencer.state_machine.inputs import (
@@ -159,6 +159,13 @@ class EngineView:
         self._look_at_numbers()
         epoch, first_k, count, end_at, records = batch
         return EncodedBatch(epoch, first_k, count, records, end_at)
+
+    def send_with(self, send: Callable[[object], int]) -> int:
+        """Let `send_pending` of a native client take the next outputs, and return their number."""
+        try:
+            return send(self._native)
+        finally:
+            self._look_at_numbers()
 
     def rewind(self) -> None:
         """Send again from the first output that has not been read back from the log."""

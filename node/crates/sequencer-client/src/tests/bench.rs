@@ -165,6 +165,7 @@ impl Bench {
                 | Ask::Locate
                 | Ask::ReadLocally
                 | Ask::Halted { .. }
+                | Ask::Steady { .. }
                 | Ask::Report { .. } => {
                     panic!("a node of the first release refuses {ask:?}")
                 }

@@ -25,7 +25,7 @@ fn open() -> Bench {
 
 fn send(bench: &mut Bench, k: u64) -> bool {
     let record = Record { schema_id: 0, schema_version: 0, cause: Position(8), payload: b"payload" };
-    bench.engine.send_output(1, k, &record).expect("it is small")
+    bench.engine.send_output(1, k, &record, None).expect("it is small")
 }
 
 fn wanted(bench: &Bench) -> usize {
@@ -113,7 +113,7 @@ fn a_leader_that_hangs_is_left_when_the_readers_node_names_a_later_one() {
     hear(&mut bench, 1, 1);
     assert!(matches!(bench.plan(), Plan::Stay));
     hear(&mut bench, 2, 3);
-    assert!(bench.engine.send_output(1, 1, &super::bench::record()).is_ok());
+    assert!(bench.engine.send_output(1, 1, &super::bench::record(), None).is_ok());
     let Plan::Leave(why) = bench.plan() else { panic!("it has been deposed") };
     assert!(matches!(why, Disconnect::Redirected { leader: NodeId(3), term: Term(2) }));
     bench.engine.lost(Purpose::Leader, &why, bench.now_ns, &mut |_| {});
@@ -123,7 +123,7 @@ fn a_leader_that_hangs_is_left_when_the_readers_node_names_a_later_one() {
 #[test]
 fn outputs_are_opened_before_they_are_sent() {
     let mut bench = Bench::new();
-    let sent = bench.engine.send_output(1, 1, &super::bench::record());
+    let sent = bench.engine.send_output(1, 1, &super::bench::record(), None);
     assert!(matches!(sent, Err(ClientError::NoOutputs)));
     assert_eq!(bench.engine.output_room(), 0);
     let wrong = bench.engine.open_outputs(OutputSettings::new(0, 1));

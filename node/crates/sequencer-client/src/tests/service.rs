@@ -37,6 +37,7 @@ impl ModelNode {
             | Ask::Locate
             | Ask::ReadLocally
             | Ask::Halted { .. }
+            | Ask::Steady { .. }
             | Ask::Report { .. } => {
                 panic!("a node of the first release refuses {ask:?}")
             }

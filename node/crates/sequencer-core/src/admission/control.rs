@@ -64,6 +64,7 @@ impl Core {
             | Request::Close { .. }
             | Request::KeepAlive { .. }
             | Request::Output(_)
+            | Request::OutputAhead { .. }
             | Request::OutputEnd(_)
             | Request::Progress(_)
             | Request::Member(_) => unreachable!("other functions handle these requests"),

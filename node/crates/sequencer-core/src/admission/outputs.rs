@@ -1,7 +1,7 @@
 //! Admission rules for outputs of services: order, duplicates, epoch, cause, and the number of matching replicas.
 
 use sequencer_wire::mutations::{self, Bug};
-use sequencer_wire::{Body, EndSequence, FrameKind, Position, SchemaOwner};
+use sequencer_wire::{Body, EndSequence, FrameKind, LogEnd, Position, SchemaOwner};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::abandonment::check_writer;
@@ -26,7 +26,21 @@ struct Claimed<'a> {
 }
 
 impl Core {
-    pub(super) fn admit_output(&mut self, output: &Output<'_>, now: Now) -> Ruling {
+    /// Invariant: the log has all frames from which an output was computed, in front of it. So whatever removes one of them removes the output too.
+    ///
+    /// Two logs with the same term at a position are equal up to there. That is checked before repeats: an output of another history repeats nothing.
+    pub(super) fn admit_output_ahead(&mut self, output: &Output<'_>, basis: LogEnd, now: Now) -> Ruling {
+        let end = basis.position.min(self.log.end());
+        if self.log_end_at(end) != basis && !mutations::is_active(Bug::AdmitReplacedCause) {
+            return Err(Refusal::BasisReplaced { term: basis.term, end: basis.position });
+        }
+        // Votes outlast this request, so they count only for committed causes.
+        let is_voted = self.ledger.services.get(&output.service).is_some_and(|state| state.agree > 1);
+        self.admit_output(output, if is_voted { self.commit } else { end }, now)
+    }
+
+    /// Admits an output whose cause must lie before `known`.
+    pub(super) fn admit_output(&mut self, output: &Output<'_>, known: Position, now: Now) -> Ruling {
         let service = output.service;
         let state = self.ledger.services.get(&service).ok_or(Refusal::UnknownService { service })?;
         if let Some(repeat) = check_order(state, service, output.epoch, output.k)? {
@@ -34,7 +48,7 @@ impl Core {
         }
         // A version that was passed over may still end its epoch without an output.
         check_writer(state, service, output.replica, state.is_abandoned() || state.is_passed_over())?;
-        check_cause(state, output, self.commit)?;
+        check_cause(state, output, known)?;
         let needed = state.agree;
         let is_early = output.k > state.last_k + 1;
         self.check_schema(output.schema_id, output.schema_version, SchemaOwner::Service(service))?;

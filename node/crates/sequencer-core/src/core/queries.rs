@@ -26,6 +26,11 @@ impl Core {
         self.log.slices(from, to)
     }
 
+    /// End of the log, including frames that are neither committed nor flushed.
+    pub fn log_end(&self) -> Position {
+        self.log.end()
+    }
+
     /// First position in the log buffer; earlier bytes must be read from storage.
     pub fn buffered_from(&self) -> Position {
         self.log.start()

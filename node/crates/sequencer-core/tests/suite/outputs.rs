@@ -2,9 +2,9 @@
 //!
 //! In: requests at a single leader. Checked: the result of each, with its values.
 
-use crate::kit::desk::{LeaderRequests, output};
+use crate::kit::desk::{LeaderRequests, message, output};
 use sequencer_core::{Outcome, Output, OutputEnd, Progress, Refusal, Request};
-use sequencer_wire::{Diverged, Divergence, FrameKind, Frames, Position, Term};
+use sequencer_wire::{Diverged, Divergence, FrameKind, Frames, LogEnd, Position, Term};
 
 fn at(outcome: Result<Outcome, Refusal>) -> Position {
     match outcome {
@@ -180,4 +180,24 @@ fn encoded_requests_are_decoded_and_nonsense_is_named() {
     assert!(matches!(malformed, Err(Refusal::Malformed(_))), "{malformed:?}");
     let reserved = desk.get(encoded(FrameKind::Tick, &[]));
     assert_eq!(reserved, Err(Refusal::ReservedKind { kind: FrameKind::Tick }));
+}
+
+#[test]
+fn an_output_of_an_uncommitted_cause_needs_a_basis_that_the_log_has() {
+    for agree in [1, 2] {
+        let (mut desk, _) = serving(agree);
+        let cause = at(desk.ask(Request::Message(message(1, 1, 2))).result);
+        let end = desk.node.core.status().end;
+        let mut send =
+            |k, basis| desk.ask(Request::OutputAhead { output: output(7, 1, k, cause), basis }).result;
+        let is_early = |result| matches!(result, Err(Refusal::NotCommitted { .. }));
+        assert!(is_early(send(1, LogEnd { position: cause, ..end })), "the basis ends before the cause");
+        assert_eq!(is_early(send(1, end)), agree == 2, "votes count only for committed causes");
+        for basis in
+            [LogEnd { term: Term(end.term.0 + 1), ..end }, LogEnd { position: Position(1 << 40), ..end }]
+        {
+            let replaced = Err(Refusal::BasisReplaced { term: basis.term, end: basis.position });
+            assert_eq!((send(1, basis), send(2, basis)), (replaced, replaced), "also for a repeat");
+        }
+    }
 }

@@ -82,6 +82,8 @@ pub(crate) struct Limits {
 pub(crate) struct Timing {
     pub(crate) election_timeout_ms: u64,
     pub(crate) heartbeat_ms: u64,
+    #[serde(default)]
+    pub(crate) run_ahead_us: u64,
 }
 
 /// How the hot loop waits for work.

@@ -69,4 +69,7 @@ figures! {
     frames_unsupported: status.counters.frames_unsupported,
     frames_too_large: status.counters.frames_too_large,
     subscribers_local: hot.egress.local_readers as u64,
+    replicas_ahead: hot.ahead.len() as u64,
+    ahead_waits_answered: hot.ahead.counts.answered,
+    ahead_waits_expired: hot.ahead.counts.expired,
 }

@@ -1,10 +1,12 @@
 //! The thread that owns a node. It waits for sockets, deadlines and other threads according to the idle strategy, and runs the turns of [`Hot`].
 
 use std::io::ErrorKind;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Poll, Waker};
+use rustix::event::{PollFd, PollFlags, Timespec};
 use sequencer_sockets::Ready;
 use sequencer_storage::FileDisk;
 
@@ -35,6 +37,8 @@ impl EventLoop {
     /// Runs until the node is asked to stop, or fails.
     pub(crate) fn run(mut self) -> Result<(), ReplicaError> {
         self.hot.waits = Waits::of_this_thread(self.clock);
+        // By default, the kernel may end a wait 50 µs late. If it refuses, waits for replicas that run ahead are longer by that.
+        let _refused = rustix::thread::set_current_timer_slack(NonZeroU64::new(1000));
         let idle = self.hot.config.idle;
         let mut events = Events::with_capacity(EVENTS_MAX);
         let mut wants_more = false;
@@ -75,11 +79,17 @@ impl EventLoop {
 
     /// Waits for events; returns whether there are any.
     fn wait(&mut self, events: &mut Events, may_sleep: bool) -> bool {
-        let timeout = if may_sleep {
+        let mut timeout = if may_sleep {
             Duration::from_nanos(self.hot.due_ns().saturating_sub(self.clock.monotonic_ns()))
         } else {
             Duration::ZERO
         };
+        if !timeout.is_zero() && self.hot.ahead.held_until_ns().is_some() {
+            // `epoll_wait` counts in milliseconds, so `ppoll` waits on its descriptor. An interruption only ends the wait early.
+            let limit = Timespec::try_from(std::mem::take(&mut timeout)).unwrap_or_default();
+            let _ready =
+                rustix::event::poll(&mut [PollFd::new(self.poll.registry(), PollFlags::IN)], Some(&limit));
+        }
         match self.poll.poll(events, Some(timeout)) {
             Ok(()) => !events.is_empty(),
             Err(error) if error.kind() == ErrorKind::Interrupted => false,

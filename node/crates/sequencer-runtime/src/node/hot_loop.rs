@@ -3,11 +3,11 @@
 //!
 //! Steps of a turn:
 //! 1. process input: peer messages, client requests, finished reads, commands;
-//! 2. [`Replica::turn`]: send all admitted frames to the followers, and write them to the disk, in one batch;
+//! 2. [`Replica::turn`]: send all admitted frames to the followers, and write them to the disk, in one batch, unless `running_ahead` holds them back;
 //! 3. send the replies that are due and committed frames for subscribers, and flush the connections. This step also runs before step 2 when there is little
 //!    to send and nothing was admitted.
 //!
-//! A batch consists of the requests that arrived during the last turn; no request waits for a batch to fill.
+//! A batch consists of the requests that arrived during the last turn; no request waits for a batch to fill, only for its own answer.
 //!
 //! Cost on the leader of three members. A message has no allocation, lock or system call of its own; `waits` measures the stages of a batch.
 //!
@@ -43,6 +43,7 @@ use crate::node::peer_liveness::may_answer_heartbeat;
 use crate::node::pending_replies::Answers;
 use crate::node::queries::Queries;
 use crate::node::replica_outputs::Shares;
+use crate::node::running_ahead::RunningAhead;
 use crate::node::timing::Timing;
 use crate::node::waits::{self, Timed, Waits};
 use crate::replica::Replica;
@@ -76,6 +77,7 @@ pub(crate) struct Hot<N: Listener, D: Disk> {
     pub(crate) shares: Shares,
     pub(crate) queries: Queries,
     pub(crate) egress: Egress,
+    pub(crate) ahead: RunningAhead,
     pub(crate) waits: Waits,
     pub(crate) controls: Receiver<Control>,
     /// Exports counters to other processes; `None` in the simulator.
@@ -140,6 +142,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             leader_told: (replica.core().leader().0, None, false),
             timing: Timing::new(core.election_timeout_ns, core.heartbeat_ns),
             payload_bytes_max: config.limits.payload_bytes.min(u64::from(u32::MAX)) as u32,
+            ahead: RunningAhead::new(config.timing.run_ahead_us.saturating_mul(1000)),
             config,
             replica,
             links: Links::new(network),
@@ -172,12 +175,14 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         now: Now,
     ) -> Result<Turn, ReplicaError> {
         let took = self.take_in(ready, now)?;
-        self.waits.took_in(self.replica.core(), now.monotonic_ns);
+        let has_held = self.ahead.held_until_ns().is_some();
+        let holds = self.ahead.turn(self.replica.core(), &mut self.links, now);
+        self.waits.took_in(self.replica.core(), now.monotonic_ns, has_held);
         if self.replica.core().is_flushed() && self.untold_bytes() <= LIGHT_BYTES {
             // The followers get no new frames in this turn, so replies to clients come before the commit notice to followers.
             self.tell(now);
         }
-        self.replica.turn(now, &mut Timed(&mut self.links, &mut self.waits))?;
+        self.replica.turn_holding(holds, now, &mut Timed(&mut self.links, &mut self.waits))?;
         self.waits.spent(waits::Stage::Disk);
         let wants_more = self.tell(now) | took.wants_more;
         self.turns += 1;
@@ -190,7 +195,10 @@ impl<N: Listener, D: Disk> Hot<N, D> {
 
     /// Time at which the next turn is due even if no message arrives.
     pub(crate) fn due_ns(&self) -> u64 {
-        self.replica.next_deadline_ns().min(self.housekeeping_at_ns)
+        self.replica
+            .next_deadline_ns()
+            .min(self.housekeeping_at_ns)
+            .min(self.ahead.held_until_ns().unwrap_or(u64::MAX))
     }
 
     /// Committed bytes whose replies were not sent yet.
@@ -397,6 +405,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         self.retain(now);
         self.queries.keep_house(&mut self.links, now);
         self.queries.watch_services(self.replica.core(), now);
+        self.ahead.keep_house(self.replica.core(), &mut self.queries, now);
         self.keep_connections(now);
         self.show_counters();
         Ok(())

@@ -138,6 +138,12 @@ pub(crate) fn take_in<D: Disk>(
             Ask::Report { is_standby, data } => {
                 desk.queries.note_report(Place { index, generation }, data, is_standby, desk.now);
             }
+            // Uncommitted frames pass no filter, so an identity that reads only a part of the log never runs ahead.
+            Ask::Steady { .. } if client.filter().is_some() => {}
+            Ask::Steady { schemas } => {
+                let schemas = schemas.iter().map(|id| u16::from_le_bytes(*id));
+                desk.queries.note_steady(Place { index, generation }, schemas, desk.now);
+            }
             Ask::Command(command) if permitted.is_ok() && is_find_base(&command) => {
                 let service = command.source_id;
                 let found = service_view::whereabouts(desk.replica.core(), service);
@@ -290,16 +296,19 @@ fn take_batch<D: Disk>(
                     Request::Query { service: batch.extra, message }
                 }
             }
-            BatchKind::Outputs => Request::Output(Output {
-                service: batch.source,
-                epoch: batch.epoch,
-                k: sequence,
-                cause: record.cause,
-                schema_id: record.schema_id,
-                schema_version: record.schema_version,
-                payload: record.payload,
-                replica: batch.extra,
-            }),
+            BatchKind::Outputs => {
+                let output = Output {
+                    service: batch.source,
+                    epoch: batch.epoch,
+                    k: sequence,
+                    cause: record.cause,
+                    schema_id: record.schema_id,
+                    schema_version: record.schema_version,
+                    payload: record.payload,
+                    replica: batch.extra,
+                };
+                batch.basis.map_or(Request::Output(output), |basis| Request::OutputAhead { output, basis })
+            }
         };
         let permitted = match (&client.permissions, &request) {
             (None, _) | (_, Request::Query { .. }) => permitted,
@@ -400,6 +409,7 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
         | Ask::Unsubscribe
         | Ask::Halted { .. }
         | Ask::Report { .. }
+        | Ask::Steady { .. }
         | Ask::Locate
         | Ask::ReadLocally
         | Ask::Query(_)

@@ -70,7 +70,7 @@ impl Permissions {
             Ask::Command(command) => self.check_command(command),
             Ask::Query(query) => need(has(&self.ask, query.service), "ask", "service", query.service),
             Ask::Serve(serve) => self.check_run(serve.service),
-            // The last three have an effect only after an offer.
+            // The last four have an effect only after an offer.
             Ask::Subscribe { .. }
             | Ask::SubscribeFiltered(_)
             | Ask::Unsubscribe
@@ -78,6 +78,7 @@ impl Permissions {
             | Ask::ReadLocally
             | Ask::QueryAnswer(_)
             | Ask::Halted { .. }
+            | Ask::Steady { .. }
             | Ask::Report { .. } => Ok(()),
         }
     }

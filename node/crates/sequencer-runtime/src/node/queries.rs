@@ -29,6 +29,7 @@ use crate::replica::Replica;
 
 mod health;
 mod refusal;
+mod runners;
 #[cfg(test)]
 mod tests;
 
@@ -89,6 +90,8 @@ struct Offer {
     /// Whether the replica is of a release before 0.3.0, which knows no typed records.
     is_outdated: bool,
     report: Option<health::Report>,
+    steady: Option<runners::Steady>,
+    runs_ahead: bool,
 }
 
 impl Offer {
@@ -248,7 +251,17 @@ impl Queries {
         self.withdraw(place);
         if serve.is_open {
             let is_outdated = supported < ClusterVersion::SWITCHES;
-            self.offers.push(Offer { place, serve, host, asked: 0, halt: None, is_outdated, report: None });
+            self.offers.push(Offer {
+                place,
+                serve,
+                host,
+                asked: 0,
+                halt: None,
+                is_outdated,
+                report: None,
+                steady: None,
+                runs_ahead: false,
+            });
         }
     }
 
@@ -486,7 +499,7 @@ enum Choice {
     None,
 }
 
-/// Chooses the next suitable replica in turn.
+/// Chooses the next suitable replica in turn. One that runs ahead comes last, because it answers only after its frames are committed.
 fn choose(
     offers: &[Offer],
     turn: usize,
@@ -507,10 +520,13 @@ fn choose(
         {
             continue;
         }
-        if *asked < REPLICA_QUERIES_MAX && out.is_read(*place) {
-            return Choice::Offer(index);
-        }
-        choice = Choice::AllBusy;
+        let is_free = *asked < REPLICA_QUERIES_MAX && out.is_read(*place);
+        choice = match choice {
+            _ if is_free && !offers[index].runs_ahead => return Choice::Offer(index),
+            _ if is_free => Choice::Offer(index),
+            Choice::Offer(_) => choice,
+            Choice::AllBusy | Choice::None => Choice::AllBusy,
+        };
     }
     choice
 }

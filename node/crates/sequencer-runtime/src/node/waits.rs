@@ -22,7 +22,7 @@ const BUCKETS: usize = 26;
 /// Part of a message's time on the leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Stage {
-    /// Reading and admitting requests.
+    /// Reading and admitting requests, and waiting for a replica that runs ahead.
     Admission,
     /// Sending to the followers, and waiting for a majority once the leader's own copy is durable.
     Replication,
@@ -75,12 +75,13 @@ impl Waits {
         }
     }
 
-    /// Call it when a turn that began at `turn_ns` has taken its input.
+    /// Call it when a turn that began at `turn_ns` has taken its input. `has_held` says that the last turn held its batch back.
     #[inline]
-    pub(crate) fn took_in(&mut self, core: &Core, turn_ns: u64) {
+    pub(crate) fn took_in(&mut self, core: &Core, turn_ns: u64, has_held: bool) {
         if let Some(trace) = &mut self.trace {
             let is_durable = core.status().durable.position >= trace.end;
-            trace.spend(if is_durable { Stage::Replication } else { Stage::Disk }, turn_ns);
+            let stage = if is_durable { Stage::Replication } else { Stage::Disk };
+            trace.spend(if has_held && !is_durable { Stage::Admission } else { stage }, turn_ns);
         } else if self.clock.is_some() && turn_ns >= self.next_ns && !core.is_flushed() && core.admits() {
             let (end, delay_ns) = (core.status().end, self.delay_ns());
             self.trace = Some(Trace {

@@ -156,6 +156,7 @@ impl Actor for Converting {
         for (k, &cause) in (k + 1..).zip(self.unanswered.iter().take(count)) {
             let (schema_id, schema_version, payload) = (0, 0, Vec::new());
             let output = Asked::Output {
+                basis: None,
                 service: SERVICE,
                 epoch,
                 k,

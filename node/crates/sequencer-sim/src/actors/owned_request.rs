@@ -1,7 +1,7 @@
 //! Requests in flight, which own their bytes.
 
 use sequencer_core::{MemberChange, Message, Open, Output, OutputEnd, Progress, Request};
-use sequencer_wire::{Divergence, FrameKind, Position, Retention, Schema, Service, SnapshotMarker};
+use sequencer_wire::{Divergence, FrameKind, LogEnd, Position, Retention, Schema, Service, SnapshotMarker};
 
 /// See [`Request`]; the fields are the same.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +47,7 @@ pub(crate) enum Asked {
         schema_version: u16,
         payload: Vec<u8>,
         replica: u32,
+        basis: Option<LogEnd>,
     },
     OutputEnd(OutputEnd),
     Progress(Progress),
@@ -111,9 +112,19 @@ impl Asked {
             }
             Asked::KeepAlive { session, epoch } => Request::KeepAlive { session, epoch },
             Asked::Close { session, epoch } => Request::Close { session, epoch },
-            Asked::Output { service, epoch, k, cause, schema_id, schema_version, ref payload, replica } => {
+            Asked::Output {
+                service,
+                epoch,
+                k,
+                cause,
+                schema_id,
+                schema_version,
+                ref payload,
+                replica,
+                basis,
+            } => {
                 let output = Output { service, epoch, k, cause, schema_id, schema_version, payload, replica };
-                Request::Output(output)
+                basis.map_or(Request::Output(output), |basis| Request::OutputAhead { output, basis })
             }
             Asked::OutputEnd(end) => Request::OutputEnd(end),
             Asked::Progress(progress) => Request::Progress(progress),

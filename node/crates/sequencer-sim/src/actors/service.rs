@@ -10,6 +10,7 @@
 //!    outputs of the epoch. The old version stops sending them once it has read that frame.
 //! 4. A snapshot holds the state machine and the outbox. A restarted replica loads a snapshot, or reads the log from its start if that is still available.
 
+mod ahead;
 mod epochs;
 mod follow;
 mod machine;
@@ -25,6 +26,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use sequencer_core::Refusal;
+use sequencer_service::Lookahead;
 use sequencer_storage::SplitMix64;
 use sequencer_wire::{Divergence, Position, Retention, SnapshotMarker, SnapshotStep};
 
@@ -71,6 +73,7 @@ pub(crate) struct Replica {
     store: Rc<RefCell<Store>>,
     machine: Machine,
     outbox: Outbox,
+    lookahead: Lookahead,
     /// Leader at the time of the last transmission.
     leader: Option<usize>,
     /// Time of the last progress.
@@ -110,6 +113,7 @@ impl Replica {
             store,
             machine: Machine::new(service),
             outbox: Outbox::default(),
+            lookahead: Lookahead::default(),
             leader: None,
             moved_ns: 0,
             retry_ns: (50 + rng.below(150)) * MS,
@@ -176,6 +180,9 @@ impl Replica {
         let Saved { machine, outbox } = saved.unwrap_or_else(new);
         self.machine = machine;
         self.outbox.restore(outbox);
+        self.lookahead = Lookahead::default();
+        // Only a replica that was ahead restarts with a difference, and that may concern replaced frames.
+        self.report = None;
         self.skips.clear();
         self.searched = Position(0);
         self.is_stuck = false;
@@ -185,6 +192,7 @@ impl Replica {
     /// Runs occasional actions while faults occur.
     fn live(&mut self, view: &mut View<'_>) {
         match view.rng.below(100) {
+            0..10 | 12..18 if !self.lookahead.is_settled() => {}
             // A faulty replica saves no snapshot, because only verified snapshots count.
             0..4 if self.wrong_after.is_none() => self.save(view),
             4..10 => self.tell_progress(view),
@@ -200,7 +208,7 @@ impl Replica {
 
 impl Actor for Replica {
     fn act(&mut self, view: &mut View<'_>) -> u64 {
-        if self.report.is_some() {
+        if self.report.is_some() && self.lookahead.is_settled() {
             self.tell_report(view);
             return 50 * MS;
         }
@@ -212,6 +220,7 @@ impl Actor for Replica {
             self.restart(view);
         }
         self.follow(view);
+        self.run_ahead(view);
         self.send(view);
         if view.is_healed {
             return 5 * MS + view.rng.below(10 * MS);
@@ -244,8 +253,11 @@ impl Actor for Replica {
 
     fn is_done(&self, log: &Committed) -> bool {
         let is_near = self.machine.applied.0 + 2_000 >= log.end().0;
-        let has_answered =
-            self.dead_until_ns.is_none() && self.outbox.is_empty() && is_near && !self.is_stuck;
+        let has_answered = self.dead_until_ns.is_none()
+            && self.outbox.is_empty()
+            && is_near
+            && !self.is_stuck
+            && self.lookahead.is_settled();
         self.report.map_or(has_answered, |report| report.is_told)
     }
 }

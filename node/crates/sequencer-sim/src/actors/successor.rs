@@ -194,6 +194,7 @@ impl Successor {
         while !rest.is_empty() {
             let bytes = u32_at(rest, 0) as usize;
             asked.push(Asked::Output {
+                basis: None,
                 service: SERVICE,
                 epoch,
                 k,

@@ -19,6 +19,14 @@ impl Offer {
     fn is_active(&self, service: &ServiceState) -> bool {
         self.has_active_version(service) && self.report.as_ref().is_none_or(|report| !report.is_standby)
     }
+
+    /// Whether the replica answers for its service.
+    pub(super) fn works(&self, service: &ServiceState) -> bool {
+        self.is_active(service)
+            && self.halt.is_none()
+            && !service.is_abandoned()
+            && !service.reports.contains(&(service.current.epoch, self.serve.replica))
+    }
 }
 
 impl Queries {
@@ -58,13 +66,7 @@ impl Queries {
     /// Notes which services have too few working replicas to answer.
     pub(crate) fn watch_services(&mut self, core: &Core, now: Now) {
         for (id, service) in core.ledger().services() {
-            let works = |offer: &&Offer| {
-                offer.serve.service == id
-                    && offer.is_active(service)
-                    && offer.halt.is_none()
-                    && !service.is_abandoned()
-                    && !service.reports.contains(&(service.current.epoch, offer.serve.replica))
-            };
+            let works = |offer: &&Offer| offer.serve.service == id && offer.works(service);
             if core.admits() && self.offers.iter().filter(works).count() < usize::from(service.agree) {
                 self.down_ns.entry(id).or_insert(now.monotonic_ns);
             } else {
@@ -79,6 +81,7 @@ impl Queries {
             json!({
                 "replica": serve.replica,
                 "is_active": offer.is_active(service),
+                "runs_ahead": offer.runs_ahead,
                 "version": serve.version,
                 "host": host.map(|host| host.to_string()),
                 "metrics_port": serve.metrics_port,

@@ -135,6 +135,11 @@ impl Epochs {
         Some((begun.number, begun.emitted))
     }
 
+    /// Whether the service is registered, and no switch lies ahead.
+    pub(super) fn is_settled(&self) -> bool {
+        self.known.split_last().is_some_and(|(_, earlier)| earlier.iter().all(|epoch| epoch.has_ended))
+    }
+
     /// Whether a version has emitted outputs that were not read in the log yet.
     pub(super) fn owes(&self, version: u64) -> bool {
         self.known.iter().any(|epoch| epoch.writer == version && epoch.admitted < epoch.emitted)

@@ -14,6 +14,9 @@ impl Replica {
     /// Reads and applies the next part of the log, from any node that has it.
     pub(super) fn follow(&mut self, view: &mut View<'_>) {
         let Some((mut start, served)) = self.choose_node(view) else { return };
+        if !self.confirm(served, view) || self.report.is_some() {
+            return;
+        }
         if !self.machine.epochs.is_registered() {
             // Frames before the registration do not concern the service, and the log keeps the registration as long as the service has no snapshot.
             let Some(model) = view.rules.service(self.service) else { return };
@@ -39,10 +42,9 @@ impl Replica {
         if to <= from {
             return;
         }
-        let bytes = view.log.bytes_between(from, to);
-        let mut emitted = Vec::new();
-        for frame in Frames::new(bytes, from, view.log.terms().term_before(from)).map_while(Result::ok) {
-            if !self.machine.apply(&frame, &self.skips, &mut emitted) {
+        let bytes = view.log.bytes_between(from, to).to_vec();
+        for frame in Frames::new(&bytes, from, view.log.terms().term_before(from)).map_while(Result::ok) {
+            if !self.apply(&frame, view) {
                 if !self.is_stuck {
                     view.stats.hit("services stopped at an input");
                 }
@@ -51,16 +53,25 @@ impl Replica {
                 break;
             }
             self.is_stuck = false;
-            self.see(&frame, view.now_ns);
-            for output in emitted.drain(..) {
-                self.take(output);
-            }
-            self.note_abandoned(&frame, view.stats);
             if self.report.is_some() {
                 view.stats.hit("divergences reported");
                 break;
             }
         }
+    }
+
+    /// Applies one frame; returns false, without any change, if it is poisoned.
+    pub(super) fn apply(&mut self, frame: &Frame<'_>, view: &mut View<'_>) -> bool {
+        let mut emitted = Vec::new();
+        if !self.machine.apply(frame, &self.skips, &mut emitted) {
+            return false;
+        }
+        self.see(frame, view.now_ns);
+        for output in emitted {
+            self.take(output);
+        }
+        self.note_abandoned(frame, view.stats);
+        true
     }
 
     /// End of the archived log that the replica can read; 0 if it reads none.

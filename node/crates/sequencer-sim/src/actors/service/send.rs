@@ -25,7 +25,7 @@ impl Replica {
             self.moved_ns = view.now_ns;
         }
         self.overstep(leader, view);
-        let (service, round) = (self.service, self.outbox.round());
+        let (service, round, basis) = (self.service, self.outbox.round(), self.lookahead.basis());
         for Emitted { epoch, k, cause, schema_id, payload, is_end, .. } in self.outbox.take_due(self.window) {
             let (epoch, k, cause, schema_id) = (*epoch, *k, *cause, *schema_id);
             let is_successor = self.machine.epochs.version_of(epoch) != Some(self.version);
@@ -34,7 +34,7 @@ impl Replica {
                 Asked::OutputEnd(OutputEnd { service, epoch, k, at: cause, replica })
             } else {
                 let (schema_version, payload) = (u16::from(schema_id > 0), payload.clone());
-                Asked::Output { service, epoch, k, cause, schema_id, schema_version, payload, replica }
+                Asked::Output { service, epoch, k, cause, schema_id, schema_version, payload, replica, basis }
             };
             view.send(leader, round, asked);
         }
@@ -57,8 +57,17 @@ impl Replica {
             let Emitted { epoch, k, cause, .. } = *end;
             let (service, replica, payload) = (self.service, self.replica, vec![9; 8]);
             let (schema_id, schema_version) = (0, 0);
-            let beyond =
-                Asked::Output { service, epoch, k, cause, schema_id, schema_version, payload, replica };
+            let beyond = Asked::Output {
+                service,
+                epoch,
+                k,
+                cause,
+                schema_id,
+                schema_version,
+                payload,
+                replica,
+                basis: None,
+            };
             view.send(leader, OTHER, beyond);
         }
     }

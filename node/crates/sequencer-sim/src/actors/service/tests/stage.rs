@@ -54,6 +54,7 @@ impl Stage {
             log: &mut self.log,
             rules: &self.rules,
             readable: &readable,
+            uncommitted: &|_, _| None,
             weak: &[false],
             gone: &[false],
             leader: Some(0),
