@@ -41,6 +41,7 @@ mod trim;
 mod truncate;
 mod verification;
 mod watermark;
+mod zero_ahead;
 
 pub use anchor::TermsOf;
 pub use background_saves::Saved;

@@ -30,6 +30,7 @@ use crate::slot_file::SlotFile;
 use crate::snapshot::SnapshotFile;
 use crate::verification::Unverified;
 use crate::watermark::Watermark;
+use crate::zero_ahead::ZeroAhead;
 
 /// Extra space required for a snapshot, in bytes: for its header, and for the file system.
 const SNAPSHOT_SLACK_BYTES: u64 = 4 << 10;
@@ -92,6 +93,7 @@ pub struct Log<D: Disk> {
     pub(crate) suspect: Range<Position>,
     /// See [`Log::note_hold`].
     pub(crate) held_from: Position,
+    pub(crate) zeros: ZeroAhead,
     pub(crate) poisoned: bool,
     /// Reused for its memory.
     pub(crate) plan: AppendPlan,

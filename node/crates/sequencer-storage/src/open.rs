@@ -22,6 +22,7 @@ use crate::slot_file::{SlotFile, SlotRecord};
 use crate::snapshot::{find_snapshots, is_snapshot, snapshot_name};
 use crate::trim::{start_anew, terms_before};
 use crate::verification::Unverified;
+use crate::zero_ahead::ZeroAhead;
 
 impl<D: Disk> Log<D> {
     /// Formats an empty directory for the log of one node.
@@ -192,6 +193,7 @@ impl<D: Disk> Log<D> {
             damaged,
             suspect: end.position..end.position,
             held_from: Position::START,
+            zeros: ZeroAhead::default(),
             poisoned: false,
             plan: AppendPlan::new(),
             sync_files: Vec::new(),

@@ -17,6 +17,10 @@ use crate::verification::Check;
 pub struct SimCounters {
     /// Attempted operations that change the disk.
     pub operations: u64,
+    /// Bytes written.
+    pub written_bytes: u64,
+    /// Writes that reached a page of 4 KiB behind all earlier writes to their file. A real file system syncs metadata for each of them.
+    pub extending_writes: u64,
     /// Writes that were done only in part, because of a stop or an injected failure.
     pub torn_writes: u64,
     /// Unsynced sectors that survived a power loss with their newest content.
@@ -112,6 +116,8 @@ impl SimDisk {
             state.counters.torn_writes += 1;
         }
         state.writes += 1;
+        state.counters.written_bytes += bytes.len() as u64;
+        state.counters.extending_writes += u64::from(state.file(file)?.extend(offset + bytes.len()));
         let (write, keep_all) = (state.writes, state.running.is_some());
         state.file(file)?.write(write, offset, bytes, keep_all);
         outcome

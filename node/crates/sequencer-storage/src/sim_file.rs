@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use crate::disk::SECTOR_BYTES;
 use crate::splitmix::SplitMix64;
+use crate::zero_ahead::PAGE_BYTES;
 
 type Sector = [u8; SECTOR_BYTES];
 
@@ -25,8 +26,10 @@ pub(crate) struct SimFile {
     forgotten: BTreeSet<usize>,
     /// Unsynced writes in this range were made through descriptors that are closed now.
     orphaned: Range<u64>,
-    /// One past the highest byte ever written; random bit flips stay below it.
+    /// One past the highest byte ever written, except by writes of zeros; random bit flips stay below it.
     written: usize,
+    /// Number of pages up to the highest one ever written.
+    pages: usize,
 }
 
 impl SimFile {
@@ -38,6 +41,7 @@ impl SimFile {
             forgotten: BTreeSet::new(),
             orphaned: 0..0,
             written: 0,
+            pages: 0,
         }
     }
 
@@ -53,6 +57,13 @@ impl SimFile {
         &self.cached
     }
 
+    /// Records a write that ends at `end`, and returns whether it reaches a page behind all earlier writes.
+    pub(crate) fn extend(&mut self, end: usize) -> bool {
+        let before = self.pages;
+        self.pages = before.max(end.div_ceil(PAGE_BYTES as usize));
+        self.pages > before
+    }
+
     /// Byte range of a sector in the file; the last sector may be shorter.
     fn range(&self, sector: usize) -> Range<usize> {
         sector * SECTOR_BYTES..self.cached.len().min((sector + 1) * SECTOR_BYTES)
@@ -65,7 +76,9 @@ impl SimFile {
         }
         let end = offset + bytes.len();
         self.cached[offset..end].copy_from_slice(bytes);
-        self.written = self.written.max(end);
+        if end > self.written && bytes.iter().any(|byte| *byte != 0) {
+            self.written = end;
+        }
         for sector in offset / SECTOR_BYTES..=(end - 1) / SECTOR_BYTES {
             let range = self.range(sector);
             let mut content = [0; SECTOR_BYTES];

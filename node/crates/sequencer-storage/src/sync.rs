@@ -67,6 +67,7 @@ impl<D: Disk> Log<D> {
         {
             return Ok(false);
         }
+        self.zero_ahead()?;
         let (last, end) = (self.segments.len() - 1, self.log_end());
         self.write_watermark(last, self.durable, end)?;
         self.start_sync_of(last + 1, Some(end.position))?;

@@ -220,7 +220,7 @@ fn clear<D: Disk>(disk: &mut D, segment: &Opened<D::File>, from: Position) -> Re
     Ok(cleared)
 }
 
-fn write_zeros<D: Disk>(
+pub(crate) fn write_zeros<D: Disk>(
     disk: &mut D,
     segment: &Opened<D::File>,
     from: Position,

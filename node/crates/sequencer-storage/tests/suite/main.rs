@@ -14,3 +14,4 @@ mod log_reader;
 mod model;
 mod openings;
 mod rests;
+mod zero_ahead;
