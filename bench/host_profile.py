@@ -16,8 +16,8 @@ from pathlib import Path
 Span = tuple[float, float]
 """Start and end on the monotonic clock, in s."""
 
-STEP_S = 0.005
-PAUSE_S_MIN = 0.02
+STEPS_PER_PAUSE = 4
+"""Number of times that a watcher wakes up within the shortest pause that it reports."""
 SAMPLE_EVERY_S = 0.5
 KINDS = {
     b"sequencer\0node": "members",
@@ -30,11 +30,13 @@ KINDS = {
 
 
 @contextlib.contextmanager
-def host_pauses() -> Iterator[list[Span]]:
+def host_pauses(pause_s_min: float = 0.02) -> Iterator[list[Span]]:
     """Collect the times in which the hypervisor did not run a core. The list is complete after the block."""
     pauses: list[Span] = []
     watchers = [
-        subprocess.Popen([sys.executable, "-P", __file__, str(core)], stdout=subprocess.PIPE, text=True)
+        subprocess.Popen(
+            [sys.executable, "-P", __file__, str(core), str(pause_s_min)], stdout=subprocess.PIPE, text=True
+        )
         for core in os.sched_getaffinity(0)
     ]
     try:
@@ -102,7 +104,7 @@ def _threads() -> dict[str, tuple[str, int, int]]:
     return found
 
 
-def _watch(core: int) -> None:
+def _watch(core: int, pause_s_min: float) -> None:
     """Print each late end of a short sleep, except for the time in which this process waited for other processes."""
     os.sched_setaffinity(0, {core})
     with contextlib.suppress(PermissionError):
@@ -112,13 +114,14 @@ def _watch(core: int) -> None:
     def waited_s() -> float:
         return int(os.pread(statistics, 100, 0).split()[1]) / 1e9
 
+    step_s = pause_s_min / STEPS_PER_PAUSE
     while os.getppid() == parent:
-        before_s, due_s = waited_s(), time.monotonic() + STEP_S
-        time.sleep(STEP_S)
+        before_s, due_s = waited_s(), time.monotonic() + step_s
+        time.sleep(step_s)
         woken_s = time.monotonic() - (waited_s() - before_s)
-        if woken_s - due_s > PAUSE_S_MIN:
+        if woken_s - due_s > pause_s_min:
             print(due_s, woken_s, flush=True)
 
 
 if __name__ == "__main__":
-    _watch(int(sys.argv[1]))
+    _watch(int(sys.argv[1]), float(sys.argv[2]))

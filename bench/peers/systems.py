@@ -21,6 +21,7 @@ class _Limit(Peer):
     idles = ("block", "yield")
     swept = ("block", "yield")
     sources = ("limit",)
+    layout = "ring"
 
     def build(self, directory: Path) -> None:
         execute(["cargo", "build", "--release", "--quiet"], directory / "limit")
@@ -31,11 +32,20 @@ class _Limit(Peer):
     def start(self, run: Stack, setting: Setting, load: Load) -> Sequence[object]:
         binary = self.built / "limit" / "target" / "release" / "limit"
         leader, *followers = run.ports(NODE_COUNT)
-        mode = [setting.idle, "fdatasync" if setting.sync else "cache"]
+        mode = [setting.idle, "fdatasync" if setting.sync else "cache", self.layout]
         for port in followers:
             run.start(f"follower-{port}", [binary, "follower", port, f"{port}.data", *mode])
         run.start("leader", [binary, "leader", leader, "leader.data", *mode, *followers])
         return [binary, "client", leader, setting.idle, *positional(load)]
+
+
+class _GrowingLimit(_Limit):
+    """The same pipe with files that grow, like a log that is not trimmed."""
+
+    name = "limit-growing"
+    about = "the same, with files that grow instead of a ring of 256 MiB"
+    builder = "limit"
+    layout = "growing"
 
 
 class _Aeron(Peer):
@@ -250,7 +260,7 @@ class _Kafka(Peer):
 
 
 PEERS: dict[str, Peer] = {
-    peer.name: peer for peer in (_Limit(), _Aeron(), _Nats(), _NatsEcho(), _Etcd(), _Kafka())
+    peer.name: peer for peer in (_Limit(), _GrowingLimit(), _Aeron(), _Nats(), _NatsEcho(), _Etcd(), _Kafka())
 }
 
 
