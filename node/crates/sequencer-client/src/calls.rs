@@ -1,9 +1,9 @@
 //! Finds the answers to a session's calls in the log. A call is a message or a sequenced query whose caller waits for an output of a service.
 //!
-//! 1. While there are calls, the connection to the leader carries a subscription. It begins at the oldest unanswered call, or at the end of the log.
+//! 1. While there are calls, the connection to the leader carries a subscription with the filter of the session. On each connection it begins at the oldest
+//!    unanswered call, or at the end of the log.
 //! 2. The acknowledgement tells the position of a call. Its answers are the outputs of the service with that cause and an accepted schema.
-//! 3. The log contains a service's outputs in the order of their causes. So a call ends at an output with a later cause, or at a progress frame of a later
-//!    position that directly follows the call's outputs.
+//! 3. A call ends when the subscription reports that the service has passed its position.
 //! 4. A node acknowledges a message before it sends the outputs, except for a message that was sent again. The subscription then begins again.
 //! 5. The subscription ends when there was no call for a while.
 //!
@@ -13,15 +13,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use sequencer_protocol::{Ask, Content, EndReason, FROM_END};
-use sequencer_wire::{Frame, FrameKind, Frames, Position, Term};
+use sequencer_protocol::{Content, EndReason, Positions};
+use sequencer_wire::{Frame, Position};
 
-use crate::error::Disconnect;
 use crate::event::Event;
-use crate::session::{Session, State, send};
+use crate::session::{Session, State};
 
 /// Time without a call after which the subscription ends.
-pub(crate) const LINGER_NS: u64 = 5_000_000_000;
+const LINGER_NS: u64 = 5_000_000_000;
 const ASK_AGAIN_NS: u64 = 20_000_000;
 
 /// The answer that a call waits for.
@@ -61,14 +60,27 @@ struct Call {
     deadline_ns: Option<u64>,
     /// `None` until the acknowledgement.
     position: Option<Position>,
-    last_output: Option<Output>,
+    /// Position and schema of its newest output.
+    last_output: Option<(Position, u16)>,
 }
 
+/// The subscription of the calls.
+#[derive(Debug)]
+struct Reader {
+    /// Where it has begun, or a later position; `None` until the node has told the end of its log.
+    start: Option<Position>,
+    /// It may have reported outputs with causes below this position.
+    horizon: Position,
+    /// It has to begin again.
+    is_stale: bool,
+}
+
+/// Change of the subscription that the engine has to make.
 #[derive(Debug, Clone, Copy)]
-struct Output {
-    at: Position,
-    sequence: u64,
-    schema: u16,
+pub(crate) enum Reading {
+    /// Begin at a position, or at the end of the log.
+    Begin(Option<Position>),
+    End,
 }
 
 /// See the module's description.
@@ -81,19 +93,23 @@ pub(crate) struct Calls {
     deadlines: BTreeSet<(u64, u64)>,
     /// Records with lower numbers have left the window.
     settled: u64,
-    /// Tag of the subscription whose frames count.
-    tag: Option<u32>,
-    /// The node serves a subscription, perhaps one whose frames no longer count.
-    is_served: bool,
-    /// The subscription may have passed outputs with causes below this position; `None` until the node has told the end of its log.
-    horizon: Option<Position>,
+    /// Position of the session's newest acknowledged message.
+    acknowledged: Position,
+    /// `None` if the client has no subscription, or one of the caller.
+    reader: Option<Reader>,
     ask_ns: u64,
     idle_since_ns: Option<u64>,
 }
 
 impl Calls {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.calls.is_empty()
+    /// Whether the client's subscription belongs to the calls.
+    pub(crate) fn is_reading(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    /// Whether [`Self::observe`] needs the events of the client.
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_reading() || !self.calls.is_empty()
     }
 
     /// Waits for the answer to the record with this number, which was just published.
@@ -120,14 +136,35 @@ impl Calls {
         on_event(Event::CallEnded { number, position, why });
     }
 
-    /// Passes an event of the session on, and notes the positions of acknowledged calls.
-    #[inline]
-    pub(crate) fn observe(&mut self, event: Event<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
-        let (&Event::Admitted { first, positions, .. }, false) = (&event, self.calls.is_empty()) else {
-            return on_event(event);
-        };
-        on_event(event);
+    /// Consumes the events of the calls' subscription, and passes all others on.
+    pub(crate) fn observe(&mut self, event: Event<'_>, now_ns: u64, on_event: &mut dyn FnMut(Event<'_>)) {
+        match (&event, &mut self.reader) {
+            (&Event::Admitted { first, positions, .. }, _) => {
+                on_event(event);
+                self.on_admitted(first, positions, on_event);
+            }
+            (Event::Selected { frame, .. }, Some(reader)) => {
+                reader.horizon = reader.horizon.max(frame.fields.cause.advanced(1));
+                self.on_output(frame, on_event);
+            }
+            (&Event::Passed { service, before }, Some(reader)) => {
+                reader.horizon = reader.horizon.max(before);
+                self.on_passed(service, before, on_event);
+            }
+            (&Event::Reached { position, .. }, Some(reader)) => {
+                reader.start = reader.start.or(Some(position))
+            }
+            (&Event::SubscriptionEnded { reason, position }, Some(_)) => {
+                (self.reader, self.ask_ns) = (None, now_ns + ASK_AGAIN_NS);
+                self.on_unreadable(reason, position, on_event);
+            }
+            _ => on_event(event),
+        }
+    }
+
+    fn on_admitted(&mut self, first: u64, positions: Positions<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
         for (number, position) in (first..).zip(positions.iter()) {
+            self.acknowledged = self.acknowledged.max(position);
             let Some(call) = self.calls.get_mut(&number) else { continue };
             if position == Position::START {
                 self.end(number, CallEnd::PositionUnknown, on_event);
@@ -135,9 +172,50 @@ impl Calls {
             }
             call.position = Some(position);
             self.by_cause.insert((call.expected.service, position), number);
-            if self.horizon.is_none_or(|horizon| position < horizon) {
-                self.tag = None;
+            if let Some(reader) = &mut self.reader {
+                reader.is_stale |= reader.start.is_none_or(|start| position < start.max(reader.horizon));
             }
+        }
+    }
+
+    fn on_output(&mut self, frame: &Frame<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
+        let (position, schema_id) = (frame.fields.cause, frame.fields.schema_id);
+        let Some(&number) = self.by_cause.get(&(frame.fields.source_id, position)) else { return };
+        let call = self.calls.get_mut(&number).expect("the index names calls");
+        // A stale subscription may have passed earlier outputs of the call.
+        let is_stale = self.reader.as_ref().is_some_and(|reader| reader.is_stale);
+        if is_stale || call.last_output.is_some_and(|(at, _)| frame.at <= at) {
+            return;
+        }
+        call.last_output = Some((frame.at, schema_id));
+        let is_accepted = call.expected.schemas.contains(&schema_id);
+        let is_last = is_accepted && call.expected.takes_first;
+        if is_last {
+            self.remove(number);
+        }
+        // An output without a schema may report that the answering method has failed.
+        if is_accepted || schema_id == 0 {
+            let content =
+                Content { schema_id, schema_version: frame.fields.schema_version, payload: frame.payload };
+            on_event(Event::CallAnswered { number, position, content, is_last });
+        }
+    }
+
+    fn on_passed(&mut self, service: u32, before: Position, on_event: &mut dyn FnMut(Event<'_>)) {
+        while self.reader.as_ref().is_some_and(|reader| !reader.is_stale)
+            && let Some((_, &number)) =
+                self.by_cause.range((service, Position::START)..(service, before)).next()
+        {
+            let last_schema = self.calls[&number].last_output.map(|(_, schema)| schema);
+            self.end(number, CallEnd::Passed { last_schema }, on_event);
+        }
+    }
+
+    fn on_unreadable(&mut self, reason: EndReason, position: Position, on_event: &mut dyn FnMut(Event<'_>)) {
+        while let Some((&number, call)) = self.calls.first_key_value()
+            && call.position.is_some_and(|at| reason != EndReason::Trimmed || at < position)
+        {
+            self.end(number, CallEnd::Unreadable(reason), on_event);
         }
     }
 
@@ -167,135 +245,41 @@ impl Calls {
         }
     }
 
-    /// Appends the request that begins or ends the subscription, if one is due.
-    pub(crate) fn ask(&mut self, session: &Session, into: &mut Vec<u8>, tags: &mut u32, now_ns: u64) {
-        if now_ns < self.ask_due_ns(session) {
-            return;
+    /// Position of the oldest call, if it is acknowledged.
+    fn oldest(&self) -> Option<Position> {
+        self.calls.values().next()?.position
+    }
+
+    /// No call, present or future, has a message before this position.
+    pub(crate) fn wanted_from(&self) -> Position {
+        self.oldest().unwrap_or(self.acknowledged.advanced(1))
+    }
+
+    /// The next change of the subscription, and when it is due.
+    pub(crate) fn next_reading(&self, session: &Session) -> Option<(Reading, u64)> {
+        if self.calls.is_empty() {
+            self.reader.as_ref()?;
+            return Some((
+                Reading::End,
+                if session.is_alive() { self.idle_since_ns? + LINGER_NS } else { 0 },
+            ));
         }
-        if let Some(oldest) = self.calls.values().next() {
-            (self.horizon, self.is_served) = (oldest.position, true);
-            self.tag = Some(send(into, tags, &Ask::Subscribe { from: oldest.position.unwrap_or(FROM_END) }));
-        } else {
-            send(into, tags, &Ask::Unsubscribe);
-            self.on_lost();
-        }
+        let is_missing = self.reader.as_ref().is_none_or(|reader| reader.is_stale);
+        (is_missing && session.state == State::Open).then(|| (Reading::Begin(self.oldest()), self.ask_ns))
     }
 
-    fn ask_due_ns(&self, session: &Session) -> u64 {
-        match self.idle_since_ns {
-            Some(since_ns) if self.is_served => since_ns + LINGER_NS,
-            None if self.tag.is_none() && !self.calls.is_empty() && session.state == State::Open => {
-                self.ask_ns
-            }
-            _ => u64::MAX,
-        }
+    /// Notes that the engine has begun the subscription of the calls.
+    pub(crate) fn on_subscribed(&mut self, start: Option<Position>) {
+        self.reader = Some(Reader { start, horizon: Position::START, is_stale: false });
     }
 
-    /// Next deadline of [`Self::expire`], and of [`Self::ask`] if that can be called.
-    pub(crate) fn due_ns(&self, session: &Session, may_ask: bool) -> u64 {
-        let expiry_ns = self.deadlines.first().map_or(u64::MAX, |first| first.0);
-        if may_ask { expiry_ns.min(self.ask_due_ns(session)) } else { expiry_ns }
+    /// Notes that the client's subscription has ended.
+    pub(crate) fn on_unsubscribed(&mut self) {
+        self.reader = None;
     }
 
-    /// Handles the loss of the subscription: with its connection, or to another one.
-    pub(crate) fn on_lost(&mut self) {
-        (self.tag, self.is_served) = (None, false);
-    }
-
-    /// Whether a message with this tag continues the subscription.
-    pub(crate) fn expects(&self, tag: u32) -> bool {
-        self.tag == Some(tag)
-    }
-
-    /// Handles the end of the subscription at the node.
-    pub(crate) fn on_ended(
-        &mut self,
-        reason: EndReason,
-        position: Position,
-        now_ns: u64,
-        on_event: &mut dyn FnMut(Event<'_>),
-    ) {
-        self.on_lost();
-        self.ask_ns = now_ns + ASK_AGAIN_NS;
-        let is_unreadable = |at: Position| match reason {
-            EndReason::Trimmed => at < position,
-            EndReason::NotPermitted | EndReason::Restored => true,
-            // The node repairs its log or stops leading.
-            EndReason::Damaged | EndReason::NoSuchPosition => false,
-        };
-        while let Some((&number, call)) = self.calls.first_key_value()
-            && call.position.is_some_and(is_unreadable)
-        {
-            self.end(number, CallEnd::Unreadable(reason), on_event);
-        }
-    }
-
-    /// Handles frames of the subscription. The node may leave out frames between two messages.
-    ///
-    /// # Errors
-    /// A frame is damaged.
-    pub(crate) fn on_frames(
-        &mut self,
-        from: Position,
-        previous: Term,
-        frames: &[u8],
-        on_event: &mut dyn FnMut(Event<'_>),
-    ) -> Result<(), Disconnect> {
-        self.horizon.get_or_insert(from);
-        for frame in Frames::new(frames, from, previous) {
-            let frame = frame.map_err(Disconnect::Frame)?;
-            match frame.fields.kind {
-                FrameKind::Output => self.on_output(&frame, on_event),
-                FrameKind::Progress => self.on_progress(&frame, on_event),
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn on_output(&mut self, frame: &Frame<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
-        let (service, cause, schema) = (frame.fields.source_id, frame.fields.cause, frame.fields.schema_id);
-        self.horizon = self.horizon.max(Some(cause.advanced(1)));
-        while let Some((position, number)) = self.oldest_of(service).filter(|oldest| oldest.0 <= cause) {
-            let call = self.calls.get_mut(&number).expect("the index names calls");
-            if position < cause {
-                let last_schema = call.last_output.map(|output| output.schema);
-                self.end(number, CallEnd::Passed { last_schema }, on_event);
-                continue;
-            }
-            if call.last_output.is_some_and(|output| frame.at <= output.at) {
-                return;
-            }
-            call.last_output = Some(Output { at: frame.at, sequence: frame.fields.source_sequence, schema });
-            let is_accepted = call.expected.schemas.contains(&schema);
-            let is_last = is_accepted && call.expected.takes_first;
-            if is_last {
-                self.remove(number);
-            }
-            // An output without a schema may report that the answering method has failed.
-            if is_accepted || schema == 0 {
-                let schema_version = frame.fields.schema_version;
-                let content = Content { schema_id: schema, schema_version, payload: frame.payload };
-                on_event(Event::CallAnswered { number, position, content, is_last });
-            }
-            return;
-        }
-    }
-
-    /// Only the oldest call of a service can have outputs: one for a later call would have ended it.
-    fn on_progress(&mut self, frame: &Frame<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
-        if let Some((position, number)) = self.oldest_of(frame.fields.source_id)
-            && let Some(output) = self.calls[&number].last_output
-            && position < frame.fields.cause
-            && frame.fields.source_sequence <= output.sequence
-        {
-            self.end(number, CallEnd::Passed { last_schema: Some(output.schema) }, on_event);
-        }
-    }
-
-    /// Position and number of the oldest acknowledged call to a service.
-    fn oldest_of(&self, service: u32) -> Option<(Position, u64)> {
-        let (&(found, position), &number) = self.by_cause.range((service, Position::START)..).next()?;
-        (found == service).then_some((position, number))
+    /// Next deadline of [`Self::expire`].
+    pub(crate) fn due_ns(&self) -> u64 {
+        self.deadlines.first().map_or(u64::MAX, |first| first.0)
     }
 }

@@ -8,7 +8,7 @@ use sequencer_protocol::{
 };
 use sequencer_wire::{LogEnd, PAYLOAD_BYTES_MAX, Position};
 
-use crate::calls::{Calls, Expected};
+use crate::calls::{Calls, Expected, Reading};
 use crate::commands::Commands;
 use crate::connection_state::{ConnectionState, Plan};
 use crate::error::{ClientError, Disconnect};
@@ -91,6 +91,7 @@ impl Engine {
             }
             self.next_number = session.window.next();
         }
+        self.end_reading();
         let mut session = Session::new(settings, self.next_number);
         if self.connection(Purpose::Leader).is_leader_here() {
             session.leader_here();
@@ -112,7 +113,7 @@ impl Engine {
         expected: Expected,
         now_ns: u64,
     ) -> Result<u64, ClientError> {
-        if self.subscription.is_some() {
+        if self.is_caller_subscribed() {
             return Err(ClientError::Subscribed);
         }
         let number = self.publish(record, if is_query { expected.service } else { 0 })?;
@@ -252,6 +253,7 @@ impl Engine {
     }
 
     pub(crate) fn unsubscribe(&mut self) {
+        self.calls.on_unsubscribed();
         if let Some(subscription) = self.subscription.take() {
             // A reader's connection is closed instead, unless it continues with a new subscription, which replaces this one.
             self.has_to_unsubscribe |=
@@ -272,7 +274,7 @@ impl Engine {
     /// Whether the client pings the node from time to time, because nothing else would show that the node is gone.
     fn is_pinged(&self, purpose: Purpose) -> bool {
         let is_subscribed = self.subscription.as_ref().is_some_and(|held| held.purpose() == purpose);
-        let is_silent = self.outputs.is_some() || !self.queries.is_empty() || !self.calls.is_empty();
+        let is_silent = self.outputs.is_some() || !self.queries.is_empty();
         is_subscribed || (purpose == Purpose::Leader && is_silent)
     }
 
@@ -293,6 +295,39 @@ impl Engine {
         self.connection(purpose).greeting(now_ns);
     }
 
+    fn is_caller_subscribed(&self) -> bool {
+        self.subscription.is_some() && !self.calls.is_reading()
+    }
+
+    /// Ends the subscription if it belongs to the calls. They begin another one when they need it.
+    pub(crate) fn end_reading(&mut self) {
+        if self.calls.is_reading() {
+            self.unsubscribe();
+        }
+    }
+
+    /// The next change of the calls' subscription, and when it is due.
+    fn next_reading(&self) -> Option<(Reading, u64)> {
+        let is_possible =
+            self.connections[Purpose::Leader as usize].is_leader_here() && !self.is_caller_subscribed();
+        self.calls.next_reading(self.session.as_ref().filter(|_| is_possible)?)
+    }
+
+    /// Begins, narrows or ends the subscription of the calls.
+    fn read_for_calls(&mut self, now_ns: u64) {
+        match self.next_reading().filter(|(_, due_ns)| *due_ns <= now_ns) {
+            Some((Reading::Begin(from), _)) => {
+                let filter = Filter::Session(self.session().map_or(0, |session| session.id));
+                self.subscribe_filtered(from, SubscribeAt::Leader, filter)
+                    .expect("an open session has an id");
+                self.calls.on_subscribed(from);
+            }
+            Some((Reading::End, _)) => self.unsubscribe(),
+            None if self.calls.is_reading() => self.forget_before(self.calls.wanted_from()),
+            None => {}
+        }
+    }
+
     /// Appends all requests that are due on a connection, except batches.
     pub(crate) fn ask(
         &mut self,
@@ -301,10 +336,12 @@ impl Engine {
         into: &mut Vec<u8>,
         on_event: &mut dyn FnMut(Event<'_>),
     ) {
+        if purpose == Purpose::Leader {
+            self.read_for_calls(now_ns);
+        }
         let is_pinged = self.is_pinged(purpose);
         let Self {
             session,
-            calls,
             commands,
             outputs,
             queries,
@@ -323,7 +360,6 @@ impl Engine {
             if let Some(session) = session {
                 session.settle_role(on_event);
                 session.ask(into, tags, now_ns);
-                calls.ask(session, into, tags, now_ns);
             }
             commands.ask(into);
             if let Some(outputs) = outputs {
@@ -416,7 +452,7 @@ impl Engine {
         let is_leader_here = self.connections[Purpose::Leader as usize].is_leader_here();
         due = due.min(self.queries.due_ns(is_leader_here));
         let Some(session) = &self.session else { return due };
-        due = due.min(self.calls.due_ns(session, is_leader_here));
+        due = due.min(self.calls.due_ns()).min(self.next_reading().map_or(u64::MAX, |(_, due_ns)| due_ns));
         if is_leader_here { due.min(session.due_ns(now_ns)) } else { due }
     }
 }

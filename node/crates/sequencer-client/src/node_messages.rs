@@ -43,8 +43,8 @@ impl Engine {
             subscription.on_lost();
         }
         if purpose == Purpose::Leader {
+            self.end_reading();
             self.has_to_unsubscribe = false;
-            self.calls.on_lost();
             self.leader_away(on_event);
             if let Some(outputs) = &mut self.outputs {
                 outputs.forget();
@@ -83,24 +83,32 @@ impl Engine {
         now_ns: u64,
         on_event: &mut dyn FnMut(Event<'_>),
     ) -> Result<(), Disconnect> {
+        if !self.calls.is_active() {
+            return self.handle(purpose, message, now_ns, on_event);
+        }
+        let mut calls = std::mem::take(&mut self.calls);
+        let outcome =
+            self.handle(purpose, message, now_ns, &mut |event| calls.observe(event, now_ns, on_event));
+        self.calls = calls;
+        outcome
+    }
+
+    fn handle(
+        &mut self,
+        purpose: Purpose,
+        message: &[u8],
+        now_ns: u64,
+        on_event: &mut dyn FnMut(Event<'_>),
+    ) -> Result<(), Disconnect> {
         let (head, tell) = decode_tell(message).map_err(Disconnect::Protocol)?;
         self.connection(purpose).heard(now_ns);
         match tell {
             Tell::Admitted { session, epoch, first, positions } => {
                 self.connection(purpose).works(now_ns);
                 match &mut self.session {
-                    Some(held) => held.on_admitted(session, epoch, first, positions, &mut |event| {
-                        self.calls.observe(event, on_event)
-                    }),
+                    Some(held) => held.on_admitted(session, epoch, first, positions, on_event),
                     None => Ok(()),
                 }
-            }
-            Tell::Frames { from, previous, frames, .. } if self.calls.expects(head.tag) => {
-                self.calls.on_frames(from, previous, frames, on_event)
-            }
-            Tell::Ended { reason, position } if self.calls.expects(head.tag) => {
-                self.calls.on_ended(reason, position, now_ns, on_event);
-                Ok(())
             }
             Tell::Frames { from, previous, commit, frames } => {
                 let is_wanted = |held: &&mut Subscription| held.expects(purpose, head.tag);
@@ -226,9 +234,7 @@ impl Engine {
         }
         let Some(session) = &mut self.session else { return Ok(()) };
         let next_tag = self.tags.wrapping_add(1).max(1);
-        match session
-            .on_answer(tag, &reply, next_tag, now_ns, &mut |event| self.calls.observe(event, on_event))
-        {
+        match session.on_answer(tag, &reply, next_tag, now_ns, on_event) {
             Outlook::Stay => {
                 if session.state == State::Open {
                     self.connection(purpose).works(now_ns);

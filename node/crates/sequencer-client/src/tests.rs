@@ -3,6 +3,7 @@
 //! Real: the whole client except sockets and clock, the core with its log, and every message as bytes. Simulated: the network, the disk, and time.
 
 mod bench;
+mod calls;
 mod connections;
 mod node;
 mod outputs;

@@ -10,6 +10,7 @@ use sequencer_protocol::{Record, Welcomed, peek_message};
 use sequencer_wire::{ClusterVersion, FrameKind, Position};
 
 use super::node::{MS, ModelNode, NODE};
+use crate::calls::CallEnd;
 use crate::connection_state::Plan;
 use crate::engine::{Engine, PURPOSES};
 use crate::error::{ClientError, Disconnect};
@@ -31,6 +32,8 @@ pub(super) enum Told {
     Lost { first: u64, count: u64, kind: String },
     Fenced { first: u64, count: u64 },
     Closed,
+    CallAnswered { number: u64, payload: Vec<u8>, is_last: bool },
+    CallEnded { number: u64, position: Option<u64>, why: CallEnd },
     Frames { from: u64, bytes: Vec<u8> },
     Other,
 }
@@ -52,6 +55,12 @@ impl Told {
             Event::Fenced { first, count, .. } => Self::Fenced { first: *first, count: *count },
             Event::SessionClosed { .. } => Self::Closed,
             Event::Frames { from, frames, .. } => Self::Frames { from: from.0, bytes: frames.to_vec() },
+            &Event::CallAnswered { number, content, is_last, .. } => {
+                Self::CallAnswered { number, payload: content.payload.to_vec(), is_last }
+            }
+            &Event::CallEnded { number, position, why } => {
+                Self::CallEnded { number, position: position.map(|at| at.0), why }
+            }
             _ => Self::Other,
         }
     }
@@ -303,7 +312,7 @@ impl World {
                 }
                 Told::Opened { .. } => self.openings += 1,
                 Told::Lost { .. } | Told::Fenced { .. } | Told::Closed => panic!("{told:?}"),
-                Told::Other => {}
+                Told::CallAnswered { .. } | Told::CallEnded { .. } | Told::Other => {}
             }
         }
     }
