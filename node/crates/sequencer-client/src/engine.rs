@@ -236,7 +236,9 @@ impl Engine {
     ) -> Result<(), ClientError> {
         let (field, found, most) = match &filter {
             Filter::Schemas(ids) => ("the number of schemas", ids.len() as u64, FILTER_SCHEMAS_MAX as u64),
-            Filter::Session(id) => ("the session", u64::from(*id), u64::from(u32::MAX)),
+            Filter::Session(id) | Filter::SessionEarly(id) => {
+                ("the session", u64::from(*id), u64::from(u32::MAX))
+            }
         };
         if !(1..=most).contains(&found) {
             return Err(ClientError::Setting { field, found, least: 1, most });

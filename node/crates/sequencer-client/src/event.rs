@@ -219,6 +219,18 @@ pub enum Event<'a> {
         /// Commit position, as far as the node knows.
         commit: Position,
     },
+    /// For [`crate::Filter::SessionEarly`]: an output that the leader has admitted, and whose cause is committed. It is no frame. [`Event::Selected`] follows
+    /// when it is committed; if the leader fails first, a replica sends it again, and the event may be repeated.
+    Early {
+        /// Service that answers.
+        service: u32,
+        /// Position of the frame that it answers.
+        cause: Position,
+        /// As in [`Event::Selected`].
+        origin: Position,
+        /// Schema and payload.
+        content: Content<'a>,
+    },
     /// For the filter of a session: the service has no further outputs with a cause before this position.
     Passed {
         /// Id of the service.

@@ -4,7 +4,9 @@
 //! frames advance the position, and the client requests frames from there on at every new connection. The only gaps are frames that the identity
 //! may not read, or that a filter leaves out.
 
-use sequencer_protocol::{Ask, EndReason, FROM_END, Filter, Kind, LinkError, Selected, Selector};
+use sequencer_protocol::{
+    Ask, EarlyAnswer, EndReason, FROM_END, Filter, Kind, LinkError, Match, Selected, Selector,
+};
 use sequencer_wire::{ClusterVersion, Frames, NodeId, Position, Term};
 
 use crate::error::Disconnect;
@@ -248,7 +250,12 @@ impl Subscription {
             return Err(Disconnect::Protocol(LinkError::Kind { kind: Kind::Selected as u8 }));
         };
         let commit = selected.commit;
-        selector.take(selected, |frame, origin| on_event(Event::Selected { frame, origin, commit }));
+        selector.take(selected, |found, origin| match found {
+            Match::Frame(frame) => on_event(Event::Selected { frame, origin, commit }),
+            Match::Early(EarlyAnswer { service, cause, content }) => {
+                on_event(Event::Early { service, cause, origin, content })
+            }
+        });
         self.advance(selected.end, Some(selected.term));
         self.report_position(commit, on_event);
         Ok(())

@@ -29,6 +29,10 @@ pub(crate) struct Echoes {
     session: u32,
     /// Empty when the messages themselves are measured.
     hops: Vec<Hop>,
+    /// Position of the first message of this phase, once it is acknowledged.
+    pub(crate) begin: Option<Position>,
+    /// Origin of the newest answer that [`Self::take_copy`] has counted.
+    answered: Position,
     /// Number of the next message.
     pub(crate) received: u64,
     pub(crate) damaged: u64,
@@ -45,6 +49,8 @@ impl Echoes {
         Self {
             session,
             hops: services.map(|&service| Hop { service, asked: VecDeque::new(), first: None }).collect(),
+            begin: None,
+            answered: Position::START,
             received: 0,
             damaged: 0,
             rtt_ns: histogram(),
@@ -73,9 +79,24 @@ impl Echoes {
             }
         }
         if self.received > before {
-            self.longest_gap_ns = self.longest_gap_ns.max(now_ns - self.last_ns.min(now_ns));
-            self.last_ns = now_ns;
+            self.end_gap(now_ns);
         }
+    }
+
+    /// Processes an early answer or its committed output, whichever arrives first. Returns whether it comes from the last service.
+    pub(crate) fn take_copy(&mut self, service: u32, origin: Position, payload: &[u8], now_ns: u64) -> bool {
+        let is_last = self.hops.last().is_some_and(|hop| hop.service == service);
+        if is_last && origin > self.answered && self.begin.is_some_and(|begin| origin >= begin) {
+            self.answered = origin;
+            self.note(payload, now_ns);
+            self.end_gap(now_ns);
+        }
+        is_last
+    }
+
+    fn end_gap(&mut self, now_ns: u64) {
+        self.longest_gap_ns = self.longest_gap_ns.max(now_ns - self.last_ns.min(now_ns));
+        self.last_ns = now_ns;
     }
 
     /// Expects an answer to the frame from a service, or counts the frame if the chain ends before that service.
@@ -149,7 +170,7 @@ mod tests {
             warmup_seconds: 0.0,
             idle: Idle::Wait,
             prefix: vec![0x91],
-            echo: Some(Echo { services: vec![SERVICE], schema_id: 1, schema_version: 1 }),
+            echo: Some(Echo { services: vec![SERVICE], schema_id: 1, schema_version: 1, is_early: false }),
         };
         Echoes::new(SESSION, &load)
     }

@@ -4,7 +4,7 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec};
-use sequencer_client::{Client, ClientError, Event, Record, SessionSettings, Settings, SubscribeAt};
+use sequencer_client::{Client, ClientError, Event, Filter, Record, SessionSettings, Settings, SubscribeAt};
 use sequencer_wire::Position;
 use serde::Deserialize;
 use thiserror::Error;
@@ -47,6 +47,9 @@ pub struct Echo {
     pub schema_id: u16,
     /// Version of the schema.
     pub schema_version: u16,
+    /// Whether to ask for early answers, and count each answer when its first copy arrives.
+    #[serde(default)]
+    pub is_early: bool,
 }
 
 /// Parameters of a load.
@@ -197,6 +200,14 @@ impl Runner {
             })?;
         }
         runner.session = session.unwrap_or_default();
+        if load.echo.as_ref().is_some_and(|echo| echo.is_early) {
+            let from = runner.client.subscribed_to();
+            runner.client.subscribe_filtered(
+                from,
+                SubscribeAt::Leader,
+                Filter::SessionEarly(runner.session),
+            )?;
+        }
         Ok(runner)
     }
 
@@ -299,7 +310,22 @@ impl Runner {
     fn turn(&mut self, timeout: Duration, echoes: &mut Echoes) -> Result<(), LoadError> {
         let timeout = self.wait_finely(timeout);
         let (start, interruptions, ended) = (self.start, &mut self.interruptions, &mut self.ended);
+        let mut committed = Position::START;
         self.client.poll(Some(timeout), &mut |event| match event {
+            Event::Admitted { positions, .. } => echoes.begin = echoes.begin.or(positions.iter().next()),
+            Event::Early { service, origin, content, .. } => {
+                echoes.take_copy(service, origin, content.payload, start.elapsed().as_nanos() as u64);
+            }
+            Event::Selected { frame, origin, .. } => {
+                if echoes.take_copy(
+                    frame.fields.source_id,
+                    origin,
+                    frame.payload,
+                    start.elapsed().as_nanos() as u64,
+                ) {
+                    committed = origin;
+                }
+            }
             Event::Frames { from, previous, frames, .. } => {
                 echoes.take(from, previous, frames, start.elapsed().as_nanos() as u64);
             }
@@ -313,6 +339,7 @@ impl Runner {
             }
             _ => {}
         })?;
+        self.client.forget_before(committed);
         self.ended.take().map_or(Ok(()), |why| Err(LoadError::SessionEnded(why)))
     }
 

@@ -6,21 +6,25 @@
 //! Invariant: the client delivers exactly the filter applied to the committed log, in order and once, whatever the batch boundaries, reconnects and catch-up,
 //! and however late an output follows its cause. With a limited permission `read`, that log consists of the frames that the identity may read, and of its
 //! own messages. `tests/filters.rs` checks this against a reference implementation.
+//!
+//! Invariant: an early answer goes only to a subscriber that has asked for it, and only after its cause was committed and sent to that subscriber. All earlier
+//! outputs of that cause precede it, as frames or as early answers.
 
 mod dispatcher;
 mod lineage;
 mod selector;
 
 use sequencer_wire::bytes::{put, u16_at, u32_at, u64_at};
-use sequencer_wire::{Frame, FrameFields, FrameKind, Position, Term, decode_frame};
+use sequencer_wire::{Frame, FrameFields, FrameKind, Position, Term, decode_frame, padded};
 
 use crate::error::LinkError;
 use crate::message::Kind;
 use crate::message_decode::Reader;
 use crate::message_encode::begin;
+use crate::query::{Content, flag};
 
-pub use dispatcher::{Dispatcher, DispatcherLimits, Shows};
-pub use selector::Selector;
+pub use dispatcher::{Dispatcher, DispatcherLimits, FedEarly, Shows};
+pub use selector::{Match, Selector};
 
 /// Largest number of schemas in a filter.
 pub const FILTER_SCHEMAS_MAX: usize = 1024;
@@ -35,6 +39,29 @@ pub enum Filter {
     Schemas(Vec<u16>),
     /// Outputs that a message or sequenced query of this session has caused, directly or through other outputs.
     Session(u32),
+    /// The same. In addition, a leader sends each of these outputs as an [`EarlyAnswer`], if it can.
+    SessionEarly(u32),
+}
+
+impl Filter {
+    /// Returns the id of the session; `None` for a filter of schemas.
+    pub fn session(&self) -> Option<u32> {
+        match *self {
+            Self::Schemas(_) => None,
+            Self::Session(id) | Self::SessionEarly(id) => Some(id),
+        }
+    }
+}
+
+/// Content of an output that the leader has admitted, and whose cause is committed. It is no frame: the log may never contain it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EarlyAnswer<'a> {
+    /// Service that answers.
+    pub service: u32,
+    /// Position of the committed frame that it answers.
+    pub cause: Position,
+    /// Schema and payload.
+    pub content: Content<'a>,
 }
 
 /// Whether a session has published the frame.
@@ -58,6 +85,7 @@ pub struct FilteredRequest<'a> {
     pub oldest: Position,
     /// 0 for a filter of schemas.
     session: u32,
+    is_early: bool,
     /// Ids of two bytes each.
     schemas: &'a [u8],
 }
@@ -67,6 +95,7 @@ impl<'a> FilteredRequest<'a> {
     pub fn filter(&self) -> Filter {
         match self.session {
             0 => Filter::Schemas(self.schemas.chunks_exact(2).map(|id| u16_at(id, 0)).collect()),
+            session if self.is_early => Filter::SessionEarly(session),
             session => Filter::Session(session),
         }
     }
@@ -77,14 +106,16 @@ impl<'a> FilteredRequest<'a> {
         put(into, at + 8, self.start.0.to_le_bytes());
         put(into, at + 16, self.oldest.0.to_le_bytes());
         put(into, at + 24, self.session.to_le_bytes());
-        put(into, at + 28, (self.schemas.len() as u32 / 2).to_le_bytes());
+        put(into, at + 28, ((self.schemas.len() / 2) as u16).to_le_bytes());
+        into[at + 30] = u8::from(self.is_early);
         into[at + REQUEST_HEAD_BYTES..][..self.schemas.len()].copy_from_slice(self.schemas);
     }
 
     pub(crate) fn decode(body: &Reader<'a>) -> Result<Self, LinkError> {
         body.at_least(REQUEST_HEAD_BYTES)?;
         let bytes = body.bytes;
-        let (session, count) = (u32_at(bytes, 24), u32_at(bytes, 28) as usize);
+        let (session, count) = (u32_at(bytes, 24), usize::from(u16_at(bytes, 28)));
+        let is_early = flag(body, 30, "the flag for early answers")?;
         if count > if session == 0 { FILTER_SCHEMAS_MAX } else { 0 } {
             return Err(body.wrong("the number of schemas", count as u64));
         }
@@ -93,7 +124,14 @@ impl<'a> FilteredRequest<'a> {
         if start > from {
             return Err(body.wrong("the start", start.0));
         }
-        Ok(Self { from, start, oldest, session, schemas: &bytes[REQUEST_HEAD_BYTES..][..2 * count] })
+        Ok(Self {
+            from,
+            start,
+            oldest,
+            session,
+            is_early,
+            schemas: &bytes[REQUEST_HEAD_BYTES..][..2 * count],
+        })
     }
 }
 
@@ -140,6 +178,7 @@ impl<'a> Selected<'a> {
                 Some(Entry::Frame(frame)) if frame.at >= next => frame.end(),
                 Some(Entry::Message(at)) if at >= next && at < end => at.advanced(1),
                 Some(Entry::Newest(_)) => next,
+                Some(Entry::Early(early)) if early.cause < end => next,
                 _ => return Err(body.wrong("the offset of an invalid entry", offset)),
             };
         }
@@ -180,6 +219,7 @@ impl Newest {
 /// frame:    0 u32 1 | 4 four zeros  | 8 u64 position | 16 u64 term | 24 the frame
 /// message:  0 u32 2 | 4 four zeros  | 8 u64 position
 /// newest:   0 u32 3 (output) or 4 (progress) | 4 u32 service | 8 u64 cause | 16 u64 output sequence | 24 u32 epoch | 28 four zeros
+/// early:    0 u32 5 | 4 u32 service | 8 u64 cause | 16 u16 schema id | 18 u16 schema version | 20 u32 size | 24 payload, padded to a multiple of 8
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Entry<'a> {
@@ -189,6 +229,8 @@ enum Entry<'a> {
     Message(Position),
     /// How far a service has come.
     Newest(Newest),
+    /// An output that is not committed.
+    Early(EarlyAnswer<'a>),
 }
 
 impl<'a> Entry<'a> {
@@ -200,6 +242,16 @@ impl<'a> Entry<'a> {
                 into.extend_from_slice(frame.bytes);
             }
             Self::Message(at) => words(&[2, at.0]),
+            Self::Early(EarlyAnswer { service, cause, content }) => {
+                let schema = u64::from(content.schema_id) | u64::from(content.schema_version) << 16;
+                words(&[
+                    5 | u64::from(*service) << 32,
+                    cause.0,
+                    schema | (content.payload.len() as u64) << 32,
+                ]);
+                into.extend_from_slice(content.payload);
+                into.resize(padded(into.len()), 0);
+            }
             Self::Newest(Newest { service, is_progress, epoch, k, cause }) => {
                 let kind = 3 + u64::from(*is_progress);
                 words(&[kind | u64::from(*service) << 32, cause.0, *k, u64::from(*epoch)]);
@@ -220,6 +272,16 @@ impl<'a> Entry<'a> {
             kind @ (3 | 4) if bytes.len() >= 32 => {
                 let (service, k, epoch) = (u32_at(bytes, 4), u64_at(bytes, 16), u32_at(bytes, 24));
                 (Self::Newest(Newest { service, is_progress: kind == 4, epoch, k, cause: at }), 32)
+            }
+            5 => {
+                let size = u32_at(bytes.get(..24)?, 20) as usize;
+                let payload = &bytes.get(24..24 + padded(size))?[..size];
+                let content =
+                    Content { schema_id: u16_at(bytes, 16), schema_version: u16_at(bytes, 18), payload };
+                (
+                    Self::Early(EarlyAnswer { service: u32_at(bytes, 4), cause: at, content }),
+                    24 + padded(size),
+                )
             }
             _ => return None,
         };

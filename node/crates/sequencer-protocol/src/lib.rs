@@ -24,7 +24,8 @@ pub use batch::{
 pub use buffer::{InputBuffer, OutputBuffer};
 pub use error::LinkError;
 pub use filter::{
-    Dispatcher, DispatcherLimits, FILTER_SCHEMAS_MAX, Filter, FilteredRequest, Selected, Selector, Shows,
+    Dispatcher, DispatcherLimits, EarlyAnswer, FILTER_SCHEMAS_MAX, FedEarly, Filter, FilteredRequest, Match,
+    Selected, Selector, Shows,
 };
 pub use handshake::{Acceptor, Credential, Initiator, Introduced, Keys, Welcomed};
 pub use hello::{

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use sequencer_protocol::{
-    Ask, Dispatcher, DispatcherLimits, Filter, Selector, Shows, Tell, decode_ask, decode_tell, encode_ask,
-    peek_message,
+    Ask, Dispatcher, DispatcherLimits, Filter, Match, Selector, Shows, Tell, decode_ask, decode_tell,
+    encode_ask, peek_message,
 };
 use sequencer_wire::{
     Frame, FrameFields, FrameKind, Frames, NewTerm, NodeId, Position, Term, crc, encode_frame,
@@ -125,6 +125,8 @@ struct Subscriber {
     forgotten: Vec<(Position, Position)>,
     /// Position and origin.
     got: Vec<(Position, Position)>,
+    /// Cause and payload.
+    early: Vec<(Position, Vec<u8>)>,
     passed: BTreeMap<u32, Position>,
     bytes: usize,
     messages: usize,
@@ -134,7 +136,7 @@ impl Subscriber {
     fn new(filter: Filter, is_limited: bool, start: Position) -> Self {
         let mut selector = Selector::new(filter.clone());
         selector.forget_before(start);
-        let (forgotten, got, passed) = Default::default();
+        let (forgotten, got, early, passed) = Default::default();
         Self {
             filter,
             is_limited,
@@ -144,6 +146,7 @@ impl Subscriber {
             is_alone: false,
             forgotten,
             got,
+            early,
             passed,
             bytes: 0,
             messages: 0,
@@ -169,9 +172,12 @@ impl Subscriber {
             !self.is_limited || !bytes.windows(SECRET.len()).any(|it| it == SECRET),
             "a hidden frame was sent"
         );
-        self.selector.take(&selected, |frame, origin| {
-            assert_eq!(frame.bytes, log.between(frame.at, frame.end()));
-            self.got.push((frame.at, origin));
+        self.selector.take(&selected, |found, origin| match found {
+            Match::Frame(frame) => {
+                assert_eq!(frame.bytes, log.between(frame.at, frame.end()));
+                self.got.push((frame.at, origin));
+            }
+            Match::Early(early) => self.early.push((early.cause, early.content.payload.to_vec())),
         });
         (self.position, self.bytes, self.messages) =
             (selected.end, self.bytes + bytes.len(), self.messages + 1);
@@ -403,14 +409,70 @@ fn answers_to_hidden_messages_match_also_at_the_next_node() {
     assert_eq!(caller.got, [(answer, message)]);
 }
 
+/// Feeds the log from `at` on as uncommitted frames, and returns where that has stopped.
+fn offer_early(node: &mut Dispatcher, log: &Log, at: Position) -> Position {
+    node.feed_early(log.between(at, log.end()), at, TERM, &mut Vec::new()).end
+}
+
+#[test]
+fn an_early_answer_needs_a_committed_cause_a_request_and_the_permission() {
+    let (mut log, mut node) = (Log::new(), Dispatcher::default());
+    let filters =
+        [(Filter::SessionEarly(1), false), (Filter::SessionEarly(1), true), (Filter::Session(1), false)];
+    let mut callers = filters.map(|(filter, is_limited)| Subscriber::new(filter, is_limited, log.end()));
+    for (slot, caller) in callers.iter().enumerate() {
+        caller.connect(slot, &mut node);
+        serve(&mut node, &log, slot);
+    }
+    let mut receive = |node: &mut Dispatcher, log: &Log| {
+        callers.iter_mut().enumerate().for_each(|(slot, caller)| caller.receive(slot, node, log, 0));
+        callers.each_ref().map(|caller| (caller.early.len(), caller.got.len(), caller.messages))
+    };
+    // A replica that runs ahead has answered a command that is not committed.
+    let command = log.append(FrameKind::Message, 1, Position(0), 1, &[]);
+    let first = log.append(FrameKind::Output, 7, command, 2, b"first");
+    log.append(FrameKind::Output, SECRET_SERVICE, command, 2, SECRET);
+    assert_eq!(offer_early(&mut node, &log, command), first);
+    assert_eq!(receive(&mut node, &log), [(0, 0, 1); 3]);
+    node.feed_group(log.between(command, first));
+    assert_eq!(offer_early(&mut node, &log, first), log.end());
+    assert_eq!(receive(&mut node, &log), [(2, 0, 2), (1, 0, 2), (0, 0, 1)]);
+    serve(&mut node, &log, 0);
+    assert_eq!(receive(&mut node, &log), [(2, 2, 3), (1, 1, 3), (0, 2, 2)]);
+    assert_eq!(callers[1].early, [(command, b"first".to_vec())]);
+}
+
+#[test]
+fn an_early_answer_never_overtakes_an_output_of_its_cause() {
+    let (mut log, mut node) = (Log::new(), Dispatcher::default());
+    let _other = callers(1, &mut node, &log);
+    let command = log.append(FrameKind::Message, 2, Position(0), 1, &[]);
+    serve(&mut node, &log, 0);
+    let first = log.append(FrameKind::Output, 7, command, 2, b"first");
+    let second = offer_early(&mut node, &log, first);
+    // The caller reconnects between two outputs.
+    let mut caller = Subscriber::new(Filter::SessionEarly(2), false, command);
+    caller.connect(1, &mut node);
+    node.feed(1, log.between(command, first)).expect("the log is valid");
+    node.join(1, first, TERM);
+    log.append(FrameKind::Output, 7, command, 2, b"second");
+    offer_early(&mut node, &log, second);
+    serve(&mut node, &log, 1);
+    caller.receive(1, &mut node, &log, 0);
+    assert_eq!((caller.early, caller.got), (vec![], vec![(first, command), (second, command)]));
+}
+
 proptest! {
     #[test]
     fn a_changed_message_with_a_right_checksum_causes_no_panic(changes in prop::collection::vec(any::<(usize, u8)>(), 1..4), cut in 0..8usize) {
         let (mut log, mut node) = (Log::new(), Dispatcher::default());
-        let mut caller = callers(1, &mut node, &log).remove(0);
+        let mut caller = Subscriber::new(Filter::SessionEarly(1), false, log.end());
+        caller.connect(0, &mut node);
         let message = log.append(FrameKind::Message, 1, Position(0), 1, &[]);
         log.append(FrameKind::Output, 7, message, 2, &[]);
         serve(&mut node, &log, 0);
+        let uncommitted = log.append(FrameKind::Output, 7, message, 2, b"early");
+        offer_early(&mut node, &log, uncommitted);
         let mut bytes = Vec::new();
         node.flush(0, log.end(), SECOND_NS, &mut bytes);
         let size = bytes.len() - 8 * cut;
@@ -421,7 +483,10 @@ proptest! {
         let checksum = crc::append(0, &bytes[8..]);
         bytes[4..8].copy_from_slice(&checksum.to_le_bytes());
         if let Ok((_, Tell::Selected(selected))) = decode_tell(&bytes) {
-            caller.selector.take(&selected, |frame, _| assert!(selected.from <= frame.at && frame.end() <= selected.end));
+            caller.selector.take(&selected, |found, _| match found {
+                Match::Frame(frame) => assert!(selected.from <= frame.at && frame.end() <= selected.end),
+                Match::Early(early) => assert!(early.cause < selected.end),
+            });
         }
     }
 }

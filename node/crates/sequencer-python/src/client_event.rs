@@ -248,7 +248,7 @@ impl Heard {
                 commit: commit.0,
                 frames: self.keep(&[]),
             },
-            Event::Passed { .. } => return,
+            Event::Passed { .. } | Event::Early { .. } => return,
             Event::Uncommitted { from, term, frames } => {
                 Told::Uncommitted { from: from.0, term: term.0, frames: self.keep(frames) }
             }

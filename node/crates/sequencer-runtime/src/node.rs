@@ -12,6 +12,7 @@ mod connections;
 mod control;
 mod counter_list;
 mod counters;
+mod early_answers;
 mod egress;
 mod error;
 mod event_loop;

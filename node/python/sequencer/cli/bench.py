@@ -92,6 +92,12 @@ def bench(
             "--replicas", metavar="COUNT", help="Number of replicas of the echo service.", min=1, max=9
         ),
     ] = 1,
+    early: Annotated[
+        bool,
+        typer.Option(
+            "--early", help="Ask for early answers, which do not wait for their own commit. Needs --echo."
+        ),
+    ] = False,
     chain: Annotated[
         int,
         typer.Option(
@@ -130,7 +136,12 @@ def bench(
     options = replace(options, directory=options.directory or old_directory)
     # Variables and the default profile may select a cluster in production, which must not get this load by accident.
     if existing or options.node or options.connect or options.directory or options.profile is not None:
-        for flag, is_given in {"--echo": echo is not Echo.NONE, "--chain": chain > 1, "--tls": tls}.items():
+        for flag, is_given in {
+            "--echo": echo is not Echo.NONE,
+            "--chain": chain > 1,
+            "--early": early,
+            "--tls": tls,
+        }.items():
             if is_given:
                 raise typer.BadParameter(
                     f"{flag} requires a new cluster, so it cannot be used with a running one."
@@ -147,6 +158,7 @@ def bench(
             echo=echo,
             replicas=replicas,
             chain=chain,
+            early=early,
             tls=tls,
             parent=parent,
         )

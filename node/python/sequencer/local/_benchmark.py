@@ -63,6 +63,7 @@ class BenchmarkResult(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
         service: The echo service that answered, or `none`.
         replicas: Replicas of each service.
         chain: Services that a message has passed, if there were several.
+        early: Whether the client asked for early answers.
         tls: Whether TLS was on.
         keep_mib: Log that each node kept; None for an existing cluster.
         due: Messages that the rate asked for.
@@ -97,6 +98,7 @@ class BenchmarkResult(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     interruptions: int
     ok: bool
     chain: int | None = None
+    early: bool = False
     tls: bool = False
     waits: list[dict[str, Any]] | None = None
     leader_cpu_ns_per_message: int | None = None
@@ -129,6 +131,7 @@ def benchmark_new_cluster(
     echo: Echo = Echo.NONE,
     replicas: int = 1,
     chain: int = 1,
+    early: bool = False,
     tls: bool = False,
     parent: Path | None = None,
 ) -> BenchmarkResult:
@@ -139,13 +142,14 @@ def benchmark_new_cluster(
         echo: Service whose answers are measured instead of the messages.
         replicas: Number of its replicas.
         chain: Number of such services, each of which answers the previous one. The last answer is measured.
+        early: Whether the client asks for early answers.
         tls: Whether to create certificates, and turn TLS on.
         parent: Parent directory of the cluster's files; None for the temporary directory of the system.
 
     Raises:
         FailedError: The echo service has no message of this size, or a process has ended.
     """
-    extra = echo_load(echo, load.size, chain)
+    extra = echo_load(echo, load.size, chain, early=early)
     settings = ClusterSettings(nodes=nodes, durability=durability, idle=load.idle, limits=_limits(keep_mib))
     with (
         temporary_certificates() if tls else contextlib.nullcontext() as certificates,
@@ -161,7 +165,7 @@ def benchmark_new_cluster(
                 replica.check()
     service = "none" if echo is Echo.NONE else f"echo-{echo}"
     figures |= {"service": service, "replicas": len(services) // chain, "chain": chain if chain > 1 else None}
-    return _result(leader, load, figures | {"keep_mib": keep_mib})
+    return _result(leader, load, figures | {"keep_mib": keep_mib, "early": early})
 
 
 def _measure(

@@ -36,18 +36,21 @@ class Echo(StrEnum):
 MACHINES = {Echo.PYTHON: "sequencer.service.echo:Echo", Echo.NATIVE: "sequencer.service.native:Echo"}
 
 
-def echo_load(kind: Echo, size: int, chain: int = 1) -> dict[str, Any]:
+def echo_load(kind: Echo, size: int, chain: int = 1, *, early: bool = False) -> dict[str, Any]:
     """Return the load settings for the service: none, or the encoding of a message and the ids of the services.
 
     Args:
         size: Total size of a payload in bytes.
         chain: Number of services that a message passes.
+        early: Whether the client asks for early answers.
 
     Raises:
         FailedError: No message has this size, or there is no such chain.
     """
     if chain != 1 and (kind is not Echo.PYTHON or not 1 <= chain <= len(CHAIN)):
         raise FailedError(f"A chain has up to {len(CHAIN)} services, and needs `--echo python`.")
+    if early and kind is Echo.NONE:
+        raise FailedError("Only a service gives early answers. Add `--echo python`.")
     if kind is Echo.NONE:
         return {}
     # The SDK loads slowly.
@@ -59,7 +62,12 @@ def echo_load(kind: Echo, size: int, chain: int = 1) -> dict[str, Any]:
             whole = msgspec.msgpack.encode(EchoMessage(b"\0" * data_bytes))
             if len(whole) == size:
                 services = [service_id(name) for name in CHAIN[:chain]]
-                echo = {"services": services, "schema_id": ECHO_MESSAGE, "schema_version": 1}
+                echo = {
+                    "services": services,
+                    "schema_id": ECHO_MESSAGE,
+                    "schema_version": 1,
+                    "is_early": early,
+                }
                 return {"prefix": list(whole[: size - data_bytes]), "echo": echo}
     raise FailedError(f"The echo service has no message of exactly {size} bytes. Use one byte more or less.")
 

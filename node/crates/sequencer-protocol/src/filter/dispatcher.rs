@@ -5,15 +5,17 @@
 //! 3. An output whose cause is forgotten goes to every subscriber that may be waiting for it. The client drops it if it is not its own.
 //! 4. Only a frame wakes a subscriber. The positions of its own messages travel with the next frame or report. A report names the position, and how far each
 //!    service has come; it follows every second, and sooner while the session's newest message is unanswered.
+//! 5. Members that ask for early answers also get outputs from the uncommitted log, in its order, as far as their causes are committed.
 
 use std::collections::BTreeMap;
 
-use sequencer_wire::{Frame, FrameFields, Frames, Position, Term, WireError};
+use sequencer_wire::{Frame, FrameFields, FrameKind, Frames, Position, Term, WireError};
 
 use super::lineage::{Lineage, Owner};
-use super::{Entry, Filter, FilteredRequest, Newest, Selected, has_schema, is_published};
+use super::{EarlyAnswer, Entry, Filter, FilteredRequest, Newest, Selected, has_schema, is_published};
 use crate::message::Tell;
 use crate::message_encode::encode_tell;
+use crate::query::Content;
 
 /// Interval of reports while the log grows.
 const REPORT_NS: u64 = 1_000_000_000;
@@ -40,6 +42,15 @@ impl Default for DispatcherLimits {
     }
 }
 
+/// Result of [`Dispatcher::feed_early`].
+#[derive(Debug, Clone, Copy)]
+pub struct FedEarly {
+    /// Position at which the next call continues: the end of the frames, or an output whose cause is not committed yet.
+    pub end: Position,
+    /// Each frame was an early answer for some subscriber.
+    pub is_all_early: bool,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Schema(u16),
@@ -58,6 +69,8 @@ struct Subscriber {
     keys: Vec<Key>,
     /// Position of the oldest message whose outputs are wanted; `None` for a filter of schemas.
     oldest: Option<Position>,
+    /// Earliest cause of an early answer: outputs of earlier ones may have been skipped. `None` if the subscriber wants none.
+    early_from: Option<Position>,
     shows: Option<Shows>,
     /// `None` in the group.
     own: Option<Lineage>,
@@ -120,6 +133,10 @@ pub struct Dispatcher {
     /// `None` while the group is empty: then no frame is parsed.
     group: Option<Lineage>,
     members: Vec<usize>,
+    /// Number of subscribers that want early answers.
+    early: usize,
+    /// Highest end of the frames that [`Self::feed_early`] has read.
+    early_end: Position,
     index: BTreeMap<Key, Vec<usize>>,
     /// Receivers of the current frame.
     receivers: Vec<usize>,
@@ -142,9 +159,14 @@ impl Dispatcher {
         term_before: impl Fn(Position) -> Term,
     ) {
         self.remove(slot);
-        let (mut keys, oldest) = match request.filter() {
+        let filter = request.filter();
+        let early_from = matches!(filter, Filter::SessionEarly(_)).then_some(request.from);
+        self.early += usize::from(early_from.is_some());
+        let (mut keys, oldest) = match filter {
             Filter::Schemas(ids) => (ids.into_iter().map(Key::Schema).collect(), None),
-            Filter::Session(id) => (vec![Key::Session(id)], Some(request.oldest.min(request.from))),
+            Filter::Session(id) | Filter::SessionEarly(id) => {
+                (vec![Key::Session(id)], Some(request.oldest.min(request.from)))
+            }
         };
         keys.sort_unstable();
         keys.dedup();
@@ -155,6 +177,7 @@ impl Dispatcher {
             tag,
             keys,
             oldest,
+            early_from,
             shows,
             own: Some(Lineage::new(request.start, term_before(request.start), self.limits.own_runs)),
             sent: (request.from, term_before(request.from)),
@@ -170,6 +193,7 @@ impl Dispatcher {
     pub fn remove(&mut self, slot: usize) {
         if let Some(subscriber) = self.subscribers.get_mut(slot).and_then(Option::take) {
             self.unlist(slot, &subscriber.keys);
+            self.early -= usize::from(subscriber.early_from.is_some());
             self.group.take_if(|_| self.members.is_empty());
         }
     }
@@ -216,6 +240,55 @@ impl Dispatcher {
         }
         self.receivers = receivers;
         self.group = (!self.members.is_empty()).then_some(group);
+    }
+
+    /// End of the committed frames that the group has got; `None` if nobody wants early answers.
+    pub fn early_position(&self) -> Option<Position> {
+        self.group_position().filter(|_| self.early > 0)
+    }
+
+    /// Passes the next frames behind [`Self::early_position`] to the members that want early answers, and appends the slots that have got one to `receivers`.
+    pub fn feed_early(
+        &mut self,
+        frames: &[u8],
+        at: Position,
+        previous: Term,
+        receivers: &mut Vec<usize>,
+    ) -> FedEarly {
+        let mut fed = FedEarly { end: at, is_all_early: true };
+        let Some(group) = &self.group else { return FedEarly { is_all_early: false, ..fed } };
+        for Frame { fields, payload, bytes, .. } in Frames::new(frames, at, previous).map_while(Result::ok) {
+            let (is_output, before) = (fields.kind == FrameKind::Output, receivers.len());
+            if is_output && fields.cause >= group.at {
+                fed.is_all_early = false;
+                break;
+            }
+            fed.end = fed.end.advanced(bytes.len() as u64);
+            self.early_end = self.early_end.max(fed.end);
+            let slots = match is_output.then(|| group.owner(fields.cause)) {
+                Some(Owner::Session(session)) => self.index.get(&Key::Session(session)),
+                _ => None,
+            };
+            for &slot in slots.into_iter().flatten() {
+                let Some(subscriber) = &mut self.subscribers[slot] else { continue };
+                if subscriber.early_from.is_none_or(|from| fields.cause < from)
+                    || !subscriber.may_read(&fields)
+                {
+                    continue;
+                }
+                if subscriber.unsent.len() + bytes.len() >= self.limits.unsent_bytes {
+                    subscriber.early_from = Some(self.early_end);
+                    continue;
+                }
+                let FrameFields { source_id: service, cause, schema_id, schema_version, .. } = fields;
+                let content = Content { schema_id, schema_version, payload };
+                Entry::Early(EarlyAnswer { service, cause, content }).encode(&mut subscriber.unsent);
+                subscriber.is_urgent = true;
+                receivers.push(slot);
+            }
+            fed.is_all_early &= receivers.len() > before;
+        }
+        fed
     }
 
     /// Makes all members leave the group, because its next frames are no longer in memory.
@@ -273,6 +346,7 @@ impl Dispatcher {
         subscriber.report(&own);
         let group = self.group.get_or_insert_with(|| Lineage::new(end, term, self.limits.group_runs));
         assert_eq!(group.at, end, "the group is at the end of the log");
+        subscriber.early_from = subscriber.early_from.map(|from| from.max(self.early_end));
         self.members.push(slot);
         for key in &subscriber.keys {
             self.index.entry(*key).or_default().push(slot);

@@ -11,8 +11,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 use sequencer_wire::{Frame, FrameKind, Position};
 
-use super::{Entry, Filter, FilteredRequest, Newest, Selected, has_schema, is_published};
+use super::{EarlyAnswer, Entry, Filter, FilteredRequest, Newest, Selected, has_schema, is_published};
 use crate::message::FROM_END;
+
+/// What a filtered subscription delivers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Match<'a> {
+    /// A committed frame.
+    Frame(Frame<'a>),
+    /// Only for [`Filter::SessionEarly`].
+    Early(EarlyAnswer<'a>),
+}
 
 /// How far a service has come.
 #[derive(Debug, Default)]
@@ -60,19 +69,25 @@ impl Selector {
 
     /// Returns the request that continues the subscription at a position, or begins it at the end of the committed log.
     pub fn request(&self, from: Option<Position>) -> FilteredRequest<'_> {
-        let session = if let Filter::Session(session) = self.filter { session } else { 0 };
+        let (session, is_early) = (self.filter.session().unwrap_or(0), self.is_early());
         let from = from.unwrap_or(FROM_END);
         let start = self.chains.front().map_or(from, |(at, _)| *at);
         let oldest = if self.oldest < self.hidden_until { self.oldest } else { start };
-        FilteredRequest { from, start, oldest, session, schemas: &self.encoded }
+        FilteredRequest { from, start, oldest, session, is_early, schemas: &self.encoded }
     }
 
-    /// Calls `on_match` with each matching frame of the next message, and its origin as [`Self::take_frame`] returns it.
-    pub fn take(&mut self, selected: &Selected<'_>, mut on_match: impl FnMut(Frame<'_>, Position)) {
+    /// Calls `on_match` with each match of the next message, and its origin as [`Self::take_frame`] returns it.
+    pub fn take(&mut self, selected: &Selected<'_>, mut on_match: impl FnMut(Match<'_>, Position)) {
         for entry in selected.entries() {
             match entry {
-                Entry::Frame(frame) => {
-                    self.take_frame(&frame).into_iter().for_each(|origin| on_match(frame, origin))
+                Entry::Frame(frame) => self
+                    .take_frame(&frame)
+                    .into_iter()
+                    .for_each(|origin| on_match(Match::Frame(frame), origin)),
+                Entry::Early(early) => {
+                    if let Some(origin) = self.origin_of(early.cause).filter(|_| self.is_early()) {
+                        on_match(Match::Early(early), origin);
+                    }
                 }
                 Entry::Message(at) => self.note_message(at),
                 Entry::Newest(newest) => self.note_newest(newest),
@@ -93,7 +108,7 @@ impl Selector {
                 return (has_schema(fields) && ids.binary_search(&fields.schema_id).is_ok())
                     .then_some(frame.at);
             }
-            Filter::Session(session) => *session,
+            Filter::Session(session) | Filter::SessionEarly(session) => *session,
         };
         if is_published(fields) && fields.source_id == session {
             self.note_message(frame.at);
@@ -102,10 +117,9 @@ impl Selector {
         if fields.kind != FrameKind::Output {
             return None;
         }
-        let Ok(index) = self.chains.binary_search_by_key(&fields.cause, |(at, _)| *at) else {
+        let Some(origin) = self.origin_of(fields.cause) else {
             return (self.oldest..self.hidden_until).contains(&fields.cause).then_some(fields.cause);
         };
-        let origin = Some(self.chains[index].1).filter(|origin| *origin >= self.oldest)?;
         self.chains.push_back((frame.at, origin));
         Some(origin)
     }
@@ -121,6 +135,16 @@ impl Selector {
                 (*id, passed)
             })
         })
+    }
+
+    fn is_early(&self) -> bool {
+        matches!(self.filter, Filter::SessionEarly(_))
+    }
+
+    /// Origin of a committed frame, if that is a wanted message or one of its outputs.
+    fn origin_of(&self, frame: Position) -> Option<Position> {
+        let index = self.chains.binary_search_by_key(&frame, |(at, _)| *at).ok()?;
+        Some(self.chains[index].1).filter(|origin| *origin >= self.oldest)
     }
 
     fn note_message(&mut self, at: Position) {

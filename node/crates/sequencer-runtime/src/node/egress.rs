@@ -107,7 +107,7 @@ pub(crate) struct Egress {
     pub(crate) subscribers: usize,
     /// Those among them with a filter. They cost the leader little, so they do not crowd it.
     pub(super) filtered: usize,
-    pub(super) filters: Dispatcher,
+    pub(crate) filters: Dispatcher,
     pub(crate) local_readers: usize,
     pub(crate) frames_bytes: u64,
     head: Vec<u8>,

@@ -84,7 +84,7 @@ impl EventLoop {
         } else {
             Duration::ZERO
         };
-        if !timeout.is_zero() && self.hot.ahead.held_until_ns().is_some() {
+        if !timeout.is_zero() && self.hot.held_until_ns().is_some() {
             // `epoll_wait` counts in milliseconds, so `ppoll` waits on its descriptor. An interruption only ends the wait early.
             let limit = Timespec::try_from(std::mem::take(&mut timeout)).unwrap_or_default();
             let _ready =

@@ -2,7 +2,7 @@
 //! index of its connection. Lagging subscribers get pieces of segments like all others, from `egress`.
 
 use sequencer_core::Core;
-use sequencer_protocol::{EndReason, Filter, FilteredRequest, Shows, Tell, encode_tell};
+use sequencer_protocol::{EndReason, FilteredRequest, Shows, Tell, encode_tell};
 use sequencer_sockets::{Network, Stream};
 use sequencer_wire::Position;
 
@@ -21,7 +21,7 @@ impl Egress {
     ) {
         let may = client.filter();
         // The positions of another identity's messages are hidden too. The client then filters the frames that it may read.
-        if let (Some(may), Filter::Session(session)) = (&may, request.filter())
+        if let (Some(may), Some(session)) = (&may, request.filter().session())
             && !core.ledger().session_name_and_class(session).is_some_and(|it| may.owns_session(it))
         {
             return egress::subscribe(request.from, tag, link, client, core);
@@ -89,6 +89,11 @@ impl Egress {
         }
         wants_more
     }
+}
+
+/// Whether the connection still has its filtered subscription, and accepts output.
+pub(super) fn is_ready(link: &Link<impl Stream>) -> bool {
+    filtered_subscription(link).is_some() && !link.is_blocked()
 }
 
 fn filtered_subscription<T>(link: &Link<T>) -> Option<Subscription> {

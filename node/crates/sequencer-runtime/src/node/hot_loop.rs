@@ -3,7 +3,8 @@
 //!
 //! Steps of a turn:
 //! 1. process input: peer messages, client requests, finished reads, commands;
-//! 2. [`Replica::turn`]: send all admitted frames to the followers, and write them to the disk, in one batch, unless `running_ahead` holds them back;
+//! 2. [`Replica::turn`]: send all admitted frames to the followers, and write them to the disk, in one batch, unless `running_ahead` or `early_answers` holds
+//!    them back;
 //! 3. send the replies that are due and committed frames for subscribers, and flush the connections. This step also runs before step 2 when there is little
 //!    to send and nothing was admitted.
 //!
@@ -36,6 +37,7 @@ use crate::node::config::{Idle, NodeConfig};
 use crate::node::connections::{FIRST_TOKEN, Links, ReadOutcome, Stage};
 use crate::node::control::{self, Control};
 use crate::node::counters::Counters;
+use crate::node::early_answers::EarlyAnswers;
 use crate::node::egress::Egress;
 use crate::node::ingress::{self, Intake, LeaderRequests, OUTPUT_BYTES_MAX};
 use crate::node::peer_connections::Peers;
@@ -78,6 +80,7 @@ pub(crate) struct Hot<N: Listener, D: Disk> {
     pub(crate) queries: Queries,
     pub(crate) egress: Egress,
     pub(crate) ahead: RunningAhead,
+    pub(crate) early: EarlyAnswers,
     pub(crate) waits: Waits,
     pub(crate) controls: Receiver<Control>,
     /// Exports counters to other processes; `None` in the simulator.
@@ -143,6 +146,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             timing: Timing::new(core.election_timeout_ns, core.heartbeat_ns),
             payload_bytes_max: config.limits.payload_bytes.min(u64::from(u32::MAX)) as u32,
             ahead: RunningAhead::new(config.timing.run_ahead_us.saturating_mul(1000)),
+            early: EarlyAnswers::default(),
             config,
             replica,
             links: Links::new(network),
@@ -175,8 +179,9 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         now: Now,
     ) -> Result<Turn, ReplicaError> {
         let took = self.take_in(ready, now)?;
-        let has_held = self.ahead.held_until_ns().is_some();
-        let holds = self.ahead.turn(self.replica.core(), &mut self.links, now);
+        let has_held = self.held_until_ns().is_some();
+        let holds = self.early.turn(self.replica.core(), &mut self.egress.filters, &mut self.links, now)
+            | self.ahead.turn(self.replica.core(), &mut self.links, now);
         self.waits.took_in(self.replica.core(), now.monotonic_ns, has_held);
         if self.replica.core().is_flushed() && self.untold_bytes() <= LIGHT_BYTES {
             // The followers get no new frames in this turn, so replies to clients come before the commit notice to followers.
@@ -198,7 +203,12 @@ impl<N: Listener, D: Disk> Hot<N, D> {
         self.replica
             .next_deadline_ns()
             .min(self.housekeeping_at_ns)
-            .min(self.ahead.held_until_ns().unwrap_or(u64::MAX))
+            .min(self.held_until_ns().unwrap_or(u64::MAX))
+    }
+
+    /// Time at which a reason to hold the admitted frames back ends.
+    pub(crate) fn held_until_ns(&self) -> Option<u64> {
+        [self.ahead.held_until_ns(), self.early.held_until_ns].into_iter().flatten().min()
     }
 
     /// Committed bytes whose replies were not sent yet.
