@@ -14,6 +14,7 @@ import argparse
 import asyncio
 import contextlib
 import itertools
+import operator
 import re
 import selectors
 import signal
@@ -22,7 +23,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -46,7 +47,7 @@ from exchange.wire import DECODERS, schema_id_of  # noqa: E402
 from exchange.ws.client import WsClient  # noqa: E402
 from exchange.ws.direct import LogClient  # noqa: E402
 from exchange.ws.load import WsLoad  # noqa: E402
-from exchange.ws.protocol import Execution, FromGateway, Problem  # noqa: E402
+from exchange.ws.protocol import Execution, FromGateway  # noqa: E402
 
 NODES: Final = 3
 CROWD: Final = range(1001, 100_000)
@@ -70,9 +71,8 @@ PATHS: Final = {
     "client": "an order through `sequencer.client`, in an exchange without gateways",
     "gateway": "an order through the active gateway",
     "beside": "an order through `sequencer.client`, while both gateways follow the log",
-    "hop": "a request that the active gateway answers without the log",
 }
-"""What `order` measures. The last two divide the gateway's cost into its parts, and need `--parts`."""
+"""What `order` measures. The last one isolates the cost of two more readers, and needs `--beside`."""
 
 
 @dataclass
@@ -290,7 +290,7 @@ async def _trips_s(load: WsLoad, wishes: argparse.Namespace) -> list[float]:
 # One order at a time.
 
 Trip = Callable[[], Awaitable[float]]
-"""Sends one request, and returns the time at which its answer has arrived."""
+"""Sends one order, and returns the time of the wall clock at which its report has arrived."""
 
 
 async def order(pair: Pair, plain: Pair, wishes: argparse.Namespace) -> bool:
@@ -302,27 +302,23 @@ async def order(pair: Pair, plain: Pair, wishes: argparse.Namespace) -> bool:
     arrived = asyncio.Queue[float]()
 
     def on_message(message: FromGateway) -> None:
-        if isinstance(message, Problem) or (isinstance(message, Execution) and message.event == "entered"):
-            arrived.put_nowait(time.perf_counter())
+        if isinstance(message, Execution) and message.event == "entered":
+            arrived.put_nowait(time.time())
 
     async def through_gateway() -> float:
         await through.new(1, "buy", 1, 1)
         return await arrived.get()
 
-    async def hop() -> float:
-        # The gateway answers that there is no such instrument.
-        await through.subscribe(2)
-        return await arrived.get()
-
     keys, is_valid = itertools.count(1), True
     async with WsClient(pair.urls, token(ACCOUNTS[0]), on_message=on_message, kept=KEPT) as through:
-        for path in wishes.times * list(PATHS)[: None if wishes.parts else 3]:
+        for path in wishes.times * list(PATHS)[: None if wishes.beside else 3]:
             if path == "log":
                 found = await asyncio.to_thread(_log_alone, wishes.seconds)
-            elif path in ("gateway", "hop"):
-                found = await _one_by_one(hop if path == "hop" else through_gateway, pair, wishes.seconds)
+            elif path == "gateway":
+                welcomes = through.welcomes
+                found = await _one_by_one(through_gateway, pair, wishes.seconds)
                 # After a change of the gateway, the run has measured an outage.
-                found["ok"] = through.welcomes == 1
+                found["ok"] = through.welcomes == welcomes
             else:
                 where = plain if path == "client" else pair
                 async with _direct(where, keys) as send:
@@ -352,7 +348,7 @@ async def _direct(pair: Pair, keys: Iterator[int]) -> AsyncIterator[Trip]:
             for frame in batch.frames():
                 found = DECODERS[report](frame.payload) if frame.schema_id == report else None
                 if isinstance(found, ExecutionReport) and found.order == order_id(account, key):
-                    return time.perf_counter()
+                    return time.time()
         raise SystemExit("The subscription has ended.")
 
     async with (
@@ -364,25 +360,46 @@ async def _direct(pair: Pair, keys: Iterator[int]) -> AsyncIterator[Trip]:
 
 
 async def _one_by_one(send: Trip, pair: Pair, seconds: float) -> dict[str, Any]:
-    """Return the times of requests, and the CPU time that each kind of process has used for one."""
+    """Return the times of orders and of their stages, and the CPU time that each kind of process has used for one."""
     groups = {"nodes": pair.cluster.nodes.values(), "replicas": pair.replicas, "gateways": pair.gateways}
 
     def used_s() -> dict[str, float]:
         found = {name: sum(cpu_s(one.pid) for one in group) for name, group in groups.items()}
         return found | {"client": time.process_time()}
 
-    async def times_s(span_s: float) -> list[float]:
-        found, end_s = list[float](), time.perf_counter() + span_s
+    async def run(span_s: float) -> list[tuple[float, float]]:
+        found, end_s = list[tuple[float, float]](), time.time() + span_s
         async with asyncio.timeout(span_s + WAIT_S):
-            while (began_s := time.perf_counter()) < end_s:
-                found.append(await send() - began_s)
+            while (sent_s := time.time()) < end_s:
+                found.append((sent_s, await send()))
         return found
 
-    await times_s(WARMUP_S)
+    await run(WARMUP_S)
     before_s = used_s()
-    trips_s = await times_s(seconds)
-    cpu_us = {name: round((now_s - before_s[name]) / len(trips_s) * 1e6) for name, now_s in used_s().items()}
-    return {"received": len(trips_s), "rtt_us": percentiles_us(trips_s), "cpu_us": cpu_us, "ok": True}
+    trips = await run(seconds)
+    cpu_us = {name: round((now_s - before_s[name]) / len(trips) * 1e6) for name, now_s in used_s().items()}
+    return {
+        "received": len(trips),
+        "rtt_us": percentiles_us(arrived_s - sent_s for sent_s, arrived_s in trips),
+        "stages_us": await _stages_us(pair, trips),
+        "cpu_us": cpu_us,
+        "ok": True,
+    }
+
+
+async def _stages_us(pair: Pair, trips: list[tuple[float, float]]) -> dict[str, float]:
+    """Divide the newest trips at the timestamps of order and report in the log, and return the median of each stage."""
+    admitted_s = {schema_id_of(one): deque[float](maxlen=len(trips)) for one in (NewOrder, ExecutionReport)}
+    async with Client.from_directory(pair.directory) as client:
+        async for frame in client.subscribe(live=False):
+            if frame.schema_id in admitted_s:
+                admitted_s[frame.schema_id].append(frame.timestamp_ns / 1e9)
+    sent_s, arrived_s = zip(*trips, strict=True)
+    stages = itertools.pairwise([sent_s, *admitted_s.values(), arrived_s])
+    return {
+        name: round(statistics.median(map(operator.sub, ends_s, begins_s)) * 1e6, 1)
+        for name, (begins_s, ends_s) in zip(("to_leader", "services", "to_client"), stages, strict=True)
+    }
 
 
 def main() -> int:
@@ -395,9 +412,7 @@ def main() -> int:
     parser.add_argument(
         "--times", type=int, help="number of failures or of rounds (default: 10; 5 for `order`)"
     )
-    parser.add_argument(
-        "--parts", action="store_true", help="let `order` also measure parts of the gateway's cost"
-    )
+    parser.add_argument("--beside", action="store_true", help=f"let `order` also measure {PATHS['beside']}")
     parser.add_argument(
         "--seconds",
         type=float,
