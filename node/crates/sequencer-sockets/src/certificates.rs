@@ -7,12 +7,14 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rustls::client::UnbufferedClientConnection;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
+use rustls::server::{UnbufferedServerConnection, WebPkiClientVerifier};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
+use crate::tls::Side;
 use crate::validity::{Chain, Flaw};
 
 /// Identity of all nodes of a cluster.
@@ -37,9 +39,9 @@ pub struct Certificates {
     pub identity: String,
     /// Domain in the certificate, in lower case.
     pub domain: String,
-    members: ServerName<'static>,
-    client: Arc<ClientConfig>,
-    server: Arc<ServerConfig>,
+    pub(crate) members: ServerName<'static>,
+    pub(crate) client: Arc<ClientConfig>,
+    pub(crate) server: Arc<ServerConfig>,
 }
 
 impl Certificates {
@@ -81,7 +83,7 @@ impl Certificates {
 
     fn load_checked(directory: &Path, is_renewal: bool) -> Result<Arc<Self>, CertificateError> {
         let mut file = PathBuf::new();
-        Self::read(is_renewal, |name| {
+        Self::read(is_renewal, provider(), |name| {
             file = directory.join(name);
             // Editors on Windows add a byte-order mark.
             std::fs::read(&file).map(|pem| pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem).to_vec())
@@ -90,21 +92,12 @@ impl Certificates {
         .map_err(|source| CertificateError { file, source })
     }
 
-    fn read(
+    pub(crate) fn read(
         is_renewal: bool,
+        provider: CryptoProvider,
         mut file: impl FnMut(&str) -> std::io::Result<Vec<u8>>,
     ) -> Result<Self, Box<dyn Error + Send + Sync>> {
-        // AES-128 is the fastest on processors with AES instructions.
-        let cipher_suites = vec![
-            ring::cipher_suite::TLS13_AES_128_GCM_SHA256,
-            ring::cipher_suite::TLS13_AES_256_GCM_SHA384,
-            ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
-        ];
-        #[expect(
-            deprecated,
-            reason = "ring has no post-quantum key exchange, but is small and quick to build"
-        )]
-        let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
+        let provider = Arc::new(provider);
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_slice_iter(&file("ca.crt")?) {
             roots.add(authority?)?;
@@ -125,7 +118,7 @@ impl Certificates {
         };
         checked.check(is_renewal)?;
         let key = PrivateKeyDer::from_pem_slice(&file("tls.key")?)?;
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain.clone(), key.clone_key())?;
@@ -135,16 +128,29 @@ impl Certificates {
             .with_single_cert(chain, key)?;
         // A resumed session would outlive its certificate.
         server.send_tls13_tickets = 0;
+        // `tls::records` needs the keys.
+        (client.enable_secret_extraction, server.enable_secret_extraction) = (true, true);
         Ok(Self { identity, domain, members, client: Arc::new(client), server: Arc::new(server) })
     }
 
-    pub(crate) fn dial(&self) -> Result<rustls::Connection, rustls::Error> {
-        ClientConnection::new(Arc::clone(&self.client), self.members.clone()).map(Into::into)
+    pub(crate) fn dial(&self) -> Result<Side, rustls::Error> {
+        UnbufferedClientConnection::new(Arc::clone(&self.client), self.members.clone()).map(Side::Client)
     }
 
-    pub(crate) fn accept(&self) -> Result<rustls::Connection, rustls::Error> {
-        ServerConnection::new(Arc::clone(&self.server)).map(Into::into)
+    pub(crate) fn accept(&self) -> Result<Side, rustls::Error> {
+        UnbufferedServerConnection::new(Arc::clone(&self.server)).map(Side::Server)
     }
+}
+
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but is small and quick to build")]
+pub(crate) fn provider() -> CryptoProvider {
+    // AES-128 is the fastest on processors with AES instructions.
+    let cipher_suites = vec![
+        ring::cipher_suite::TLS13_AES_128_GCM_SHA256,
+        ring::cipher_suite::TLS13_AES_256_GCM_SHA384,
+        ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+    ];
+    CryptoProvider { cipher_suites, ..ring::default_provider() }
 }
 
 /// Returns identity and domain. Like all DNS names, domains are equal whatever their letter case.

@@ -100,7 +100,8 @@ pub trait Network {
     /// Uses TLS with these certificates for new connections. The simulator's network has no TLS.
     fn secure(&mut self, _certificates: Arc<Certificates>) {}
 
-    /// Registers the connection with the owner's poll, which reports each change of its readiness once, under `token`. Written bytes leave without delay.
+    /// Registers the connection with the owner's poll, which reports each change of its readiness once, under `token`. After a complete write, it may omit
+    /// that the connection is writable, until a write is short or would block. Written bytes leave without delay.
     ///
     /// # Errors
     /// The connection broke at once, or there is no memory for the registration.

@@ -15,7 +15,7 @@ use crate::{Certificates, Connection, Network, Ready, Stream, local};
 /// Connections that are registered with one poll.
 #[derive(Debug)]
 pub struct Sockets {
-    registry: Registry,
+    registry: Arc<Registry>,
     prefers_local: bool,
     /// Certificates for new connections.
     pub certificates: Option<Arc<Certificates>>,
@@ -39,15 +39,37 @@ macro_rules! either {
     };
 }
 
+/// Registration of a socket with a poll.
+pub(crate) struct Watch {
+    registry: Arc<Registry>,
+    token: Token,
+    wants_room: bool,
+}
+
+impl Watch {
+    /// Sets whether the poll reports room for writes. A Unix socket reports it after each read of the other side, which would wake the sender of each message.
+    pub(crate) fn want_room(&mut self, socket: &mut Socket, wants_room: bool) {
+        if std::mem::replace(&mut self.wants_room, wants_room) != wants_room {
+            // The poll also reports room that has come in the meantime. The call allocates nothing, and fails only for an unregistered socket.
+            let _registered =
+                either!(socket, stream => self.registry.reregister(stream, self.token, interest(wants_room)));
+        }
+    }
+}
+
+fn interest(wants_room: bool) -> Interest {
+    if wants_room { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE }
+}
+
 impl Sockets {
     /// Creates a network that connects by TCP.
     pub fn tcp(registry: Registry) -> Self {
-        Self { registry, certificates: None, prefers_local: false }
+        Self { registry: Arc::new(registry), certificates: None, prefers_local: false }
     }
 
     /// Creates a network that connects by the Unix socket of a node where that is possible, and otherwise by TCP.
     pub fn nearest(registry: Registry) -> Self {
-        Self { registry, certificates: None, prefers_local: local::is_local_enabled() }
+        Self { prefers_local: local::is_local_enabled(), ..Self::tcp(registry) }
     }
 }
 
@@ -127,17 +149,19 @@ impl Network for Sockets {
         self.certificates = Some(certificates);
     }
 
-    fn watch(&mut self, Connection { socket, .. }: &mut Connection, token: usize) -> io::Result<()> {
+    fn watch(&mut self, Connection { socket, watch, .. }: &mut Connection, token: usize) -> io::Result<()> {
         match socket {
             // The callers build the batches, so a small one must not wait for the next (Nagle's algorithm).
             Socket::Tcp(stream) => stream.set_nodelay(true)?,
             Socket::Local(stream) => sockopt::set_socket_send_buffer_size(stream, local::BUFFER_BYTES)?,
         }
-        let interest = Interest::READABLE | Interest::WRITABLE;
-        either!(socket, stream => self.registry.register(stream, Token(token), interest))
+        either!(socket, stream => self.registry.register(stream, Token(token), interest(true)))?;
+        *watch = Some(Watch { registry: Arc::clone(&self.registry), token: Token(token), wants_room: true });
+        Ok(())
     }
 
-    fn unwatch(&mut self, Connection { socket, .. }: &mut Connection) {
+    fn unwatch(&mut self, Connection { socket, watch, .. }: &mut Connection) {
+        *watch = None;
         // Deregistration fails only for an unregistered socket, which needs none.
         let _unregistered = either!(socket, stream => self.registry.deregister(stream));
     }
