@@ -2,107 +2,109 @@
 
 import json
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from statistics import median
 from typing import Any
 
-ROOT = Path(__file__).resolve().parent.parent
-SIZE = 288
-Figures = dict[str, Any]
-Runs = dict[str, dict[str, list[Figures]]]
-"""Results of all rounds, by load and system."""
+from bench.standard import AERON, BROKERS, LOADS, RATE, SECURE, SIZE, TARGETS, TITLES, Target
 
-RATE, CPU = "throughput_per_s", "leader_cpu_ns_per_message"
-COLUMNS = {
-    RATE: "messages/s",
-    "p50": "p50 us",
-    "p99": "p99 us",
-    "p999": "p99.9 us",
-    CPU: "leader's CPU ns/message",
-}
-HEADLINES = (
-    ("window 1000", RATE),
-    ("window 1000, synced", RATE),
-    ("window 1000", CPU),
-    ("window 1000", "p99"),
-    *((load, mark) for load in ("20,000/s", "window 1") for mark in ("p50", "p99")),
-)
-"""Loads and figures for which the page compares the log alone with `limit`."""
-COLORS = {"sequencer": "#1f6feb", "limit": "#57606a", "limit, whole frames": "#afb8c1", "aeron": "#bc4c00"}
+ROOT = Path(__file__).resolve().parent.parent
+Figures = dict[str, Any]
+
+COLUMNS = {RATE: "per second", "p50": "p50 us", "p99": "p99 us", "p999": "p99.9 us"}
 INTRODUCTION = """\
 # Benchmarks
 
-`make bench` writes this page; do not edit it. Three nodes and a client run on one host, with messages of {size} bytes
-and `--idle {idle}`. Figures are medians of {rounds} interleaved runs of {seconds:g} s, with their range.
-**Compare only results of the same run**: the host is shared, so absolute figures vary.
+`make bench` writes this page; do not edit it. A client sends commands of {size} bytes, and an echo service answers
+them. Three nodes, the replicas and the client share one host. Figures are medians of {rounds} interleaved runs of
+{seconds:g} s, with their range. **Compare only figures of one table**: the speed of the host varies.
 
-- A message counts when it has returned to the client, and its round trip begins when it is due.
-- `limit` is a pipe without a protocol: it shows the cost of TCP and files alone. It writes only the payload, without
-  the 48 bytes of a frame's header, and rewrites one file of 256 MiB. With `whole frames`, it sends, writes and syncs
-  as many bytes as this project. `aeron` is Aeron Cluster with an echo in Java.
-- This project keeps 256 MiB of log, and fills its segments before a run at full speed; the peers start with new files.
-  A longer log must reach the disk, which then limits the throughput.
-- Loads without "synced" use `memory` durability, and no syncs in the peers. A cluster's default is `fsync`. TLS is off.
-- Members use TCP, and local clients Unix sockets and the files of the log, except in the rows `TCP only`.
-- `sequencer` is the log alone, without a service, so it compares with `limit`. `echo-python` and `echo-native` answer
-  each message with a second frame in the log, so they compare with `aeron`, whose figures include its service.
+- Our service is written in Python, and its answer is a second frame in the log. Aeron Cluster's service is written in
+  Java, runs beside each node, and sends its answer without logging it. The open build of Aeron has no encryption.
+- A round trip begins when its command is due, and ends when the client has the answer. In the rows without a service,
+  the command itself comes back once it is committed.
+- `idle` is how the processes wait for work. Our default is `wait`. Aeron answers soonest with `yield`.
+- Our members use TCP. Client and replicas use Unix sockets and the files of the log, except with `TCP only`. Aeron
+  uses UDP, and shared memory for its service.
+- All logs grow, unless a row says that it reuses files. TLS is off, unless a row names it. On Kubernetes, syncs and
+  TLS are the default.
+- `limit` is a pipe without a protocol, which shows the cost of TCP and files alone. Kafka and NATS ran once, after
+  the others. [The harness](../../bench/peers/README.md) describes all peers.
 
-{host}. [performance.md](../internals/performance.md) explains the gaps.
-Its comparison with Aeron, which the README repeats, uses our default `--idle wait`, and so has other figures.
+{host}.
+
+![Time of an answer, and answers per second](benchmarks.png)
+
+## Targets
+
+Each system counts with its best way to idle. [latency.md](../internals/latency.md) and
+[throughput.md](../internals/throughput.md) have the experiments behind the gaps.
 """
 
 
-def render(runs: Runs, events: list[Figures]) -> str:
+def render(runs: list[Figures]) -> str:
     """Render the page."""
-    first = runs["window 1000"]["sequencer"]
-    lines = [INTRODUCTION.format_map(first[0] | {"rounds": len(first), "host": _host()})]
-    lines += table(["measure", "`sequencer` relative to `limit`"], _headlines(runs))
-    lines += ["![Throughput and round trips](benchmarks.png)", ""]
-    for load, systems in runs.items():
-        rows = [
+    first = select(runs, TITLES[0], SECURE.name)
+    hosts = "; ".join(dict.fromkeys(one["host"] for one in runs))
+    lines = [INTRODUCTION.format(size=SIZE, rounds=len(first), seconds=first[0]["seconds"], host=hosts)]
+    rows = (row for target in TARGETS if (row := _judged(runs, target)))
+    lines += table(["load", "figure", "measured", "target", "met"], rows, texts=2)
+    for title in TITLES:
+        rows = (
             [
                 system + ("" if all(one["ok"] for one in found) else " (invalid)"),
+                idle,
                 *(_range(found, key) for key in COLUMNS),
             ]
-            for system, found in systems.items()
-        ]
-        lines += [f"## {load}", "", *table(["", *COLUMNS.values()], rows)]
-    lines += ["## This project only", ""]
-    return "\n".join(lines + table(["measurement", "result"], ([one["what"], _said(one)] for one in events)))
+            for (system, idle), found in rows_of(runs, title).items()
+        )
+        lines += [f"## {title}", "", *table(["", "idle", *COLUMNS.values()], rows, texts=2)]
+    events = ([one["what"], _said(one)] for one in runs if "load" not in one)
+    return "\n".join(
+        [*lines, "## Failures, readers and recovery", "", *table(["measurement", "result"], events)]
+    )
 
 
-def plot(runs: Runs, path: Path) -> None:
-    """Plot the throughput at full load, and the round trips at a fixed rate."""
+def plot(runs: list[Figures], path: Path) -> None:
+    """Plot the time of one answer and the answers per second, synced and in memory."""
     import matplotlib
 
     matplotlib.use("Agg")
     from matplotlib import pyplot
 
-    figure, (rates, trips) = pyplot.subplots(1, 2, figsize=(11, 3.8), constrained_layout=True)
-    for system, found in reversed(runs["window 1000"].items()):
-        millions = [value / 1e6 for value in values(found, RATE)]
-        rates.barh(system, median(millions), color=COLORS.get(system, "#8cb4f5"))
-        rates.plot(millions, [system] * len(millions), "k.")
-    rates.set(title="window 1000: median and single runs", xlabel="million messages per second")
-    marks = {"p50": "p50", "p90": "p90", "p99": "p99", "p99.9": "p999"}
-    for system, found in runs["20,000/s"].items():
-        times = [median(values(found, key)) for key in marks.values()]
-        trips.plot(list(marks), times, marker="o", label=system, color=COLORS.get(system, "#8cb4f5"))
-    trips.set(title="20,000/s", ylabel="round trip, microseconds", yscale="log")
-    trips.legend()
-    trips.grid(alpha=0.3)
-    figure.savefig(path, dpi=110)
+    colors = {AERON.name: "#bc4c00"} | {one.name: "#8c959f" for one in BROKERS}
+    loads = [load for load in LOADS.values() if AERON in load.systems and not load.rate]
+    figure, panels = pyplot.subplots(2, 2, figsize=(12, 6.5), constrained_layout=True)
+    for load, panel in zip(loads, panels.flat, strict=True):
+        key, scale, label = (
+            ("p50", 1, "p50, microseconds") if load.window == 1 else (RATE, 1e3, "thousands per second")
+        )
+        for (system, idle), found in reversed(rows_of(runs, load.title).items()):
+            name, seen = (
+                f"{system} ({idle})".removesuffix(" (default)"),
+                [one / scale for one in values(found, key)],
+            )
+            panel.barh(name, median(seen), color=colors.get(system, "#6aa5f7"))
+            panel.plot(seen, [name] * len(seen), "k.", markersize=4)
+        panel.set(title=load.title, xlabel=f"{label}: median and single runs")
+    figure.savefig(path, dpi=90)
 
 
-def _headlines(runs: Runs) -> Iterator[list[str]]:
-    for load, key in HEADLINES:
-        if limit := values(runs[load].get("limit", []), key):
-            yield [
-                f"{load}: {COLUMNS[key]}",
-                f"{median(values(runs[load]['sequencer'], key)) / median(limit):.2f}",
-            ]
+def select(runs: list[Figures], title: str, system: str) -> list[Figures]:
+    """Return the runs of a system under a load."""
+    return [one for one in runs if (one.get("load"), one.get("system")) == (title, system)]
+
+
+def rows_of(runs: list[Figures], title: str) -> dict[tuple[str, str], list[Figures]]:
+    """Return the runs of a load, by system and way to idle."""
+    rows: dict[tuple[str, str], list[Figures]] = {}
+    for one in runs:
+        if one.get("load") == title:
+            rows.setdefault((one["system"], one["idle"]), []).append(one)
+    return rows
 
 
 def values(found: list[Figures], key: str) -> list[float]:
@@ -110,18 +112,44 @@ def values(found: list[Figures], key: str) -> list[float]:
     return [value for one in found if (value := (one | one["rtt_us"]).get(key)) is not None]
 
 
+def _judged(runs: list[Figures], target: Target) -> list[str] | None:
+    """Return the row of a target; None if a peer did not run."""
+    is_rate = target.figure == RATE
+    best = []
+    for system in (target.system, target.reference):
+        rows = rows_of(select(runs, target.load, system), target.load).values()
+        if not rows:
+            return None
+        best.append((max if is_rate else min)(median(values(found, target.figure)) for found in rows))
+    if target.is_difference:
+        found, sign, form = best[0] - best[1], "minus", "{:.0f} us"
+    else:
+        found, sign, form = best[0] / best[1], "/", "{:.2f}"
+    is_met = found >= target.bound if is_rate else found <= target.bound
+    return [
+        target.load,
+        f"{COLUMNS[target.figure].removesuffix(' us')}: {target.system} {sign} {target.reference}",
+        form.format(found),
+        f"{'at least' if is_rate else 'at most'} {target.bound:g}",
+        "yes" if is_met else "**no**",
+    ]
+
+
 def _range(found: list[Figures], key: str) -> str:
     seen = values(found, key)
-    return f"{median(seen):,.0f} ({min(seen):,.0f} to {max(seen):,.0f})" if seen else ""
+    spread = f" ({min(seen):,.0f} to {max(seen):,.0f})" if len(seen) > 1 else ""
+    return f"{median(seen):,.0f}{spread}" if seen else ""
 
 
-def table(head: list[str], rows: Iterable[list[str]]) -> list[str]:
-    """Return the lines of a table in Markdown."""
-    rule = ["---", *["---:"] * (len(head) - 1)]
+def table(head: list[str], rows: Iterable[list[str]], texts: int = 1) -> list[str]:
+    """Return the lines of a table in Markdown, whose first columns contain text, and the others figures."""
+    rule = [*["---"] * texts, *["---:"] * (len(head) - texts)]
     return [*(f"| {' | '.join(row)} |" for row in (head, rule, *rows)), ""]
 
 
-def _host() -> str:
+@cache
+def host() -> str:
+    """Describe the date, the commit and the processor."""
     lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
     cpu = next((line.split(":", 1)[1].strip() for line in lines if "model name" in line), "unknown processor")
     cores = sum(line.startswith("processor") for line in lines)

@@ -1,0 +1,124 @@
+"""The standard loads, the systems that run each of them, and the targets of this project."""
+
+from dataclasses import dataclass, replace
+
+SIZE = 288
+RATE = "throughput_per_s"
+OURS = "sequencer"
+
+
+@dataclass(frozen=True)
+class System:
+    """One row of a load.
+
+    Attributes:
+        peer: Name in `bench.peers`, or `OURS`.
+        options: Further options of its command.
+        idles: Ways to wait for work. Each gets a row, and comparisons use the best one.
+        is_remote: Our clients and replicas use TCP, as if they ran on other hosts.
+    """
+
+    name: str
+    peer: str = OURS
+    options: str = ""
+    idles: tuple[str, ...] = ("wait",)
+    is_remote: bool = False
+
+
+@dataclass(frozen=True)
+class Load:
+    """Messages per second, or 0 for a new message for each one that returns, with a limit for those in flight."""
+
+    title: str
+    rate: int
+    window: int
+    is_synced: bool
+    systems: tuple[System, ...]
+
+
+@dataclass(frozen=True)
+class Target:
+    """A bound for the ratio or difference of two systems: a lower one for rates, and an upper one for times."""
+
+    load: str
+    figure: str
+    system: str
+    reference: str
+    bound: float
+    is_difference: bool = False
+
+
+def _both_idles(*systems: System) -> tuple[System, ...]:
+    return tuple(replace(system, idles=("wait", "yield")) for system in systems)
+
+
+_SERVICE = "--keep-mib=0 --echo=python"
+SECURE = System("two replicas, TLS, TCP only", options=f"{_SERVICE} --replicas=2 --tls", is_remote=True)
+TWO = System("two replicas", options=f"{_SERVICE} --replicas=2")
+ONE = System("one replica", options=_SERVICE)
+EARLY = System("one replica, early answer", options=f"{_SERVICE} --early")
+CHAIN = System("chain of three services", options=f"{_SERVICE} --replicas=2 --chain=3")
+LOG = System("log alone", options="--keep-mib=0")
+REUSING = System("log alone, reusing 256 MiB", options="--keep-mib=256", idles=("yield",))
+PLAIN = replace(REUSING, name="reusing, TCP only", is_remote=True)
+ENCRYPTED = replace(PLAIN, name="reusing, TCP only, TLS", options="--keep-mib=256 --tls")
+AERON = System("Aeron Cluster", "aeron", idles=("yield",))
+LIMIT = System("limit", "limit-growing", idles=("block",))
+RING = System("limit, reusing 256 MiB", "limit", idles=("yield",))
+BROKERS = (
+    System("Kafka, without a service", "kafka", idles=("default",)),
+    System("NATS, without a service", "nats-echo", idles=("default",)),
+)
+"""Systems that take long to warm up, and run once for each load of answers."""
+
+LOADS = {
+    "synced": Load(
+        "Synced, one command at a time",
+        0,
+        1,
+        True,
+        (SECURE, *_both_idles(TWO), ONE, EARLY, CHAIN, LOG, AERON),
+    ),
+    "synced-many": Load("Synced, 1,000 in flight", 0, 1000, True, (SECURE, TWO, ONE, AERON)),
+    "memory": Load("In memory, one command at a time", 0, 1, False, (*_both_idles(TWO, ONE), LOG, AERON)),
+    "memory-many": Load("In memory, 1,000 in flight", 0, 1000, False, (TWO, ONE, AERON)),
+    "memory-rate": Load("In memory, 20,000 per second", 20_000, 8000, False, (*_both_idles(TWO, ONE), AERON)),
+    "log-synced": Load("The log alone, synced, 1,000 in flight", 0, 1000, True, (LOG, LIMIT)),
+    "log-memory": Load(
+        "The log alone, in memory, 1,000 in flight",
+        0,
+        1000,
+        False,
+        (LOG, LIMIT, REUSING, PLAIN, ENCRYPTED, RING),
+    ),
+}
+CALLS = {1: "Session.call, in memory, one caller", 256: "Session.call, in memory, 256 callers"}
+"""Titles of `bench.calls`, by the number of callers."""
+ORDER = "An order of the exchange, synced, one at a time"
+TITLES = (*(load.title for load in LOADS.values()), *CALLS.values(), ORDER)
+
+
+def _target(load: str, figure: str, system: System, reference: System, bound: float) -> Target:
+    return Target(LOADS[load].title, figure, system.name, reference.name, bound)
+
+
+TARGETS = (
+    _target("synced", "p50", TWO, LOG, 1.5),
+    _target("synced", "p50", CHAIN, LOG, 2),
+    _target("synced-many", RATE, TWO, AERON, 6),
+    *(
+        _target(load, figure, system, AERON, bound)
+        for load in ("memory", "memory-rate")
+        for system, bound in ((TWO, 1), (ONE, 0.8))
+        for figure in ("p50", "p99")
+    ),
+    _target("memory-many", RATE, TWO, AERON, 1.2),
+    _target("memory-many", RATE, ONE, AERON, 2),
+    _target("log-synced", RATE, LOG, LIMIT, 0.8),
+    _target("log-synced", "p99", LOG, LIMIT, 1.5),
+    _target("log-memory", RATE, LOG, LIMIT, 0.8),
+    _target("log-memory", RATE, REUSING, RING, 0.8),
+    _target("log-memory", RATE, ENCRYPTED, PLAIN, 0.7),
+    *(Target(CALLS[1], "p50", side, "native", 40, is_difference=True) for side in ("asyncio", "blocking")),
+    Target(CALLS[256], RATE, "asyncio", "native", 0.4),
+)
