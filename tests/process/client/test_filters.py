@@ -17,6 +17,8 @@ from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoAnswer, EchoMe
 from support.processes.cluster import Cluster
 from support.processes.services import ReplicaProcess
 
+from bench.caller_bytes import measure
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
@@ -93,3 +95,8 @@ def test_a_wrong_filter_or_position_is_refused(cluster):
                 next(client.subscribe(schemas=schemas))
         with pytest.raises(SubscriptionEndedError, match="no_such_position"):
             next(client.subscribe(8, schemas=[EchoAnswer]))
+
+
+def test_each_of_100_callers_receives_at_most_twice_its_answers(cluster):
+    ratios = asyncio.run(measure(cluster.addresses[cluster.leader()], cluster.name, callers=100, calls=30))
+    assert 1 < min(ratios) <= max(ratios) <= 2

@@ -5,8 +5,9 @@
 //! networks, drops connections without notice, silences name servers and exhausts file descriptors. It looks for clusters that stop serving, programs that do
 //! not continue, and memory without a limit.
 //!
-//! Reading order: `tcp`, `fault`, `member`, `program`, `record`, `world`, `serving`.
+//! Reading order: `tcp`, `fault`, `member`, `program`, `calls`, `record`, `world`, `serving`.
 
+mod calls;
 mod fault;
 mod member;
 mod program;

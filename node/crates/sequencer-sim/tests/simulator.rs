@@ -74,6 +74,7 @@ fn a_cluster_over_streams_goes_on_whatever_happens_to_connections() {
         assert!(totals.stats.get(name) > 0, "these seeds never saw {name:?}");
     }
     assert!(totals.stats.get("messages committed over streams") > 10_000);
+    assert!(totals.stats.get("answers through a filter") > 3_000 && totals.stats.get("early answers") > 300);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Programs that use the cluster through the client library, each on its own host: publishers, a subscriber, and one that never reads its replies.
+//! Programs that use the cluster through the client library, each on its own host: publishers, a subscriber that answers them, and one that never reads its
+//! replies.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -12,6 +13,7 @@ use sequencer_sockets::{Network, Ready};
 use sequencer_storage::SplitMix64;
 use sequencer_wire::{ClusterVersion, NodeId, Position};
 
+use super::calls::{Answerer, Caller};
 use super::member::{Lookups, Member, resolver};
 use super::record::{HEAD_BYTES, Record};
 use super::tcp::{HostSockets, SimStream, Tcp};
@@ -85,6 +87,12 @@ pub(super) struct Program {
     client: Client<Surroundings>,
     pub(super) lookups: Lookups,
     task: Task,
+    /// `None` for the subscriber.
+    pub(super) caller: Option<Caller>,
+    /// `None` for publishers.
+    answerer: Option<Answerer>,
+    /// The answerer has queued requests, which the next poll sends.
+    is_busy: bool,
     payload: Vec<u8>,
     pub(super) wake_ns: u64,
 }
@@ -93,6 +101,7 @@ impl Program {
     pub(super) fn publisher(tcp: &Tcp, host: usize, addresses: Vec<String>, seed: u64) -> Self {
         let task = Task::Publish(Published::default());
         let mut program = Self::new(tcp, host, addresses, task, seed);
+        program.caller = Some(Caller::new(seed));
         program.open();
         program
     }
@@ -109,6 +118,7 @@ impl Program {
     pub(super) fn subscriber(tcp: &Tcp, host: usize, addresses: Vec<String>, seed: u64) -> Self {
         let mut program = Self::new(tcp, host, addresses, Task::Read { at: Position(0) }, seed);
         program.client.subscribe(Some(Position(0)), SubscribeAt::Any, true);
+        program.answerer = Some(Answerer::new(&mut program.client));
         program
     }
 
@@ -117,10 +127,21 @@ impl Program {
         let payload = vec![7; HEAD_BYTES + rng.below(1000) as usize];
         let around = Surroundings { tcp: tcp.clone(), host, network: tcp.of(host), rng };
         let lookups = Lookups::default();
-        let settings = Settings::new(Member::cluster(), addresses);
+        let role = if matches!(task, Task::Read { .. }) { Role::Operator } else { Role::Client };
+        let settings = Settings { role, ..Settings::new(Member::cluster(), addresses) };
         let client =
             Client::with_system(settings, around, resolver(&lookups)).expect("the settings are sound");
-        Self { host, client, lookups, task, payload, wake_ns: u64::MAX }
+        Self {
+            host,
+            client,
+            lookups,
+            task,
+            caller: None,
+            answerer: None,
+            is_busy: false,
+            payload,
+            wake_ns: u64::MAX,
+        }
     }
 
     /// Publishes one more message, unless the window is full. Does nothing for a subscriber.
@@ -146,15 +167,23 @@ impl Program {
         let mut verdict = Ok(());
         let mut on_event = |event: Event<'_>| {
             if verdict.is_ok() {
-                verdict = take(task, host, &event, record);
+                verdict = take(task, host, &event, record)
+                    .and_then(|()| self.caller.as_mut().map_or(Ok(()), |caller| caller.take(&event, record)));
+                self.answerer.iter_mut().for_each(|answerer| answerer.take(&event));
             }
         };
         self.client.poll(Some(Duration::ZERO), &mut on_event).expect("the simulated system works");
+        self.caller.iter_mut().for_each(|caller| caller.act(&mut self.client));
+        let now_ns = self.client.system().now_ns();
+        self.is_busy = self.answerer.as_mut().is_some_and(|answerer| answerer.act(&mut self.client, now_ns));
         verdict
     }
 
     /// Time at which the program has to act even if no message arrives.
     pub(super) fn due_ns(&self, now_ns: u64) -> u64 {
+        if self.is_busy {
+            return now_ns;
+        }
         self.client.due().map_or(u64::MAX, |due| now_ns + due.as_nanos() as u64)
     }
 
@@ -163,11 +192,14 @@ impl Program {
         matches!(&self.task, Task::Publish(published) if published.owed > 0 || published.has_to_open)
     }
 
-    /// Whether all published messages are acknowledged, or the whole committed log was read.
+    /// Whether all published messages are acknowledged and their answers received, or the whole committed log was read and answered.
     pub(super) fn is_done(&self, record: &Record) -> bool {
         match &self.task {
-            Task::Publish(published) => published.acknowledged == published.count && published.owed == 0,
-            Task::Read { at } => *at == record.end(),
+            Task::Publish(published) => {
+                let is_answered = self.caller.as_ref().is_some_and(|caller| caller.is_done(record));
+                published.acknowledged == published.count && published.owed == 0 && is_answered
+            }
+            Task::Read { at } => *at == record.end() && self.answerer.as_ref().is_some_and(Answerer::is_done),
         }
     }
 

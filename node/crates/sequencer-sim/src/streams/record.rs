@@ -24,6 +24,10 @@ struct Log {
     last: BTreeMap<u64, u64>,
     /// Positions of acknowledged messages that no member has reported as committed yet.
     told: BTreeMap<(u64, u64), Position>,
+    /// Session and position of the message behind each message and output.
+    origins: BTreeMap<Position, (u32, Position)>,
+    /// Position and origin of the outputs that each session has caused.
+    answers: BTreeMap<u32, Vec<(Position, Position)>>,
 }
 
 /// See the module's description. The type is `Send`, because a real node reads segments on a separate thread.
@@ -41,6 +45,16 @@ impl Record {
 
     pub(super) fn messages(&self) -> u64 {
         self.log().messages.len() as u64
+    }
+
+    /// Position and origin of the output with this number among those that a session has caused.
+    pub(super) fn answer(&self, session: u32, number: usize) -> Option<(Position, Position)> {
+        self.log().answers.get(&session)?.get(number).copied()
+    }
+
+    /// Session and position of the message behind a committed message or output.
+    pub(super) fn origin(&self, at: Position) -> Option<(u32, Position)> {
+        self.log().origins.get(&at).copied()
     }
 
     /// Serves committed frames to lagging subscribers.
@@ -84,6 +98,12 @@ impl Record {
             log.bytes.extend_from_slice(frame.bytes);
             if let Ok(Body::Message(payload)) = frame.body() {
                 log.add(payload, frame.at)?;
+                log.origins.insert(frame.at, (frame.fields.source_id, frame.at));
+            } else if frame.fields.kind == FrameKind::Output
+                && let Some(&(session, origin)) = log.origins.get(&frame.fields.cause)
+            {
+                log.origins.insert(frame.at, (session, origin));
+                log.answers.entry(session).or_default().push((frame.at, origin));
             }
         }
         Ok(())

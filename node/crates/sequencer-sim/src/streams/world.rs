@@ -163,6 +163,10 @@ impl World {
         };
         self.stats.hit(waited);
         self.stats.add("messages committed over streams", self.record.messages());
+        for caller in self.programs.iter().filter_map(|program| program.caller.as_ref()) {
+            self.stats.add("answers through a filter", caller.answers as u64);
+            self.stats.add("early answers", caller.early_answers);
+        }
         (self.violation, self.stats)
     }
 
