@@ -1082,7 +1082,7 @@ class Client:
         Args:
             timeout_s: Longest wait for an event; 0 does not wait, None waits without a limit.
             idle: How to wait: `wait` sleeps, `yield` and `spin` poll in a loop. `yield` lets other threads run in
-                between.
+                between, and sleeps after 100 us without an event.
 
         Raises:
             ConfigError: `idle` has another value.

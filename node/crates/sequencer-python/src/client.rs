@@ -22,6 +22,9 @@ use crate::node::seconds;
 use crate::replica_loop::{ReplicaLoop, Run, send_pending};
 use crate::system::{AnySystem, Either};
 
+/// Time without an event after which a yielding poll sleeps, as a node does: with fewer cores than loops, the others need the core more.
+const YIELDING: Duration = Duration::from_micros(100);
+
 /// Client with one session, one subscription, and the outputs of one replica. It works only inside its methods, and starts no threads.
 #[pyclass(frozen, module = "sequencer._native")]
 pub(crate) struct Client {
@@ -406,10 +409,10 @@ impl Client {
         timeout: Option<Duration>,
         idle: &str,
     ) -> PyResult<Bound<'py, PyList>> {
-        let rest: Option<fn()> = match idle {
+        let rest: Option<(fn(), Duration)> = match idle {
             "wait" => None,
-            "yield" => Some(std::thread::yield_now),
-            "spin" => Some(std::hint::spin_loop),
+            "yield" => Some((std::thread::yield_now, YIELDING)),
+            "spin" => Some((std::hint::spin_loop, Duration::MAX)),
             _ => return Err(Error::Choice { field: "idle", expected: "wait, yield or spin" }.into()),
         };
         let mut state = self.state()?;
@@ -516,16 +519,19 @@ fn start_call(
     client.call(&record, is_query, Expected { service, schemas, takes_first, timeout })
 }
 
-/// Polls repeatedly until there is an event or the timeout has passed.
+/// Polls repeatedly until there is an event or the timeout has passed. After the time `awake`, the poll sleeps.
 fn look_again(
     client: &mut AnyClient,
     heard: &mut Heard,
     timeout: Option<Duration>,
-    rest: fn(),
+    (rest, awake): (fn(), Duration),
 ) -> Result<(), ClientError> {
     let start = Instant::now();
     loop {
-        client.poll(Some(Duration::ZERO), &mut |event| heard.note(&event))?;
+        let spent = start.elapsed();
+        let wait =
+            if spent < awake { Some(Duration::ZERO) } else { timeout.map(|it| it.saturating_sub(spent)) };
+        client.poll(wait, &mut |event| heard.note(&event))?;
         if !heard.is_empty() || timeout.is_some_and(|timeout| start.elapsed() >= timeout) {
             return Ok(());
         }

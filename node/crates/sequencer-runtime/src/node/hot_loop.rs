@@ -145,7 +145,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             leader_told: (replica.core().leader().0, None, false),
             timing: Timing::new(core.election_timeout_ns, core.heartbeat_ns),
             payload_bytes_max: config.limits.payload_bytes.min(u64::from(u32::MAX)) as u32,
-            ahead: RunningAhead::new(config.timing.run_ahead_us.saturating_mul(1000)),
+            ahead: RunningAhead::new(&config),
             early: EarlyAnswers::default(),
             config,
             replica,

@@ -6,7 +6,8 @@
 //!    wait, so a chain of services shares one sync.
 //! 4. A runner that lets waits for a schema expire is awaited more and more rarely for that schema.
 //!
-//! Under load, batches share their syncs anyway, and runners get nothing.
+//! Under load, batches share their syncs anyway, and runners get nothing. Without syncs, a commit is so quick that this holds as soon as another batch is on
+//! its way.
 //!
 //! Invariant: uncommitted frames go only to a runner, over the connection of its offer. They are of the leader's term, and precede every switch of its service.
 //! Invariant: a batch is held back for at most `WAITS_MAX` waits.
@@ -16,6 +17,7 @@ use sequencer_protocol::{Tell, encode_tell};
 use sequencer_sockets::Network;
 use sequencer_wire::{Frame, FrameKind, Frames, Position, Term};
 
+use crate::node::config::{DurabilityName, NodeConfig};
 use crate::node::connections::Links;
 use crate::node::queries::{Place, Queries};
 
@@ -90,6 +92,7 @@ struct Hold {
 pub(crate) struct RunningAhead {
     /// Longest wait for one runner; 0 if nobody runs ahead.
     wait_ns: u64,
+    has_syncs: bool,
     term: Term,
     runners: Vec<Runner>,
     /// End of the frames that were compared with the runners' schemas.
@@ -100,8 +103,12 @@ pub(crate) struct RunningAhead {
 }
 
 impl RunningAhead {
-    pub(crate) fn new(wait_ns: u64) -> Self {
-        Self { wait_ns, ..Self::default() }
+    pub(crate) fn new(config: &NodeConfig) -> Self {
+        Self {
+            wait_ns: config.timing.run_ahead_us.saturating_mul(1000),
+            has_syncs: config.durability == DurabilityName::Fsync,
+            ..Self::default()
+        }
     }
 
     /// Time at which the batch that is held back must leave.
@@ -187,7 +194,8 @@ impl RunningAhead {
         let (committed, end) = (core.readable_end(), core.log_end());
         let mut at = std::mem::replace(&mut self.seen, end).max(committed);
         self.runners.retain(|runner| core.ledger().service(runner.service).is_some_and(allows_runner));
-        if end.0 - committed.0 > LIGHT_BYTES {
+        let is_busy = !self.has_syncs && core.status().durable.position > committed;
+        if is_busy || end.0 - committed.0 > LIGHT_BYTES {
             self.runners.iter_mut().for_each(|runner| runner.awaited = None);
             return;
         }
