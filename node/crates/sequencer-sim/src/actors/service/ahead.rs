@@ -12,6 +12,11 @@ impl Replica {
     /// Compares the applied frames with the log up to `served`, and restarts if they were replaced. Returns whether the replica may read on.
     pub(super) fn confirm(&mut self, served: Position, view: &mut View<'_>) -> bool {
         let Some(from) = self.lookahead.unconfirmed_from().map(Position) else { return true };
+        // After an election, the subscription often lags, so that the replica meets the next leader with frames that may be lost.
+        let is_outdated = self.lookahead.basis().is_some_and(|it| it.term < view.log.terms().last_term());
+        if !view.is_healed && is_outdated && view.rng.below(16) > 0 {
+            return false;
+        }
         if from < served
             && self.lookahead.confirm(from.0, view.log.bytes_between(from, served)) == Err(Replaced)
         {
