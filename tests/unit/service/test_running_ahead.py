@@ -45,7 +45,7 @@ class Pair(Bank):
         # With this message, a snapshot is due.
         self.client.publish(bytes(4096))
         self.client.publish(msgspec.msgpack.encode(Deposit(cents)), schema_id=401, schema_version=1)
-        self.sender.run(lambda: self.client.poll(0))
+        self.sender.run(lambda: self.client.poll(0.1))
         self.cluster.run_until(lambda: self.cluster.status().positions.end > end)
         self.cluster.scheduler.is_node_paused = True
         self.cluster.run_until(lambda: runner.runs.is_ahead)
