@@ -5,14 +5,23 @@ Checked: the log has no output, digest or report of the lost state, no snapshot 
 
 import msgspec
 from sequencer import _native
+from sequencer._bodies import service_body
 from sequencer.node.config import Timing
-from sequencer.types import FrameKind
+from sequencer.types import FrameKind, service_id
 from support.machines.services import ASK, POISON
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
+from support.processes.secure_cluster import SecureCluster
 from support.processes.services import Asker, ReplicaProcess
 
 RESTART = "restarts from a snapshot"
+RULES = """
+[identities]
+reader = {read = "all"}
+stranger = {run = "other", read = "all"}
+narrow = {run = "ahead", read = ["other"]}
+ahead = {run = "ahead", read = "all"}
+"""
 
 
 def patient(config):
@@ -93,3 +102,39 @@ def test_a_replica_survives_a_hand_over_and_restarts_silently_after_its_frames_a
         assert asker.of(FrameKind.DIVERGENCE_REPORT) == []
         assert "level=error" not in one.text() + two.text()
         assert RESTART not in replicas[3 - runner].text()
+
+
+def test_only_a_replica_of_the_service_that_may_read_everything_gets_uncommitted_frames(tmp_path):
+    with SecureCluster(tmp_path, RULES) as cluster:
+        leader, clients, served = cluster.leader(), {}, set()
+
+        def connect(identity):
+            tls = cluster.certificates.write(identity)
+            return _native.Client(cluster.name, [cluster.addresses[leader]], role="operator", tls=tls)
+
+        def hear(client):
+            return {event[0] for event in client.poll(0.01)}
+
+        operator = connect("operator")
+        body = service_body(name="ahead", version=1, hold_bytes=0, tick_ns=0, agree=1)
+        operator.command(FrameKind.SERVICE_REGISTRATION, body, source_id=service_id("ahead"))
+        wait_for(lambda: "answer" in hear(operator) or None, "a registration")
+        operator.open_session("operator", timeout_s=60, window_messages=10_000, window_bytes=1 << 20)
+
+        # The leader would choose the first of these that it accepts.
+        for number, identity in enumerate(("reader", "stranger", "narrow", "ahead", "ahead"), 1):
+            client = clients[number] = connect(identity)
+            client.open_outputs(service_id("ahead"), replica=number)
+            client.open_queries(1)
+            client.report_steady([0])
+            wait_for(lambda client=client: "outputs_wanted" in hear(client) or None, "a connection")
+
+        def look():
+            operator.publish(b"secret")
+            hear(operator)
+            for number, client in clients.items():
+                client.report_steady([0])
+                served.update([number] if "uncommitted" in hear(client) else [])
+            return served or None
+
+        assert wait_for(look, "uncommitted frames") <= {4, 5}

@@ -6,7 +6,17 @@ import msgspec
 import pytest
 from sequencer._bodies import service_body
 from sequencer.node.config import Timing
+from sequencer.service import native, open_replica
 from sequencer.service._mode import Mode
+from sequencer.service.echo import (
+    ECHO_ANSWER,
+    ECHO_MESSAGE,
+    SECOND_ANSWER,
+    THIRD_ANSWER,
+    EchoMessage,
+    SecondEcho,
+    ThirdEcho,
+)
 from sequencer.types import FrameKind
 from support.machines.bank import SERVICE, Bank, Deposit, FragileTill, Till
 from support.stepped.cluster import SteppedCluster
@@ -80,6 +90,26 @@ def test_an_answer_is_committed_together_with_its_message(pair):
     assert bank.balances() == [10, 11, 13, 16]
     bank.cluster.run(1)
     assert sorted(host.runs.parts_ahead > 0 for host in bank.hosts.values()) == [False, True]
+
+
+def test_a_chain_of_services_in_rust_and_python_shares_one_commit(tmp_path):
+    bank = Bank(tmp_path, SteppedCluster(timing=Timing(run_ahead_us=WAIT_US)), is_registered=False)
+    with contextlib.ExitStack() as stack:
+        for service, machine in enumerate((native.Echo, SecondEcho, ThirdEcho), 1):
+            for number in (1, 2):
+                settings = msgspec.structs.replace(
+                    bank.settings(10 * service + number), service=service, name=f"echo-{service}"
+                )
+                program = bank.cluster.program()
+                host = stack.enter_context(open_replica(settings, [machine], environment=program.environment))
+                host.begin()
+                program.run(host.turn)
+            bank.cluster.run(1)
+        for _ in range(2):
+            bank.cluster.run(3)
+            at = bank.publish(msgspec.msgpack.encode(EchoMessage(b"ping")), ECHO_MESSAGE)
+        chain = [frame.schema_id for frame in bank.log.frames() if frame.at >= at]
+        assert chain == [ECHO_MESSAGE, ECHO_ANSWER, SECOND_ANSWER, THIRD_ANSWER]
 
 
 def test_an_uncommitted_state_leaves_no_trace_and_is_given_up(pair):
