@@ -26,6 +26,7 @@ __all__ = [
     "MachineContext",
     "NativeEcho",
     "Node",
+    "Run",
     "ServiceClock",
     "SteppedNode",
     "certified_name",
