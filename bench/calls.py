@@ -116,7 +116,7 @@ async def call_floor(native: _native.Client, callers: int, seconds: float) -> li
     """Do the same with the least that asyncio needs: a reader, one future for each call, and one write for a batch."""
     loop, waiting = asyncio.get_running_loop(), dict[int, asyncio.Future[None]]()
     route, payload = (
-        (service_id(NAME), ECHO_MESSAGE, 1, False, [ECHO_ANSWER]),
+        (service_id(NAME), ECHO_MESSAGE, 1, False, False, [ECHO_ANSWER]),
         msgspec.msgpack.encode(MESSAGE),
     )
     is_due = False

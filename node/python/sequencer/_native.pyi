@@ -698,8 +698,8 @@ _Purpose: TypeAlias = Literal["leader", "reader"]
 _Why: TypeAlias = tuple[str, str, bool, bytes]
 # Events that `poll` returns. The documentation of the Rust enum `Event` says when each occurs. Numbers of messages are
 # those that `publish` returned.
-# service, schema id and version of the message, whether it is a sequenced query, accepted schemas
-_Route: TypeAlias = tuple[int, int, int, bool, Sequence[int]]
+# service, schema id and version of the message, whether it is a query, whether it takes early answers, their schemas
+_Route: TypeAlias = tuple[int, int, int, bool, bool, Sequence[int]]
 # number and position of the message, schema id, schema version, payload, whether it ends the call
 _CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool]
 _Event: TypeAlias = (

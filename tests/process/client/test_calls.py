@@ -150,6 +150,14 @@ def test_threads_share_a_session_across_an_election(cluster, session):
     assert len(messages_of(cluster, session)) == before + published
 
 
+def test_early_calls_and_others_share_a_session(session):
+    for number in range(30):
+        answer = session.call(
+            "divider", Divide(number, 1), Quotient | Rest, early=number % 3 > 0, timeout_s=WAIT_S
+        )
+        assert answer == Quotient(number)
+
+
 def test_a_condition_sees_each_output_once(session):
     for _ in range(20):
         seen = []

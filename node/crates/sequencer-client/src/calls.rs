@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use sequencer_protocol::{Content, EndReason, Positions};
+use sequencer_protocol::{Content, EndReason, Filter, Positions};
 use sequencer_wire::{Frame, Position};
 
 use crate::event::Event;
@@ -32,6 +32,8 @@ pub struct Expected {
     pub schemas: Vec<u16>,
     /// The first accepted answer ends the call. Otherwise the caller selects one, and cancels the call.
     pub takes_first: bool,
+    /// With `takes_first`, an early answer ends the call too; see [`Event::Early`].
+    pub is_early: bool,
     /// Limit for message and answer together; `None` for none.
     pub timeout: Option<Duration>,
 }
@@ -97,6 +99,8 @@ pub(crate) struct Calls {
     acknowledged: Position,
     /// `None` if the client has no subscription, or one of the caller.
     reader: Option<Reader>,
+    /// A call has asked for an early answer since the calls last had no subscription.
+    wants_early: bool,
     ask_ns: u64,
     idle_since_ns: Option<u64>,
 }
@@ -117,6 +121,10 @@ impl Calls {
         let deadline_ns =
             expected.timeout.and_then(|timeout| now_ns.checked_add(timeout.as_nanos().try_into().ok()?));
         self.deadlines.extend(deadline_ns.map(|deadline_ns| (deadline_ns, number)));
+        if expected.is_early && !self.wants_early {
+            self.wants_early = true;
+            self.reader.iter_mut().for_each(|reader| reader.is_stale = true);
+        }
         self.calls.insert(number, Call { expected, deadline_ns, position: None, last_output: None });
         self.idle_since_ns = None;
     }
@@ -146,6 +154,11 @@ impl Calls {
             (Event::Selected { frame, .. }, Some(reader)) => {
                 reader.horizon = reader.horizon.max(frame.fields.cause.advanced(1));
                 self.on_output(frame, on_event);
+            }
+            (&Event::Early { service, cause, content, .. }, Some(reader)) => {
+                if !reader.is_stale {
+                    self.on_early(service, cause, content, on_event);
+                }
             }
             (&Event::Passed { service, before }, Some(reader)) => {
                 reader.horizon = reader.horizon.max(before);
@@ -198,6 +211,21 @@ impl Calls {
             let content =
                 Content { schema_id, schema_version: frame.fields.schema_version, payload: frame.payload };
             on_event(Event::CallAnswered { number, position, content, is_last });
+        }
+    }
+
+    fn on_early(
+        &mut self,
+        service: u32,
+        position: Position,
+        content: Content<'_>,
+        on_event: &mut dyn FnMut(Event<'_>),
+    ) {
+        let Some(&number) = self.by_cause.get(&(service, position)) else { return };
+        let Expected { schemas, takes_first, is_early, .. } = &self.calls[&number].expected;
+        if *is_early && *takes_first && schemas.contains(&content.schema_id) {
+            self.remove(number);
+            on_event(Event::CallAnswered { number, position, content, is_last: true });
         }
     }
 
@@ -268,6 +296,11 @@ impl Calls {
         (is_missing && session.state == State::Open).then(|| (Reading::Begin(self.oldest()), self.ask_ns))
     }
 
+    /// Filter of the next subscription.
+    pub(crate) fn filter(&self, session: u32) -> Filter {
+        if self.wants_early { Filter::SessionEarly(session) } else { Filter::Session(session) }
+    }
+
     /// Notes that the engine has begun the subscription of the calls.
     pub(crate) fn on_subscribed(&mut self, start: Option<Position>) {
         self.reader = Some(Reader { start, horizon: Position::START, is_stale: false });
@@ -276,6 +309,7 @@ impl Calls {
     /// Notes that the client's subscription has ended.
     pub(crate) fn on_unsubscribed(&mut self) {
         self.reader = None;
+        self.wants_early &= !self.calls.is_empty();
     }
 
     /// Next deadline of [`Self::expire`].

@@ -319,7 +319,7 @@ impl Engine {
     fn read_for_calls(&mut self, now_ns: u64) {
         match self.next_reading().filter(|(_, due_ns)| *due_ns <= now_ns) {
             Some((Reading::Begin(from), _)) => {
-                let filter = Filter::Session(self.session().map_or(0, |session| session.id));
+                let filter = self.calls.filter(self.session().map_or(0, |session| session.id));
                 self.subscribe_filtered(from, SubscribeAt::Leader, filter)
                     .expect("an open session has an id");
                 self.calls.on_subscribed(from);

@@ -53,13 +53,18 @@ class Route:
     """
 
     def __init__(
-        self, service: int | str, kind: type[msgspec.Struct], answer: "TypeForm[Any]", is_query: bool
+        self,
+        service: int | str,
+        kind: type[msgspec.Struct],
+        answer: "TypeForm[Any]",
+        is_query: bool,
+        early: bool,
     ) -> None:
         self.service, self.is_query, self._answer = service, is_query, answer
         self._decoders = answer_decoders(answer)
         schema_id, version, self.encode = encoding_of(kind)
         with addressing(service) as number:
-            self.native = number, schema_id, version, is_query, tuple(key[0] for key in self._decoders)
+            self.native = number, schema_id, version, is_query, early, tuple(key[0] for key in self._decoders)
         self.checked = NO_CHECK if is_query else number
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
@@ -127,7 +132,7 @@ _cached_route: Final[Callable[..., Route]] = lru_cache(maxsize=1024)(Route)
 
 
 def route_of(
-    service: int | str, kind: type[msgspec.Struct], answer: "TypeForm[Any]", is_query: bool
+    service: int | str, kind: type[msgspec.Struct], answer: "TypeForm[Any]", is_query: bool, early: bool
 ) -> Route:
     """Return the route of a call.
 
@@ -136,10 +141,10 @@ def route_of(
         RejectedError: No service can have this id.
     """
     try:
-        return _cached_route(service, kind, answer, is_query)
+        return _cached_route(service, kind, answer, is_query, early)
     except TypeError:
         # An argument cannot be hashed. The route names the mistake.
-        return Route(service, kind, answer, is_query)
+        return Route(service, kind, answer, is_query, early)
 
 
 Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"

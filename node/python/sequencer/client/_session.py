@@ -269,6 +269,7 @@ class Session:
         answer: "TypeForm[A]",
         *,
         where: Callable[[A], bool] | None = None,
+        early: bool = False,
         timeout_s: float | None = ASK_TIMEOUT_S,
     ) -> A:
         """Publish a message, and return the first output of the expected class that it has caused in a service.
@@ -280,6 +281,8 @@ class Session:
             answer: Class of the answer, or a union of classes: `Booked | Refused`.
             where: Selects among such outputs. Timers that are due at the message have the same cause, so pass this if a
                 timer emits the same class: `where=lambda booked: booked.key == key`.
+            early: Accept an early answer: the message is committed, but the output may not be yet. This saves up to
+                one sync. It has no effect with `where`.
             timeout_s: Timeout for message and answer together.
 
         Raises:
@@ -288,7 +291,7 @@ class Session:
             MisuseError: A class is not a message.
             As `publish`.
         """
-        route = route_of(service, type(message), answer, False)
+        route = route_of(service, type(message), answer, False, early)
         payload, state = route.encode(message), self._standing
         # This repeats `_exchange`, to save a coroutine for each call.
         started = state.call_at_once(route, payload, where, timeout_s)
@@ -385,7 +388,7 @@ class Session:
             MisuseError: A class is not a message.
             As `publish`.
         """
-        route = route_of(service, type(request), answer, True)
+        route = route_of(service, type(request), answer, True, False)
         return cast("QueryAnswer[A]", await self._exchange(route, route.encode(request), None, timeout_s))
 
     def set_role(self, role_epoch: int) -> None:

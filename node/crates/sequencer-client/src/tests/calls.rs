@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use sequencer_protocol::{EndReason, FROM_END, Tell};
+use sequencer_protocol::{Content, EndReason, FROM_END, Filter, Positions, Tell};
 use sequencer_wire::{
     FrameFields, FrameKind, NewTerm, NodeId, Position, Term, encode_frame, encode_new_term, frame_bytes,
 };
 
 use super::bench::{Asked, Bench, batch, record, refused};
 use super::world::Told;
-use crate::calls::{CallEnd, Expected};
-use crate::event::Purpose;
+use crate::calls::{CallEnd, Calls, Expected};
+use crate::event::{Event, Purpose};
 
 const SESSION: u32 = 5;
 const ACCEPTED: u16 = 20;
@@ -61,7 +61,8 @@ impl Stage {
     }
 
     fn call(&mut self, plan: Plan, takes_first: bool, timeout: Option<Duration>) -> Option<u64> {
-        let expected = Expected { service: plan.0, schemas: vec![ACCEPTED], takes_first, timeout };
+        let expected =
+            Expected { service: plan.0, schemas: vec![ACCEPTED], takes_first, is_early: false, timeout };
         let number = self.bench.engine.call(&record(), false, expected, self.bench.now_ns).ok()?;
         self.plans.push(plan);
         Some(number)
@@ -361,4 +362,32 @@ fn a_trim_ends_only_the_calls_in_front_of_it() {
     stage.bench.pass(20);
     stage.settle();
     assert_eq!(stage.outcomes(), [answered(2, 0, true)]);
+}
+
+#[test]
+fn an_early_answer_ends_only_a_call_that_has_asked_for_it() {
+    let (mut calls, mut told) = (Calls::default(), Vec::new());
+    for (number, (is_early, takes_first)) in (1..).zip([(false, true), (true, false), (true, true)]) {
+        calls.push(
+            number,
+            Expected { service: 7, schemas: vec![ACCEPTED], takes_first, is_early, timeout: None },
+            0,
+        );
+        assert_eq!(matches!(calls.filter(SESSION), Filter::SessionEarly(SESSION)), is_early);
+    }
+    calls.on_subscribed(Some(Position(8)));
+    let positions = [8u64, 16, 24].map(u64::to_le_bytes).concat();
+    calls.observe(
+        Event::Admitted { first: 1, sequence: 1, positions: Positions::new(&positions) },
+        0,
+        &mut |_| {},
+    );
+    for cause in [8, 16, 24].map(Position) {
+        for (byte, schema_id) in (0..).zip([OTHER, ACCEPTED, ACCEPTED]) {
+            let content = Content { schema_id, schema_version: 1, payload: &[byte; 8] };
+            let early = Event::Early { service: 7, cause, origin: cause, content };
+            calls.observe(early, 0, &mut |event| told.push(Told::of(&event)));
+        }
+    }
+    assert_eq!(told, [answered(3, 1, true)]);
 }

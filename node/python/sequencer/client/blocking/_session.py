@@ -110,11 +110,15 @@ class Session:
         answer: "TypeForm[A]",
         *,
         where: Callable[[A], bool] | None = None,
+        early: bool = False,
         timeout_s: float | None = ASK_TIMEOUT_S,
     ) -> A:
         """Publish a message, and return its answer. See `sequencer.client.Session.call`."""
         return cast(
-            "A", self._calls.run(route_of(service, type(message), answer, False), message, where, timeout_s)
+            "A",
+            self._calls.run(
+                route_of(service, type(message), answer, False, early), message, where, timeout_s
+            ),
         )
 
     def ask(
@@ -126,7 +130,7 @@ class Session:
         timeout_s: float | None = ASK_TIMEOUT_S,
     ) -> QueryAnswer[A]:
         """Query a service through the log. See `sequencer.client.Session.ask`."""
-        route = route_of(service, type(request), answer, True)
+        route = route_of(service, type(request), answer, True, False)
         return cast("QueryAnswer[A]", self._calls.run(route, request, None, timeout_s))
 
     call.__doc__, ask.__doc__ = AsyncSession.call.__doc__, AsyncSession.ask.__doc__
