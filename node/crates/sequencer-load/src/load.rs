@@ -317,12 +317,8 @@ impl Runner {
                 echoes.take_copy(service, origin, content.payload, start.elapsed().as_nanos() as u64);
             }
             Event::Selected { frame, origin, .. } => {
-                if echoes.take_copy(
-                    frame.fields.source_id,
-                    origin,
-                    frame.payload,
-                    start.elapsed().as_nanos() as u64,
-                ) {
+                let now_ns = start.elapsed().as_nanos() as u64;
+                if echoes.take_copy(frame.fields.source_id, origin, frame.payload, now_ns) {
                     committed = origin;
                 }
             }

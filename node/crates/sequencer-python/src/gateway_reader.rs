@@ -110,7 +110,6 @@ impl GatewayReader {
         self.failure.get().is_some()
     }
 
-    #[expect(clippy::needless_pass_by_value, reason = "the signature of the protocol")]
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         [&self.gateway, &self.on_frame, &self.on_hour].into_iter().try_for_each(|one| visit.call(one))
     }

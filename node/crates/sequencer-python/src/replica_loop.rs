@@ -23,6 +23,8 @@ const SETTLING: Duration = Duration::from_millis(20);
 
 /// Position, commit position and frames of a part of the log.
 type Part = (u64, u64, Py<PyBytes>);
+/// As [`sequencer_service::python::Batch`], but the records may also be a list.
+type Batch<'py> = (u32, u64, usize, Option<u64>, Bound<'py, PyAny>);
 
 /// State and result of a run; `sequencer._native.Run` describes the fields. A run that is ahead lasts for several calls.
 #[pyclass(module = "sequencer._native")]
@@ -231,8 +233,7 @@ pub(crate) fn send_pending(
         if room == 0 {
             return Ok(false);
         }
-        let batch: Option<(u32, u64, usize, Option<u64>, Bound<'_, PyAny>)> =
-            engine.call_method1(intern!(py, "outputs"), (room,))?.extract()?;
+        let batch: Option<Batch<'_>> = engine.call_method1(intern!(py, "outputs"), (room,))?.extract()?;
         let Some((epoch, first_k, count, end_at, records)) = batch else { return Ok(true) };
         // The end of an epoch cannot name a basis, so it waits.
         let taken = client.send_batch(epoch, first_k, &records, end_at.filter(|_| basis.is_none()), basis)?;
