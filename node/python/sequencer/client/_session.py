@@ -49,6 +49,8 @@ class Session:
     window. Leaving `async with` waits for all acknowledgements and closes the session.
 
     A cancelled call withdraws its message only while that still waits for space in the window.
+
+    The argument `read` of 0.2.0 is accepted and ignored, because a session reads its answers on its own connection.
     """
 
     def __init__(
@@ -58,8 +60,10 @@ class Session:
         troubles: ConnectionErrors,
         *,
         on_end: "Callable[[Session], None]",
+        read: object = None,
         check_service: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
+        del read
         self._standing = SessionState(native, name, troubles, on_end=lambda: on_end(self))
         self._check = ServiceCheck(self._standing, self._send, check_service)
 
