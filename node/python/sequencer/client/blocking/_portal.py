@@ -2,13 +2,19 @@
 
 import asyncio
 import concurrent.futures
+import os
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
 from sequencer.errors import RejectedError, SessionClosedError
 
 T = TypeVar("T")
+
+_RUNNING: "weakref.WeakSet[Portal]" = weakref.WeakSet()
+"""Portals whose thread runs. `Thread.is_alive` cannot tell: if Ctrl-C interrupts it, it stays false for good."""
+os.register_at_fork(after_in_child=_RUNNING.clear)
 
 
 class Portal:
@@ -35,7 +41,7 @@ class Portal:
     @property
     def is_open(self) -> bool:
         """Whether the event loop accepts work. Always false in a forked child process."""
-        return self._is_open and self._thread.is_alive()
+        return self._is_open and self in _RUNNING
 
     @property
     def serves_this_thread(self) -> bool:
@@ -106,12 +112,15 @@ class Portal:
     def _run(
         self, started: "concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]"
     ) -> None:
+        _RUNNING.add(self)
         try:
             asyncio.run(self._serve(started))
         except BaseException as error:
             if started.done():
                 raise
             started.set_exception(error)
+        finally:
+            _RUNNING.discard(self)
 
     async def _serve(
         self, started: "concurrent.futures.Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]"
