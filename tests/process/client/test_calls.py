@@ -12,6 +12,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import msgspec
 import pytest
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
@@ -19,7 +20,7 @@ from sequencer.errors import FencedError, NoAnswerError, SessionClosedError, Tim
 from sequencer.node.config import Durability
 from sequencer.state_machine import MisuseError
 from sequencer.types import FrameKind
-from support.machines.typed import Divide, Quotient, Rest
+from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.services import ReplicaProcess
@@ -158,6 +159,50 @@ def test_early_calls_and_others_share_a_session(session):
         assert answer == Quotient(number)
 
 
+def test_the_asyncio_client_takes_early_answers(cluster):
+    async def story():
+        async with connect(cluster, AsyncClient) as client, await client.open_session("early") as session:
+            return [
+                await session.call("divider", Divide(number, 1), Quotient, early=True, timeout_s=WAIT_S)
+                for number in range(10)
+            ]
+
+    assert asyncio.run(story()) == list(map(Quotient, range(10)))
+
+
+def test_the_end_of_a_chain_is_read_with_a_subscription(cluster, session):
+    machine = "support.machines.typed:Doubler"
+    with (
+        ReplicaProcess(cluster, "doubler", 1, machine=machine, schemas=()) as doubler,
+        connect(cluster) as client,
+    ):
+        doubler.wait_until_ready()
+        with pytest.raises(NoAnswerError, match=r"only a direct output.*`subscribe`"):
+            session.call("doubler", Divide(4, 1), Doubled, timeout_s=WAIT_S)
+        with client.subscribe(session.publish(Divide(21, 1)), schemas=[Doubled]) as frames:
+            assert msgspec.msgpack.decode(next(frames).payload, type=Doubled) == Doubled(42)
+
+
+@pytest.mark.parametrize("kind", [KeyboardInterrupt, SystemExit, asyncio.CancelledError])
+def test_any_exception_of_a_condition_reaches_only_its_caller(cluster, kind):
+    def fail(_):
+        raise kind
+
+    async def story():
+        async with connect(cluster, AsyncClient) as client, await client.open_session("failing") as session:
+            with pytest.raises(kind):
+                await session.call("divider", Divide(1, 1), Quotient, where=fail, timeout_s=WAIT_S)
+            return await session.call("divider", Divide(2, 1), Quotient, timeout_s=WAIT_S)
+
+    with connect(cluster) as client, client.open_session("failing") as session:
+        # The first call of a session runs in the client's thread.
+        for _ in range(3):
+            with pytest.raises(kind):
+                session.call("divider", Divide(1, 1), Quotient, where=fail, timeout_s=WAIT_S)
+            assert echo(session, 2) == 2
+    assert asyncio.run(story()) == Quotient(2)
+
+
 def test_a_condition_sees_each_output_once(session):
     for _ in range(20):
         seen = []
@@ -234,3 +279,4 @@ def test_the_end_of_a_session_tells_each_caller_what_is_known(cluster):
     session, errors = asyncio.run(story())
     assert list(map(type, errors)) == [asyncio.CancelledError, NoAnswerError, SessionClosedError]
     assert errors[1].position == messages_of(cluster, session)[1].at
+    assert str(errors[1]).endswith(f"The message is in the log at {errors[1].position}.")

@@ -93,7 +93,7 @@ def test_a_wrong_filter_or_position_is_refused(cluster):
         ):
             with pytest.raises(RejectedError, match=text):
                 next(client.subscribe(schemas=schemas))
-        with pytest.raises(SubscriptionEndedError, match="no_such_position"):
+        with pytest.raises(SubscriptionEndedError, match=r"no_such_position.*no frame begins there"):
             next(client.subscribe(8, schemas=[EchoAnswer]))
 
 

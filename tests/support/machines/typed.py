@@ -77,3 +77,19 @@ class Strict(StateMachine):
 
 class Idle(StateMachine):
     """Handles nothing."""
+
+
+@message(schema=806)
+class Doubled(msgspec.Struct, frozen=True):
+    """End of a chain."""
+
+    value: int
+
+
+class Doubler(StateMachine):
+    """Follows `Divider` in a chain."""
+
+    @handles(Quotient)
+    def double(self, quotient: Quotient, ctx: Context) -> None:
+        """Answer an output of another service."""
+        ctx.emit(Doubled(2 * quotient.value))

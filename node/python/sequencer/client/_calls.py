@@ -178,12 +178,13 @@ class Calls:
             try:
                 if (result := route.read(answer, where)) is None:
                     continue
-                future.set_result(result)
             except StopIteration as error:
                 # A future refuses this exception.
                 future.set_exception(RuntimeError(f"`where` raised {error!r}"))
-            except Exception as error:  # noqa: BLE001  # code of one caller must not end the reader of all
+            except BaseException as error:  # noqa: BLE001  # code of one caller must not end the reader of all
                 future.set_exception(error)
+            else:
+                future.set_result(result)
             if answer[5]:
                 del waiting[answer[0]]
             else:
@@ -199,7 +200,8 @@ class Calls:
         elif reason == "position_unknown":
             future.set_exception(route.position_unknown())
         else:
-            future.set_exception(route.unanswered(_error_of(reason, position, last_schema), position))
+            error = _error_of(reason, position, last_schema, is_query=route.is_query)
+            future.set_exception(route.unanswered(error, position))
 
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
@@ -219,8 +221,17 @@ class Calls:
                 self.waiting[number][0].get_loop().call_soon(self.on_ended, number, None, "dropped", None)
 
 
-def _error_of(reason: str, position: Position | None, last_schema: int | None) -> SequencerError:
+def _error_of(
+    reason: str, position: Position | None, last_schema: int | None, *, is_query: bool
+) -> SequencerError:
     match reason:
+        case "passed" if last_schema is None and not is_query:
+            text = (
+                f"The service sent nothing for the input at {position}. A call returns only a direct output of the "
+                "service that handles its message. If another service comes first, read the result with `subscribe`. "
+                "Otherwise, check that this one answers this schema and version."
+            )
+            return RejectedError(text, kind="unknown_query")
         case "passed" if last_schema is None:
             text = (
                 f"The service sent nothing for the input at {position}: check that it answers this schema and "
@@ -234,7 +245,10 @@ def _error_of(reason: str, position: Position | None, last_schema: int | None) -
             )
             return RejectedError(text, kind="unexpected_answer")
         case "dropped":
-            return SessionClosedError("The session has ended. The query may be in the log.")
+            fate = "may be in the log" if position is None else f"is in the log at {position}"
+            return SessionClosedError(
+                f"The session has ended. The {'query' if is_query else 'message'} {fate}."
+            )
         case "not_permitted":
             return read_not_permitted()
     text = f"The log cannot be read from position {position} on ({reason})."

@@ -118,6 +118,12 @@ class Feed:
                     "Continue from a state that is older than the loss."
                 )
                 self._fail(SubscriptionEndedError(text, reason=reason, position=position))
+            case ("subscription_ended", "no_such_position", position) if position == self._position:
+                text = (
+                    f"The log cannot be read from position {position} on (no_such_position): no frame begins there. "
+                    "Use the position of a frame, or the end of a batch."
+                )
+                self._fail(SubscriptionEndedError(text, reason="no_such_position", position=position))
             case ("subscription_ended", reason, position):
                 where = "the log begins at" if reason == "trimmed" else "the committed log ends at"
                 text = f"The log cannot be read from position {self._position} on ({reason}): {where} {position}."

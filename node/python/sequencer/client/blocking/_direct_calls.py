@@ -9,6 +9,7 @@ Invariant: the caller's thread changes no state of the session in Python.
 """
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -31,6 +32,17 @@ class _Call:
     """Number and future of the call, once the event loop continues it."""
 
 
+class _EscapedError(Exception):
+    """Carries an exception of `where` that would end the event loop or cancel a task, as its cause."""
+
+
+def _contained(where: Callable[[Any], bool], answer: object) -> bool:
+    try:
+        return bool(where(answer))
+    except (KeyboardInterrupt, SystemExit, asyncio.CancelledError) as error:
+        raise _EscapedError from error
+
+
 class DirectCalls:
     """The calls of one blocking session; see the module's description."""
 
@@ -43,7 +55,8 @@ class DirectCalls:
 
     def run(self, route: Route, message: msgspec.Struct, where: Where, timeout_s: float | None) -> object:
         """Make a call, and return its result."""
-        payload, call, native = route.encode(message), _Call(route, where, timeout_s), self._state.lent
+        call = _Call(route, None if where is None else partial(_contained, where), timeout_s)
+        payload, native = route.encode(message), self._state.lent
         try:
             if (
                 native is not None
@@ -57,6 +70,8 @@ class DirectCalls:
                         self._portal.tell(partial(self._cancel, call))
                     return result
             return self._portal.run(self._run_in_loop(call, payload))
+        except _EscapedError as escaped:
+            raise escaped.__cause__ or escaped from None
         except BaseException:
             self._portal.tell(partial(self._cancel, call))
             raise
