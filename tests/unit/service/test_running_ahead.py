@@ -28,12 +28,12 @@ WAIT_US = 10_000
 class Pair(Bank):
     """Two running replicas, and a client whose messages can be lost with the node."""
 
-    def __init__(self, directory, stack, machine=Till, *, run_ahead_us=WAIT_US):
+    def __init__(self, directory, stack, machine=Till, *, run_ahead_us=WAIT_US, hold_bytes=1):
         super().__init__(directory, SteppedCluster(timing=Timing(run_ahead_us=run_ahead_us)))
         self.hosts, self.programs = {}, {}
         for number in (1, 2):
             host = self.hosts[number] = stack.enter_context(
-                self.replica(machine, number, snapshot_bytes=4096)
+                self.replica(machine, number, snapshot_bytes=4096, hold_bytes=hold_bytes)
             )
             self.programs[number] = self.cluster.scheduler.runners[-1]
             self.programs[number].run(host.turn)
@@ -98,7 +98,9 @@ def test_a_chain_of_services_in_rust_and_python_shares_one_commit(tmp_path):
         for service, machine in enumerate((native.Echo, SecondEcho, ThirdEcho), 1):
             for number in (1, 2):
                 settings = msgspec.structs.replace(
-                    bank.settings(10 * service + number), service=service, name=f"echo-{service}"
+                    bank.settings(10 * service + number, hold_bytes=1),
+                    service=service,
+                    name=f"echo-{service}",
                 )
                 program = bank.cluster.program()
                 host = stack.enter_context(open_replica(settings, [machine], environment=program.environment))
@@ -191,3 +193,7 @@ def test_nobody_runs_ahead_without_a_reserve_with_votes_or_before_a_switch(pair,
 
 def test_nobody_runs_ahead_if_it_is_turned_off(pair):
     assert pair(run_ahead_us=0).runners() == []
+
+
+def test_a_replica_that_lets_its_log_be_trimmed_does_not_run_ahead(pair):
+    assert pair(hold_bytes=0).runners() == []

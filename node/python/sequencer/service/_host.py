@@ -522,7 +522,8 @@ class Host(ReplicaView):
             self._follower.stops.report(kernel, kernel.stopped)
         if (offered := self._reports.offered) is not None:
             self._replica_reports.turn(mode, now_s, offered=offered)
-            self.runs.notify(self.reads, now_s, is_steady=self._has_runs)
+            # A runner must be able to restart. Without a hold, a trim may take the log behind its newest snapshot.
+            self.runs.notify(self.reads, now_s, is_steady=self._has_runs and self.settings.hold_bytes > 0)
 
     def _wait_s(self) -> float:
         mode, now_s = self.mode, self._clock()
