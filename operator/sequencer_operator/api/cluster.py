@@ -169,6 +169,11 @@ class Consensus(Model):
     """Heartbeat interval of the leader, in milliseconds."""
     election_timeout_ms: Annotated[int, Field(ge=25, le=600_000)] = 1000
     """A follower without a leader starts an election after one to two times this, in milliseconds."""
+    run_ahead_us: Annotated[int, Field(ge=0, le=10_000)] | None = None
+    """Longest wait of the leader for a replica that runs ahead, in microseconds; 0 disables running ahead.
+
+    Without it, members wait 100. A member of 0.2.0 or earlier does not start with it, so set it after the upgrade.
+    """
 
 
 class Log(Model):

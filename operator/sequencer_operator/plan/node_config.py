@@ -53,6 +53,9 @@ def node_config(spec: SequencerClusterSpec, identity: Identity, member: Member) 
         f"heartbeat_ms = {spec.consensus.heartbeat_ms}",
         f"election_timeout_ms = {spec.consensus.election_timeout_ms}",
     ]
+    # Released members refuse a setting that they do not know.
+    if spec.consensus.run_ahead_us is not None:
+        lines.append(f"run_ahead_us = {spec.consensus.run_ahead_us}")
     for one in identity.founders if member.is_founder else ():
         lines += ["", "[[founders]]", f"id = {one.id}", f"data = {_text(one.data)}"]
     for one in identity.members:

@@ -4,6 +4,7 @@ Input: specs. Output: hashes of templates, which decide on restarts, and parts o
 that the first release computed for the same specs.
 """
 
+import tomllib
 from dataclasses import replace
 from typing import Any
 
@@ -79,6 +80,18 @@ def test_secrets_for_a_private_registry_are_in_every_pod() -> None:
     facts = service({**MACHINE, "imagePullSecrets": secrets})
     assert service_set(facts)["spec"]["template"]["spec"]["imagePullSecrets"] == secrets
     assert service_template_hash(facts) != service_template_hash(service(MACHINE))
+
+
+@pytest.mark.parametrize("wait_us", [0, 100, 10_000])
+def test_the_wait_for_a_runner_reaches_members_only_if_it_is_set(wait_us: int) -> None:
+    unset, changed = spec(), spec(consensus={"runAheadUs": wait_us})
+    found = identity_of(World(unset))
+    before, after = (
+        tomllib.loads(node_config(one, found, found.members[0]))["timing"] for one in (unset, changed)
+    )
+    assert before.keys() == {"heartbeat_ms", "election_timeout_ms"}
+    assert after == before | {"run_ahead_us": wait_us}
+    assert template_hash(changed, found) != template_hash(unset, found)
 
 
 class LaterConsensus(Consensus):

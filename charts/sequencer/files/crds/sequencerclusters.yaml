@@ -494,6 +494,13 @@ spec:
                     maximum: 600000
                     minimum: 25
                     type: integer
+                  runAheadUs:
+                    maximum: 10000
+                    minimum: 0
+                    type: integer
+                    description: Longest wait of the leader for a replica that runs ahead, in microseconds; 0 disables running
+                      ahead. Without it, members wait 100. A member of 0.2.0 or earlier does not start with it, so set it
+                      after the upgrade.
                 type: object
                 x-kubernetes-validations:
                 - message: consensus.electionTimeoutMs must be at least 5 times consensus.heartbeatMs
