@@ -16,12 +16,14 @@ from released.build import CURRENT, Build
 from released.mixed_cluster import MixedCluster, read_metrics, run, running
 from released.scene import compare_snapshots
 from sequencer.cli.exits import ExitCode
+from sequencer.errors import NoAnswerError
 from sequencer.local.setup import free_ports
 from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import NodeFacts
-from support.processes.dev_cluster import wait_for
+from support.machines.typed import Divide, Quotient, Rest
+from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.services import ReplicaProcess
 
 MESSAGES = 500
@@ -129,3 +131,27 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
                 assert [frame.payload for frame in itertools.islice(frames, MESSAGES)] == payloads
         compare_snapshots(cluster, CURRENT, "native", replicas)
         assert [replica.stop() for replica in replicas] == [ExitCode.OK] * 3
+
+
+def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) -> None:
+    replica = ReplicaProcess(cluster, "divider", 1, machine="support.machines.typed:Divider", schemas=(801,))
+    with replica, cluster.client() as client, client.open_session("caller") as session:
+        replica.wait_until_ready()
+        # One session meets leaders with and without filters, in both orders.
+        for leader in (1, 3, 2):
+            cluster.hand_over(leader)
+            for number in range(20):
+                answer = session.call(
+                    "divider", Divide(number, 1), Quotient, early=number % 2 == 1, timeout_s=WAIT_S
+                )
+                assert answer == Quotient(number)
+            rest = session.call(
+                "divider",
+                Divide(7, 2),
+                Quotient | Rest,
+                where=lambda one: isinstance(one, Rest),
+                timeout_s=WAIT_S,
+            )
+            assert rest == Rest(1)
+            with pytest.raises(NoAnswerError, match="with schema 803"):
+                session.call("divider", Divide(7, 2), Divide, timeout_s=WAIT_S)

@@ -11,13 +11,14 @@ from datetime import UTC, datetime
 from http.client import HTTPConnection
 from pathlib import Path
 
+import msgspec
 import pytest
 from sequencer._tls import Tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin.endpoint import AdminClient
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
-from sequencer.errors import FailedError, NotAuthorizedError, RefusedError, UnavailableError
+from sequencer.errors import FailedError, NoAnswerError, NotAuthorizedError, RefusedError, UnavailableError
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position, service_id
 from sequencer_operator.certificates import new_authority
@@ -32,6 +33,7 @@ RULES = """
 monitor = {monitor = true}
 desk = {publish = [801], read = ["divider"]}
 feed = {publish = [0]}
+stranger = {publish = [801], read = ["other"]}
 divider = {run = "divider", read = "all", publish = [802, 803], register = [801]}
 """
 
@@ -164,6 +166,31 @@ def test_an_identity_has_only_its_permissions_and_refusals_name_the_missing_one(
     log = cluster.read_from_disk(cluster.leader(), cluster.wait_until_all_agree())
     assert b"permitted" in log
     assert b"forbidden" not in log
+
+
+def test_calls_and_filters_show_nothing_that_read_hides(cluster: SecureCluster) -> None:
+    def seen(identity: str, *schemas: int) -> set[int]:
+        with client(cluster, identity) as reader:
+            frames = reader.subscribe(Position(0), schemas=schemas)
+            found = set()
+            with frames:
+                for frame in frames:
+                    found.add(frame.schema_id)
+                    if frame.payload == msgspec.msgpack.encode(Quotient(7002)):
+                        return found
+        raise AssertionError
+
+    with client(cluster, "desk") as desk, desk.open_session("desk/3") as session:
+        for value, early in ((7001, False), (7002, True)):
+            answer = session.call("divider", Divide(value, 1), Quotient, early=early, timeout_s=WAIT_S)
+            assert answer == Quotient(value)
+    assert seen("divider", 801, 802) == {801, 802}
+    assert seen("desk", 801, 802) == {802}
+    with client(cluster, "stranger") as stranger, stranger.open_session("stranger/1") as session:
+        for early in (False, True):
+            with pytest.raises(NoAnswerError) as raised:
+                session.call("divider", Divide(1, 1), Quotient, early=early, timeout_s=1.0)
+        assert raised.value.position is not None
 
 
 def test_administration_is_logged_with_its_identity(
