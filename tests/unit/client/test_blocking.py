@@ -17,7 +17,7 @@ import pytest
 from sequencer.client import Batch
 from sequencer.client.blocking import Batches, Client
 from sequencer.client.blocking._portal import Portal
-from sequencer.client.blocking._subscription import READ_AHEAD_BYTES
+from sequencer.client.blocking._subscription import READ_AHEAD_BYTES, Handoff
 from sequencer.errors import ConfigError, RejectedError, SessionClosedError, UnavailableError
 from sequencer.types import Position, Term
 
@@ -200,6 +200,18 @@ def test_a_subscription_that_nobody_wants_ends(client: Client, way: str) -> None
     del batches
     gc.collect()
     assert ended.wait(WAIT_S)
+
+
+def test_a_dropped_queue_stops_its_reader(portal):
+    handoff = Handoff(portal)
+    handoff.drop()
+
+    async def is_stopped():
+        putting = asyncio.create_task(handoff.put(batch(1)))
+        await asyncio.sleep(0)
+        return putting.cancel()
+
+    assert portal.run(is_stopped())
 
 
 def test_a_client_ends_its_thread_and_what_is_read_through_it() -> None:

@@ -38,13 +38,13 @@ class Handoff:
     async def put(self, batch: Batch) -> None:
         """Add a batch to the queue, and wait until there is room for the next one."""
         with self._changed:
-            if self._is_over:
-                return
-            self._batches.append(batch)
-            self._bytes += len(batch.bytes)
-            self._changed.notify()
-            if self._bytes < READ_AHEAD_BYTES:
-                return
+            # After `drop`, the task waits for its cancellation. Reading on could keep the event loop from it.
+            if not self._is_over:
+                self._batches.append(batch)
+                self._bytes += len(batch.bytes)
+                self._changed.notify()
+                if self._bytes < READ_AHEAD_BYTES:
+                    return
             self._room = room = asyncio.get_running_loop().create_future()
         await room
 
