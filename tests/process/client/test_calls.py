@@ -224,6 +224,7 @@ def test_a_timeout_says_where_the_message_is(cluster, session):
     with pytest.raises(NoAnswerError, match=r"absent did not answer Divide within 1\.0 s") as raised:
         session.call("absent", Divide(1, 1), Quotient, timeout_s=1.0)
     assert raised.value.position == messages_of(cluster, session)[-1].at
+    assert "may have sent nothing" in str(raised.value)
     with pytest.raises(TimedOutError, match="with Quotient within 0 s"):
         session.ask("absent", Divide(1, 1), Quotient, timeout_s=0)
     with pytest.raises(MisuseError):

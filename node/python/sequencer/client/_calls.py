@@ -116,7 +116,10 @@ class Route:
             )
             return TimedOutError(text, retry_after_s=1.0)
         fate = "may still enter the log" if position is None else f"is in the log at {position}"
-        text = f"{self._what} within {timeout_s} s. The message {fate}. See `sequencer service status`."
+        text = (
+            f"{self._what} within {timeout_s} s. The message {fate}. See `sequencer service status`. If the service "
+            "is running, it may have sent nothing for this message."
+        )
         return NoAnswerError(text, position=position)
 
     def position_unknown(self) -> SequencerError:
