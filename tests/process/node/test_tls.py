@@ -193,6 +193,16 @@ def test_calls_and_filters_show_nothing_that_read_hides(cluster: SecureCluster) 
         assert raised.value.position is not None
 
 
+def test_a_client_keeps_the_identity_that_the_variable_had_at_its_start(
+    cluster: SecureCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("feed"))
+    with Client(list(cluster.addresses.values()), cluster=cluster.name) as feed:
+        monkeypatch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("divider"))
+        with pytest.raises(NotAuthorizedError, match="`read`"):
+            list(feed.subscribe(Position(0), live=False))
+
+
 def test_administration_is_logged_with_its_identity(
     cluster: SecureCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,6 +12,7 @@ import msgspec
 from sequencer._anchors import Anchor, anchor_before
 from sequencer._native import Client as NativeClient
 from sequencer._native import Frame
+from sequencer._tls import own_directory
 from sequencer.client._batch import Batch, select_schemas
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._driver import Driver
@@ -73,7 +74,7 @@ class Client:
         self._cluster = str(cluster)
         self._identity = identity
         self._secret = secret
-        self._tls = None if tls is None else str(tls)
+        self._tls = own_directory() if tls is None else str(tls)
         self._is_connected = False
         self._open: set[Session | Feed] = set()
         self._querying: Querying | None = None
