@@ -72,7 +72,7 @@ QUICK_PROCESS_TESTS := $(addprefix tests/process/,node/test_durability.py servic
 # Options of the chaos suite, such as CHAOS='--seed 7'.
 CHAOS ?=
 
-# Name and options of a benchmark, such as BENCH='compare --quick'.
+# Name and options of a benchmark, such as BENCH='compare --rounds 1'.
 BENCH ?= compare
 
 # Folder of `make release` and `make push`. REGISTRY has no default, so that nothing is pushed by accident.
@@ -185,7 +185,7 @@ sim-teeth: sim-mutations  ## Old name of sim-mutations.
 bench-core: setup  ## Measure appends by core and storage in one thread, and the recovery scan.
 	$(CARGO) bench --locked -p sequencer-runtime --bench core
 
-bench: setup  ## Measure this project beside others, and write docs/reference/benchmarks.md. BENCH=answers repeats the table of the README; BENCH=--help lists all.
+bench: setup  ## Measure this project beside others, and write docs/reference/benchmarks.md. That takes half an hour. BENCH='compare --only synced' repeats one table; BENCH=--help lists all.
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
 	$(BIN)/python -m bench $(BENCH)
 

@@ -85,6 +85,7 @@ def order(rounds: int) -> Iterator[Figures]:
 
 def others(rounds: int) -> Iterator[Figures]:
     """Yield measurements of this project alone: gaps, readers, recovery, and the Python client."""
+    yield from benchmark("caller_bytes")
     for words in (("cluster", "gaps"), ("cluster", "readers"), ("recovery",)):
         yield from benchmark(*words, f"--rounds={rounds}")
     for api, options in (("asyncio", []), ("blocking", ["--blocking"])):

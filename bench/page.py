@@ -163,6 +163,8 @@ def _said(event: Figures) -> str:
     match event:
         case {"longest_gap_ms": gaps, "rate": rate, "median_ms": middle}:
             return f"longest gap at {rate:,}/s: {', '.join(f'{gap:,.0f}' for gap in gaps)} ms; median {middle:,.0f} ms"
+        case {"callers": callers, "least": least, "most": most}:
+            return f"{least:.2f} to {most:.2f} times its own answers, for each of {callers} callers; target: at most 2"
         case {"values": values, "unit": unit}:
             return f"{median(values):.2f} {unit} ({min(values):.2f} to {max(values):.2f})"
         case {"throughput_per_s": per_s, "messages": messages}:

@@ -18,6 +18,7 @@ from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE
 from sequencer.types import FrameKind, Position
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.needs import need
 
 
 @pytest.mark.parametrize(
@@ -29,6 +30,8 @@ from support.processes.dev_cluster import WAIT_S, wait_for
     ],
 )
 def test_every_message_is_answered_once(option: str, service: str, replicas: int, tmp_path: Path) -> None:
+    if "--tls" in option:
+        need("openssl", package="openssl")
     command = [
         *(sys.executable, "-m", "sequencer.cli", "bench", *option.split(), "--replicas", str(replicas)),
         *("--seconds", "0.5", "--warmup", "0.1", "--window", "100", "--idle", "wait", "-o", "json"),

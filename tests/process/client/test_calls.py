@@ -23,6 +23,7 @@ from sequencer.types import FrameKind
 from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.needs import need
 from support.processes.services import ReplicaProcess
 
 
@@ -119,7 +120,9 @@ def test_a_blocking_call_needs_few_system_calls(cluster, tmp_path, request):
     trace = tmp_path / "trace"
     program = [sys.executable, "-c", MARKED_CALLS, cluster.name, *cluster.addresses.values()]
     tests = request.config.rootpath / "tests"
-    subprocess.run(["strace", "-f", "-o", trace, *program], cwd=tests, check=True, timeout=WAIT_S)
+    subprocess.run(
+        [need("strace", package="strace"), "-f", "-o", trace, *program], cwd=tests, check=True, timeout=WAIT_S
+    )
     names = re.findall(r"^\d+ +(\w+)\(", trace.read_text(), re.MULTILINE)
     marks = [index for index, name in enumerate(names) if name == "getppid"]
     # One write, after which a socket may report room; a wait and a read each for acknowledgement and answer.
