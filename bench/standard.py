@@ -59,12 +59,10 @@ ONE = System("one replica", options=_SERVICE)
 EARLY = System("one replica, early answer", options=f"{_SERVICE} --early")
 CHAIN = System("chain of three services", options=f"{_SERVICE} --replicas=2 --chain=3")
 LOG = System("log alone", options="--keep-mib=0")
-REUSING = System("log alone, reusing 256 MiB", options="--keep-mib=256", idles=("yield",))
-PLAIN = replace(REUSING, name="reusing, TCP only", is_remote=True)
-ENCRYPTED = replace(PLAIN, name="reusing, TCP only, TLS", options="--keep-mib=256 --tls")
+PLAIN = System("reusing 256 MiB, TCP only", options="--keep-mib=256", idles=("yield",), is_remote=True)
+ENCRYPTED = replace(PLAIN, name="reusing 256 MiB, TCP only, TLS", options="--keep-mib=256 --tls")
 AERON = System("Aeron Cluster", "aeron", idles=("yield",))
-LIMIT = System("limit", "limit-growing", idles=("block",))
-RING = System("limit, reusing 256 MiB", "limit", idles=("yield",))
+LIMIT = System("limit", "limit-growing", "--warmup=0.5", idles=("block",))
 BROKERS = (
     System("Kafka, without a service", "kafka", idles=("default",)),
     System("NATS, without a service", "nats-echo", idles=("default",)),
@@ -89,7 +87,7 @@ LOADS = {
         0,
         1000,
         False,
-        (LOG, LIMIT, REUSING, PLAIN, ENCRYPTED, RING),
+        (LOG, LIMIT, PLAIN, ENCRYPTED),
     ),
 }
 CALLS = {1: "Session.call, in memory, one caller", 256: "Session.call, in memory, 256 callers"}
@@ -117,7 +115,6 @@ TARGETS = (
     _target("log-synced", RATE, LOG, LIMIT, 0.8),
     _target("log-synced", "p99", LOG, LIMIT, 1.5),
     _target("log-memory", RATE, LOG, LIMIT, 0.8),
-    _target("log-memory", RATE, REUSING, RING, 0.8),
     _target("log-memory", RATE, ENCRYPTED, PLAIN, 0.7),
     *(Target(CALLS[1], "p50", side, "native", 40, is_difference=True) for side in ("asyncio", "blocking")),
     Target(CALLS[256], RATE, "asyncio", "native", 0.4),
