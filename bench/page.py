@@ -31,6 +31,8 @@ them. Three nodes, the replicas and the client share one host. Figures are media
   uses UDP, and shared memory for its service.
 - All logs grow, unless a row says that it reuses files. TLS is off, unless a row names it. On Kubernetes, syncs and
   TLS are the default.
+- `floor` awaits bare futures over the `native` client. An order passes risk and matching, with two replicas each, and
+  comes from `sequencer.client` or through a WebSocket `gateway`.
 - `limit` is a pipe without a protocol, which shows the cost of TCP and files alone. Kafka and NATS ran once, after
   the others. [The harness](../../bench/peers/README.md) describes all peers.
 
@@ -124,7 +126,7 @@ def _judged(runs: list[Figures], target: Target) -> list[str] | None:
     if target.is_difference:
         found, sign, form = best[0] - best[1], "minus", "{:.0f} us"
     else:
-        found, sign, form = best[0] / best[1], "/", "{:.2f}"
+        found, sign, form = best[0] / best[1], "/", "{:#.3g}"
     is_met = found >= target.bound if is_rate else found <= target.bound
     return [
         target.load,
@@ -166,7 +168,7 @@ def _said(event: Figures) -> str:
         case {"callers": callers, "least": least, "most": most}:
             return f"{least:.2f} to {most:.2f} times its own answers, for each of {callers} callers; target: at most 2"
         case {"values": values, "unit": unit}:
-            return f"{median(values):.2f} {unit} ({min(values):.2f} to {max(values):.2f})"
+            return f"{median(values):.2f} {unit} ({min(values):.2f} to {max(values):.2f}; {len(values)} runs)"
         case {"throughput_per_s": per_s, "messages": messages}:
             return f"{per_s:,}/s over {messages:,} messages"
         case _:
