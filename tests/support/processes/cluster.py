@@ -171,7 +171,10 @@ class Cluster:
 
     def freeze(self, node: int) -> None:
         """Stop a node with SIGSTOP, until `thaw`."""
-        self._processes[node].send_signal(signal.SIGSTOP)
+        process = self._processes[node]
+        process.send_signal(signal.SIGSTOP)
+        # On a busy host, its other threads run on until the main thread has taken the signal.
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self, node: int) -> None:
         """Continue a stopped node."""
