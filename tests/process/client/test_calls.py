@@ -235,6 +235,19 @@ def test_a_timeout_says_where_the_message_is(cluster, session):
     assert echo(session, 2) == 2
 
 
+def test_the_first_call_of_a_session_learns_that_the_service_has_sent_nothing(tmp_path):
+    with (
+        Cluster(tmp_path, durability=Durability.MEMORY) as cluster,
+        ReplicaProcess(cluster, "picky", 1, machine="support.machines.typed:Picky", schemas=(801,)) as picky,
+    ):
+        picky.wait_until_ready()
+        for name in ("before-any-output", "behind-an-output"):
+            with connect(cluster) as client, client.open_session(name) as session:
+                with pytest.raises(NoAnswerError, match="The service sent nothing for the input"):
+                    session.call("picky", Divide(1, 0), Quotient, timeout_s=WAIT_S)
+                assert session.call("picky", Divide(6, 2), Quotient, timeout_s=WAIT_S) == Quotient(3)
+
+
 def test_an_interrupted_call_leaves_the_session_usable(session):
     def interrupt(*_):
         raise KeyboardInterrupt

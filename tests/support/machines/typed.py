@@ -48,6 +48,16 @@ class Divider(StateMachine):
         ctx.emit(Rest(divide.whole % divide.by))
 
 
+class Picky(StateMachine):
+    """Sends nothing for a division by zero."""
+
+    @handles(Divide)
+    def divide(self, divide: Divide, ctx: Context) -> None:
+        """Answer if there is a result."""
+        if divide.by:
+            ctx.emit(Quotient(divide.whole // divide.by))
+
+
 class Drifter(StateMachine):
     """Diverges without an output."""
 

@@ -189,6 +189,19 @@ impl Dispatcher {
         });
     }
 
+    /// Tells a new subscriber how far a service has come, by the header of its last admitted output. Otherwise a progress frame would prove nothing to it
+    /// before that service's next output.
+    ///
+    /// Invariant: the output counts only if its cause lies before all wanted messages. Then neither it nor an earlier one is wanted, committed or not.
+    pub fn introduce(&mut self, slot: usize, output: &FrameFields) {
+        if let Some(subscriber) = &mut self.subscribers[slot]
+            && subscriber.oldest.is_some_and(|oldest| output.cause < oldest)
+            && let Some(newest) = Newest::of(output).filter(|_| subscriber.may_read(output))
+        {
+            Entry::Newest(newest).encode(&mut subscriber.unsent);
+        }
+    }
+
     /// Removes a subscriber, if there is one.
     pub fn remove(&mut self, slot: usize) {
         if let Some(subscriber) = self.subscribers.get_mut(slot).and_then(Option::take) {

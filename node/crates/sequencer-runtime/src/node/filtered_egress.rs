@@ -4,7 +4,7 @@
 use sequencer_core::Core;
 use sequencer_protocol::{EndReason, FilteredRequest, Shows, Tell, encode_tell};
 use sequencer_sockets::{Network, Stream};
-use sequencer_wire::Position;
+use sequencer_wire::{FrameFields, FrameKind, Position};
 
 use crate::node::connections::{ClientLink, Link, Links, Stage};
 use crate::node::egress::{self, Egress, Subscription};
@@ -30,6 +30,21 @@ impl Egress {
         (request.from, request.start) = (from, request.start.clamp(core.log_start(), from));
         let shows = may.map(|may| Box::new(move |fields: &_| may.shows(fields)) as Shows);
         self.filters.add(index, tag, &request, shows, |at| core.terms().term_before(at));
+        for (source_id, service) in core.ledger().services() {
+            let last_output = FrameFields {
+                kind: FrameKind::Output,
+                flags: 0,
+                source_id,
+                source_sequence: service.last_k,
+                timestamp_ns: 0,
+                // All outputs of earlier epochs have causes before the current one.
+                cause: service.last_cause.max(service.current.at),
+                schema_id: 0,
+                schema_version: 0,
+                epoch: service.current.epoch,
+            };
+            self.filters.introduce(index, &last_output);
+        }
         let mut subscription = Subscription::new(tag, request.start, core.readable_end());
         subscription.is_filtered = true;
         client.subscription = Some(subscription);
