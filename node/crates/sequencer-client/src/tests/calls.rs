@@ -25,6 +25,9 @@ const TERM: Term = Term(1);
 /// A message: its service, and the schemas of the outputs that it causes there.
 type Plan = (u32, Vec<u16>);
 
+/// Cause, schema and payload of an output.
+type Unsent = (u64, u16, u8);
+
 /// The client, its node and the services.
 struct Stage {
     bench: Bench,
@@ -38,8 +41,8 @@ struct Stage {
     unacknowledged: VecDeque<u64>,
     /// Tag and position.
     subscription: Option<(u32, u64)>,
-    /// By service: the outputs that are not in the log yet, as cause, schema and payload, and the number of the others.
-    services: BTreeMap<u32, (VecDeque<(u64, u16, u8)>, u64)>,
+    /// By service: the outputs that are not in the log yet, and the number of the others.
+    services: BTreeMap<u32, (VecDeque<Unsent>, u64)>,
 }
 
 impl Stage {
