@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from sequencer._certificate_dates import Validity
 from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.node.config import Durability, Idle
+from sequencer.performance.values import Performance
 
 
 class Role(StrEnum):
@@ -489,6 +490,9 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     tls: Annotated[TlsStatus | None, Meta(description="Null if the node has no certificates.")] = None
     uptime_s: float = 0.0
     process: Annotated[ProcessStatus | None, Meta(description="Null before release 0.3.0.")] = None
+    performance: Annotated[
+        Performance | None, Meta(description="Verdicts on what is slow; null before release 0.3.0.")
+    ] = None
 
 
 _DECODER = msgspec.json.Decoder(NodeStatus)
