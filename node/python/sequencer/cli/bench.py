@@ -8,12 +8,15 @@ from typing import Annotated
 import typer
 
 from sequencer.admin import Profile
+from sequencer.cli.bench_sweep import SweepOptions, run_sweep
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.old_spellings import OldFlag, old_option
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table
 from sequencer.local import BenchmarkResult, Echo, Load, benchmark_cluster, benchmark_new_cluster
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
+
+_KEEP_MIB = 256
 
 
 class _OldEcho(StrEnum):
@@ -23,6 +26,7 @@ class _OldEcho(StrEnum):
 
 
 def bench(
+    sweep: SweepOptions,
     options: ConnectionOptions,
     nodes: Annotated[
         int,
@@ -42,11 +46,25 @@ def bench(
         ),
     ] = 0.0,
     window: Annotated[
-        int, typer.Option("--window", metavar="COUNT", help="Limit for messages in flight.", min=1)
-    ] = Load.window,
+        int | None,
+        typer.Option(
+            "--window",
+            metavar="COUNT",
+            help="Limit for messages in flight.",
+            show_default="1000; 1024 with --sweep",
+            min=1,
+        ),
+    ] = None,
     seconds: Annotated[
-        float, typer.Option("--seconds", metavar="SECONDS", help="Duration of the measurement.", min=0.1)
-    ] = Load.seconds,
+        float | None,
+        typer.Option(
+            "--seconds",
+            metavar="SECONDS",
+            help="Duration of the measurement, or of each step of a sweep.",
+            show_default="6; 0.5 with --sweep",
+            min=0.1,
+        ),
+    ] = None,
     warmup: Annotated[
         float, typer.Option("--warmup", metavar="SECONDS", help="Duration of the warm-up.", min=0.0)
     ] = Load.warmup_seconds,
@@ -59,9 +77,13 @@ def bench(
         ),
     ] = Durability.MEMORY,
     idle: Annotated[
-        Idle,
-        typer.Option("--idle", help="How nodes and client wait for work: sleep, yield the CPU, or spin."),
-    ] = Load.idle,
+        Idle | None,
+        typer.Option(
+            "--idle",
+            help="How nodes and client wait for work: sleep, yield the CPU, or spin.",
+            show_default="yield; wait with --sweep",
+        ),
+    ] = None,
     keep_mib: Annotated[
         int,
         typer.Option(
@@ -70,7 +92,7 @@ def bench(
             help="MiB of log that each node keeps; older files are reused. 0 keeps everything.",
             min=0,
         ),
-    ] = 256,
+    ] = _KEEP_MIB,
     parent: Annotated[
         Path | None,
         typer.Option(
@@ -88,9 +110,7 @@ def bench(
     ] = Echo.NONE,
     replicas: Annotated[
         int,
-        typer.Option(
-            "--replicas", metavar="COUNT", help="Number of replicas of the echo service.", min=1, max=9
-        ),
+        typer.Option("--replicas", metavar="COUNT", help="Number of replicas of the service.", min=1, max=9),
     ] = 1,
     early: Annotated[
         bool,
@@ -130,10 +150,39 @@ def bench(
     the service's answer instead. Round trips start at the intended send time. Compare only results from the same host
     and time.
 
+    With --sweep, the command measures your own service with 1, 2, 4 and more messages in flight, fits the Universal
+    Scalability Law, and names the costliest handlers. It then loads only temporary clusters.
+
     Example: sequencer bench --rate 20000 --seconds 10
     """
-    load = Load(size=size, rate=rate, window=window, seconds=seconds, warmup_seconds=warmup, idle=idle)
     options = replace(options, directory=options.directory or old_directory)
+    if sweep.is_wanted:
+        for flag, is_given in {
+            "--size": size != Load.size,
+            "--rate": rate > 0,
+            "--warmup": warmup != Load.warmup_seconds,
+            "--idle": idle not in (None, Idle.WAIT),
+            "--keep-mib": keep_mib != _KEEP_MIB,
+            "--echo": echo is not Echo.NONE,
+            "--chain": chain > 1,
+            "--early": early,
+            "--tls": tls,
+        }.items():
+            if is_given:
+                raise typer.BadParameter(f"{flag} cannot be used with --sweep.")
+        if existing:
+            raise typer.BadParameter(
+                "a sweep loads no running cluster. Run `sequencer bench --sweep` without --existing."
+            )
+        settings = {"window": window, "seconds": seconds, "nodes": nodes, "durability": durability}
+        run_sweep(sweep, options, settings | {"replicas": replicas, "parent": parent}, output)
+        return
+    if sweep != SweepOptions():
+        raise typer.BadParameter("state machines, and the options for their messages, need --sweep.")
+    window, seconds = window or Load.window, seconds or Load.seconds
+    load = Load(
+        size=size, rate=rate, window=window, seconds=seconds, warmup_seconds=warmup, idle=idle or Load.idle
+    )
     # Variables and the default profile may select a cluster in production, which must not get this load by accident.
     if existing or options.node or options.connect or options.directory or options.profile is not None:
         for flag, is_given in {

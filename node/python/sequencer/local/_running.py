@@ -34,14 +34,18 @@ class RunningCluster:
         variables: Environment variables that all its processes get.
     """
 
-    def __init__(self, directory: Path, description: LocalCluster, tls: Path | None = None) -> None:
+    def __init__(
+        self, directory: Path, description: LocalCluster, tls: Path | None = None, *, isolated: bool = False
+    ) -> None:
+        self._is_isolated = isolated
         self.directory = directory
         self.description = description
         self.variables = (
             {} if tls is None else dict.fromkeys((_tls.VARIABLE, "SEQUENCER_NODE_TLS_DIR"), str(tls))
         )
         # Otherwise the nodes inherit the variables of this process, and so its certificates.
-        self.connection = replace(Connection.from_directory(directory), tls=str(tls or _tls.own_directory()))
+        inherited = "" if isolated else _tls.own_directory()
+        self.connection = replace(Connection.from_directory(directory), tls=str(tls or inherited))
         self.admin = Admin(self.connection)
         self.nodes: dict[int, Process] = {}
         self._programs: list[Process] = []
@@ -127,6 +131,7 @@ class RunningCluster:
             ["sequencer.cli", "service", "run", *words, "--stop-with-stdin"],
             self.directory / f"{service}-{replica}.log",
             variables={**self.variables, **(variables or {})},
+            isolated=self._is_isolated,
         )
         self._programs.append(process)
         return process
@@ -150,6 +155,7 @@ def run_cluster(
     *,
     parent: Path | None = None,
     tls: Path | None = None,
+    isolated: bool = False,
 ) -> Iterator[RunningCluster]:
     """Run a cluster during a `with` block. It listens on the loopback interface, and asks for no credentials.
 
@@ -160,6 +166,7 @@ def run_cluster(
         settings: None for three nodes with the defaults of `sequencer dev`.
         parent: Parent of the temporary directory; None for that of the system.
         tls: Directory with the certificate of `members` and `access.toml`, which all processes then use.
+        isolated: Whether its processes get none of this one's SEQUENCER_ variables, such as stores and certificates.
 
     Raises:
         ConfigError: The cluster in the directory contradicts the settings, or other files are in the way.
@@ -171,7 +178,7 @@ def run_cluster(
         else:
             home = Path(directory)
         stack.enter_context(_locked(home))
-        cluster = RunningCluster(home, prepare(home, settings or ClusterSettings()), tls)
+        cluster = RunningCluster(home, prepare(home, settings or ClusterSettings()), tls, isolated=isolated)
         # An orderly stop would sync a temporary log that is deleted next.
         stack.callback(cluster.kill if directory is None else cluster.stop)
         for node in cluster.description.nodes:
@@ -183,7 +190,11 @@ def run_cluster(
                 "--stop-with-stdin",
             ]
             cluster.nodes[node.id] = Process(
-                f"node {node.id}", words, log_path(home, node.id), variables=cluster.variables
+                f"node {node.id}",
+                words,
+                log_path(home, node.id),
+                variables=cluster.variables,
+                isolated=isolated,
             )
         yield cluster
 

@@ -118,6 +118,21 @@ def project_manifests(
     return Manifests(_HEAD + "---\n".join(resources), notes)
 
 
+def project_machines(name: str | None = None) -> list[str]:
+    """Return the state machines of a service of the project, as `module:Class`; without a name, of its only one.
+
+    Raises:
+        ConfigError: There is no project, no such service, or more than one; or the code cannot be imported.
+    """
+    tables = _read_project().services
+    loaded = (_load(one, table) for one, table in tables.items() if name not in tables or one == name)
+    found = {one.name: one.fields.entrypoints for one in loaded if one.gateway is None}
+    if name in found or (name is None and len(found) == 1):
+        return next(iter(found.values()))
+    names = ", ".join(found) or "none"
+    raise ConfigError(f"Name a service of {_PROJECT} ({names}), or write module:Class.", path="machines")
+
+
 def _check_image(image: str) -> None:
     found = _IMAGE.fullmatch(image)
     if found is None or (found["tag"] in {None, "latest"} and not found["digest"]):

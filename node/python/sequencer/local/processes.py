@@ -26,6 +26,7 @@ class Process:
         arguments: A module and its arguments, as after `python -m`.
         log: File for its standard error, and for its standard output unless `on_line` is given.
         variables: Environment variables besides those of this process.
+        isolated: Whether the SEQUENCER_ variables of this process are left out.
         on_line: Called in a thread with each line of its standard output.
     """
 
@@ -36,12 +37,14 @@ class Process:
         log: Path,
         *,
         variables: Mapping[str, str] | None = None,
+        isolated: bool = False,
         on_line: Callable[[bytes], None] | None = None,
     ) -> None:
         self.name = name
         self.log = log
         self._command = [sys.executable, "-m", *arguments]
         self._variables = dict(variables or {})
+        self._is_isolated = isolated
         self._on_line = on_line
         self._reader: threading.Thread | None = None
         self._popen = self._start()
@@ -107,13 +110,18 @@ class Process:
         return "\n".join(text.splitlines()[-lines:])
 
     def _start(self) -> subprocess.Popen[bytes]:
+        inherited = {
+            name: value
+            for name, value in os.environ.items()
+            if not (self._is_isolated and name.startswith("SEQUENCER_"))
+        }
         with self.log.open("ab") as log:
             popen = subprocess.Popen(  # noqa: S603  # this interpreter, with a module that the caller names
                 self._command,
                 stdin=subprocess.PIPE,
                 stdout=log if self._on_line is None else subprocess.PIPE,
                 stderr=log,
-                env=os.environ | self._variables,
+                env=inherited | self._variables,
                 # A separate process group, but not a separate session: Linux shares the CPU evenly among sessions, so
                 # a node that yields would not give time to the others.
                 process_group=0,

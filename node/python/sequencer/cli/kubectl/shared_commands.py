@@ -16,6 +16,7 @@ from typing import Annotated, Any, get_args
 
 import typer
 
+from sequencer.cli.bench_sweep import SweepOptions
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.kubectl.advice import Advice
 from sequencer.cli.kubectl.options import (
@@ -123,11 +124,13 @@ def reach(owner: Ownership, *, with_members: bool = True, with_stores: bool = Fa
 def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., None]:
     """Return a command with the options of Kubernetes in place of those of the connection."""
     own = inspect.signature(command).parameters
+    # A sweep starts its own cluster, which the tunnel does not reach.
+    omitted = _CONNECTION | {field.name for field in fields(SweepOptions) if path == "bench"}
     # Old spellings are hidden, and the plugin never had them.
     offered = {
         name: _without_short_n(parameter)
         for name, parameter in own.items()
-        if name not in _CONNECTION and not get_args(parameter.annotation)[1].hidden
+        if name not in omitted and not get_args(parameter.annotation)[1].hidden
     }
     added = {
         "store": StoreOption,
