@@ -53,6 +53,9 @@ def test_every_command_with_a_connection_is_offered_with_its_other_options():
         *STORES_ONLY,
     }
     assert wanted.keys() <= plugin.keys()
+    # A sweep starts a cluster of its own, so the plugin leaves it out.
+    assert "--sweep" not in plugin["bench"]
+    wanted["bench"] = wanted["bench"][wanted["bench"].index("--profile") :]
     for path in wanted.keys() - OWN:
         assert set(wanted[path]) - CONNECTION_FLAGS <= set(plugin[path]), path
         assert not CONNECTION_FLAGS & set(plugin[path]), path
