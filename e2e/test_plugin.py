@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from support.processes.leadership import hand_over
 
 from e2e.cluster import ClusterError
 from e2e.cluster.cache import REPOSITORY
@@ -33,7 +34,8 @@ def test_a_cluster_is_operated_with_the_plugin(
 
     first = plugin("publish", "-", stdin="before\n")
     successor = min(set(cluster.addresses) - {cluster.leader()})
-    assert plugin("leader", "transfer", str(successor)).startswith(f"Node {successor} is the leader")
+    said = hand_over(cluster.leader, successor, partial(plugin, "leader", "transfer", str(successor)))
+    assert said is not None and said.startswith(f"Node {successor} is the leader")
     plugin("publish", "after")
     with ThreadPoolExecutor() as pool:
         read = pool.submit(plugin, "subscribe", "--from", first, "--kind", "message", "--count", "2")

@@ -15,9 +15,7 @@ from released.bank import HOW_MUCH, PAY
 from released.build import RELEASES, Build
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
-from sequencer.errors import RefusedError
 from sequencer.node.config import Limits
-from sequencer.node.status import Role
 from support.processes.cluster import SMALL, Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.services import TESTS, ReplicaProcess
@@ -94,24 +92,6 @@ class MixedCluster(Cluster):
             return True if status and status.is_caught_up else None
 
         wait_for(look, f"member {node}, which has caught up")
-
-    def hand_over(self, target: int) -> None:
-        """Transfer leadership to a member; repeat the request if the transfer does not finish in time."""
-
-        def look() -> bool | None:
-            leader = self.leader()
-            if leader == target:
-                return True
-            leading, following = self.status(leader), self.status(target)
-            is_ready = following and following.role is Role.FOLLOWER and following.is_caught_up
-            if leading and leading.handing_over_to is None and is_ready:
-                try:
-                    self.transfer(to=target)
-                except RefusedError:
-                    return None
-            return None
-
-        wait_for(look, f"member {target} as the leader")
 
 
 def start_replica(

@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import json
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 import aiohttp
 import msgspec
@@ -24,6 +25,7 @@ from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import NodeFacts
 from support.machines.typed import Divide, Quotient, Rest
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.leadership import hand_over
 from support.processes.services import ReplicaProcess
 
 MESSAGES = 500
@@ -52,7 +54,8 @@ def test_commands_of_each_build_are_carried_out_by_the_others(
     published: list[str] = []
     for leader, build in ((1, CURRENT), (3, first), (2, CURRENT), (3, latest)):
         cluster.wait_until_all_agree()
-        run(build, "leader", "transfer", "--to", str(leader), *admin)
+        transfer = partial(run, build, "leader", "transfer", "--to", str(leader), *admin)
+        assert hand_over(cluster.leader, leader, transfer)
         cluster.wait_until_all_agree()
         status = json.loads(run(build, "status", "-o", "json", *admin))
         assert (status["leader"], len(status["nodes"])) == (leader, 3)

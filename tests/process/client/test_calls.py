@@ -146,8 +146,8 @@ def test_threads_share_a_session_across_an_election(cluster, session):
     with ThreadPoolExecutor(3) as pool:
         callers = [pool.submit(caller, first) for first in (10**6, 10**7, 10**8)]
         try:
-            cluster.transfer(to=cluster.leader() % 3 + 1)
-            wait_for(lambda: session.epoch > epoch, "the session is opened again")
+            cluster.hand_over(cluster.leader() % 3 + 1)
+            wait_for(lambda: session.epoch > epoch or None, "the session is opened again")
         finally:
             is_elected.set()
         published = sum(one.result() for one in callers)

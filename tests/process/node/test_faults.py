@@ -19,7 +19,7 @@ import pytest
 from sequencer import _native
 from sequencer.cli.exits import ExitCode
 from sequencer.client import Client
-from sequencer.errors import LogFullError, RefusedError
+from sequencer.errors import LogFullError
 from sequencer.local.cluster import data_path
 from sequencer.node.config import MIB, Durability
 from sequencer.node.status import Role
@@ -62,24 +62,6 @@ def wait_until_it_follows(cluster: Cluster, node: int) -> None:
         return True if status and status.role is Role.FOLLOWER and status.is_caught_up else None
 
     wait_for(look, f"node {node} as a follower that has caught up")
-
-
-def hand_over(cluster: Cluster, target: int) -> None:
-    """Transfer leadership to a follower; repeat the request if it does not take over in time."""
-    wait_until_it_follows(cluster, target)
-
-    def look() -> bool | None:
-        leader = cluster.leader()
-        if leader == target:
-            return True
-        status = cluster.status(leader)
-        if status is not None and status.handing_over_to is None:
-            # The leader may have changed since the check.
-            with contextlib.suppress(RefusedError):
-                cluster.transfer(to=target)
-        return None
-
-    wait_for(look, f"node {target} as the leader")
 
 
 def test_leaders_killed_one_after_another(cluster: Cluster) -> None:
@@ -126,8 +108,7 @@ def test_all_nodes_killed_at_once(cluster: Cluster) -> None:
 def test_leadership_handed_round(cluster: Cluster) -> None:
     with Load(cluster) as load:
         for _ in range(6):
-            target = followers(cluster)[0]
-            hand_over(cluster, target)
+            cluster.hand_over(followers(cluster)[0])
             load.wait_for_more(100)
         load.finish("six transfers of leadership")
 

@@ -16,6 +16,7 @@ from sequencer_operator.node_admin import NodeAdmin, OrderRefusedError
 from sequencer_operator.plan.actions import ChangeMember, MemberChange, Reason
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S
+from support.processes.leadership import hand_over
 
 
 def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> None:
@@ -32,15 +33,22 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
                 )
                 await orders.change_member(order)
 
+            async def transfer(to: int) -> None:
+                loop = asyncio.get_running_loop()
+
+                def ask() -> None:
+                    order = orders.transfer(leader=cluster.leader(), to=to)
+                    asyncio.run_coroutine_threadsafe(order, loop).result()
+
+                await asyncio.to_thread(hand_over, cluster.leader, to, ask)
+
             data = {4: str(uuid4()), 5: str(uuid4())}
             first = cluster.leader()
             second = min(set(admin) - {first})
             await change(MemberChange.ADD, first, 4)
-            await orders.transfer(leader=first, to=second)
-            assert await asyncio.to_thread(cluster.leader) == second
+            await transfer(second)
             await change(MemberChange.ADD, second, 5)
-            await orders.transfer(leader=second, to=first)
-            assert await asyncio.to_thread(cluster.leader) == first
+            await transfer(first)
             await change(MemberChange.REMOVE, first, 4)
             await change(MemberChange.REMOVE, first, 5)
             nodes = await NodeAdmin(session).read_all(admin, token="")

@@ -53,10 +53,10 @@ def test_a_replica_survives_a_hand_over_and_restarts_silently_after_its_frames_a
         runner_of(cluster, first)
         asker.ask(20)
         asker.turn()
-        cluster.transfer(to=first % 3 + 1)
+        cluster.start_transfer(to=first % 3 + 1)
         asker.ask(20)
         asker.until_answered()
-        leader = cluster.leader(other_than=first)
+        cluster.hand_over(leader := first % 3 + 1)
         runner = runner_of(cluster, leader)
         assert RESTART not in one.text() + two.text()
 

@@ -31,6 +31,7 @@ from sequencer.node.native import init_node
 from sequencer.node.status import NodeStatus, Role
 from sequencer.types import Position, Term
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.leadership import hand_over
 
 STATUS_WAIT_S = 1.0
 """A stopped node does not answer, so status requests need a short timeout."""
@@ -184,10 +185,18 @@ class Cluster:
         """Kill all running nodes."""
         self.kill(*self._processes)
 
-    def transfer(self, *, to: int) -> None:
-        """Transfer leadership to a node."""
-        leader = self.leader()
-        self.admin(leader).send("POST", "/v1/leader/transfer", {"to": to})
+    def start_transfer(self, *, to: int) -> None:
+        """Ask the leader to transfer its leadership to a node; it may give that up."""
+        self.admin(self.leader()).send("POST", "/v1/leader/transfer", {"to": to})
+
+    def hand_over(self, to: int) -> None:
+        """Make a node the leader, once it has caught up."""
+
+        def ask() -> None:
+            if (status := self.status(to)) and status.role is Role.FOLLOWER and status.is_caught_up:
+                self.start_transfer(to=to)
+
+        hand_over(self.leader, to, ask)
 
     def finalize(self) -> None:
         """Finalize the newest cluster version, which switches by typed records need."""

@@ -114,6 +114,15 @@ class DevCluster:
                 found[node] = self.admin(node).status()
         return found
 
+    def leader(self) -> int:
+        """Wait until a leader accepts messages, and return its id."""
+
+        def look() -> int | None:
+            leading = [one for one in self.statuses().values() if one.admits]
+            return max(leading, key=lambda one: one.term).node if leading else None
+
+        return wait_for(look, "a leader that takes messages")
+
     def wait_until_all_agree(self) -> dict[int, NodeStatus]:
         """Wait until all nodes follow the same leader and have the same commit position."""
 
