@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.processes.needs import cannot_run
 
 from e2e.cluster import until
 from e2e.cluster.cache import REPOSITORY, cache_root
@@ -35,7 +36,7 @@ def traces(name):
 @pytest.mark.parametrize("end", ["error", "SIGINT", "SIGKILL"])
 def test_the_engine_is_closed_in_and_leaves_nothing(end, monkeypatch):
     if lacks := engine.lacks():
-        pytest.skip(" ".join(lacks))
+        cannot_run(" ".join(lacks))
     monkeypatch.setenv("E2E_CLUSTER", name := f"test-{os.getpid()}-{end}")
     script = (
         f"docker load --quiet --input {pause_archive()} >&2; "

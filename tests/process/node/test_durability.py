@@ -12,7 +12,6 @@ they work. Processes, files and system calls are real. The tests do not check wh
 
 import asyncio
 import re
-import shutil
 import struct
 import subprocess
 import time
@@ -28,6 +27,7 @@ from sequencer.node.config import Durability, NodeConfig, Timing
 from support.processes.audit import make_payload
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
+from support.processes.needs import need
 
 MAJORITY = 2
 TRACED_MESSAGES = 300
@@ -173,9 +173,7 @@ async def publish_one_by_one(cluster: Cluster, count: int) -> list[float]:
 @pytest.fixture(scope="module")
 def strace() -> str:
     """Return the path of a `strace` that has the right to trace."""
-    path = shutil.which("strace")
-    if path is None:
-        pytest.skip("strace is not installed")
+    path = need("strace", package="strace")
     trial = subprocess.run(
         [path, "-D", "-o", "/dev/null", "true"], capture_output=True, text=True, check=False
     )
@@ -235,9 +233,7 @@ int fsync(int fd) { return slow("fsync", fd); }
 @pytest.fixture(scope="module")
 def slow_sync(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """Compile the library that delays syncs, and return the environment that preloads it."""
-    compiler = shutil.which("cc")
-    if compiler is None:
-        pytest.skip("no C compiler is installed")
+    compiler = need("cc", package="gcc")
     directory = tmp_path_factory.mktemp("slow-sync")
     source, library = directory / "slow_sync.c", directory / "slow_sync.so"
     source.write_text(SLOW_SYNC, encoding="ascii")

@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from typing import Final
+from typing import Final, NoReturn
 
 import pytest
 
@@ -34,8 +34,15 @@ def need(program: str, *others: str, package: str = "") -> str:
         found = _find(program)
         assert found is not None, f"{package} was installed, and there is no {program}"
     if found is None:
-        pytest.skip(f"{program} is missing: `apt-get install {package}`")
+        cannot_run(f"{program} is missing: `apt-get install {package}`")
     return found
+
+
+def cannot_run(reason: str) -> NoReturn:
+    """Skip the calling test because the host lacks something. If the variable CI is `true`, fail it instead."""
+    if os.environ.get("CI") == "true":
+        pytest.fail(reason)
+    pytest.skip(reason)
 
 
 def _find(*programs: str) -> str | None:

@@ -2,7 +2,6 @@
 
 import hashlib
 import hmac
-import os
 import signal
 import subprocess
 import urllib.request
@@ -14,6 +13,7 @@ from pathlib import Path
 import pytest
 from sequencer.local.setup import free_ports
 from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.needs import cannot_run
 
 from e2e.cluster import ClusterError
 from e2e.images.s3_program import build_s3_program
@@ -31,9 +31,7 @@ def build() -> Path:
     try:
         return build_s3_program()
     except ClusterError as error:
-        if os.environ.get("CI") == "true":
-            pytest.fail(str(error))
-        pytest.skip(str(error))
+        cannot_run(str(error))
 
 
 class S3Server:

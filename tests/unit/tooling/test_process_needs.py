@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from support.processes.needs import need
+from support.processes.needs import cannot_run, need
 
 from e2e.cluster import ClusterError, requirements
 
@@ -38,6 +38,14 @@ def test_one_that_is_missing_skips_the_test_and_says_what_to_install(folder: Pat
     with pytest.raises(pytest.skip.Exception, match=f"{PROGRAM} is missing: `apt-get install its-package`"):
         need(PROGRAM, package="its-package")
     assert not (folder / "said").exists()
+
+
+@pytest.mark.parametrize(("ci", "outcome"), [("", pytest.skip.Exception), ("true", pytest.fail.Exception)])
+def test_a_host_that_lacks_something_else_skips_only_outside_ci(ci, outcome, monkeypatch):
+    monkeypatch.setenv("CI", ci)
+    with pytest.raises((pytest.skip.Exception, pytest.fail.Exception), match="no engine") as ended:
+        cannot_run("no engine")
+    assert ended.type is outcome
 
 
 def test_any_of_its_names_will_do(folder: Path) -> None:
