@@ -35,6 +35,7 @@ READERS = (
     ("100 TCP subscribers at the leader", 100, "leader", True, 20_000),
 )
 """Name, number and node of the readers, whether they use only TCP, and the rate of the load; 0 for window 1000."""
+ATTEMPTS = 5
 WARMUP_S = 2.0
 STOP_WAIT_S = 20.0
 WAIT_S_MAX = 900.0
@@ -140,7 +141,6 @@ def readers(rounds: int) -> Iterator[Figures]:
         None, ClusterSettings(durability=Durability.MEMORY, idle=Idle.WAIT, limits=limits)
     ) as local:
         name, addresses = local.description.cluster, local.description.addresses
-        pid = local.nodes[local.wait_for_leader().node].pid
 
         def measure(rate: int, seconds: float = 1.5) -> dict[str, float]:
             wishes = {
@@ -151,12 +151,19 @@ def readers(rounds: int) -> Iterator[Figures]:
                 "warmup_seconds": 0,
                 "idle": "wait",
             }
-            before_s = cpu_s(pid)
-            report = json.loads(_native.run_load(name, addresses, json.dumps(wishes).encode()))
-            return {
-                "leader's CPU per message": (cpu_s(pid) - before_s) / report["received"],
-                "round trip (p50)": report["rtt_us"]["p50"],
-            }
+            # An overloaded cluster may elect another leader, and a follower's CPU time would hide the readers' cost.
+            for _ in range(ATTEMPTS):
+                leader = local.wait_for_leader()
+                pid = local.nodes[leader.node].pid
+                before_s = cpu_s(pid)
+                report = json.loads(_native.run_load(name, addresses, json.dumps(wishes).encode()))
+                used_s = cpu_s(pid) - before_s
+                if local.wait_for_leader().term == leader.term:
+                    return {
+                        "leader's CPU per message": used_s / report["received"],
+                        "round trip (p50)": report["rtt_us"]["p50"],
+                    }
+            raise SystemExit(f"the leader has changed in each of {ATTEMPTS} runs; use a quieter host")
 
         measure(0, seconds=8.0)
         for what, count, at, tcp_only, rate in READERS:
