@@ -376,6 +376,15 @@ class MachineContext:
     def _new_id(self) -> int | None: ...
     def _schedule(self, name: int, at_ns: int, payload: bytes) -> int: ...
 
+@type_check_only
+class _Gauge:
+    """Figures of an engine's handlers, for any thread. A key is (False, schema) or (True, kind of a timer)."""
+
+    def read(
+        self,
+    ) -> tuple[int, tuple[tuple[bool, int], int] | None, list[tuple[tuple[bool, int], int, int]]]:
+        """Return the position, the running handler with the time of its input, and each handler's count and ns."""
+
 @final
 class Engine:
     """The engine of services, for state machines in Python; `sequencer-service` describes its methods.
@@ -398,6 +407,7 @@ class Engine:
     ) -> Self: ...
     def apply(self, frames: bytes, at: int) -> _Stop | None: ...
     def apply_inputs(self, inputs: Sequence[_Input], upto: int, times: bytes) -> _Stop | None: ...
+    def gauge(self) -> _Gauge: ...
     def sample_at(self, position: int) -> None: ...
     def take_sample(self) -> tuple[int, int] | None: ...
     def look_ahead(self, frames: bytes, at: int) -> bool: ...
@@ -1101,6 +1111,10 @@ class Client:
 
     def send_pending(self, engine: object) -> int:
         """Queue the new outputs of an engine, as far as there is room, and return their number."""
+    def send_sample(self, service: int, data: str) -> None:
+        """Send a sample of a replica with the next poll, if that has a leader; stay connected to leaders."""
+    def wake(self) -> None:
+        """End the present or next poll early; any thread may call this."""
     def report_steady(self, schemas: Sequence[int]) -> None:
         """Tell the leader that the replica may run ahead on frames with these schemas; without any, that it may not.
 

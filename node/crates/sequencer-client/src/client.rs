@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use mio::Waker;
 use sequencer_names::{Found, Names};
-use sequencer_protocol::{Command, Filter, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT_BYTES_MAX, Record};
+use sequencer_protocol::{
+    Command, Filter, Hello, NONCE_BYTES, Query, QueryAnswer, REPORT_BYTES_MAX, Record, SAMPLE_BYTES_MAX,
+};
 use sequencer_sockets::{Certificates, Network, Ready};
 use sequencer_wire::{ClusterVersion, LogEnd, NodeId, Position, Term};
 
@@ -196,6 +198,19 @@ impl<S: System> Client<S> {
             return Err(ClientError::TooLarge { bytes: data.len(), limit_bytes: REPORT_BYTES_MAX });
         }
         self.engine.serving.iter_mut().for_each(|serving| serving.report(data, is_standby));
+        Ok(())
+    }
+
+    /// Sends a sample of a replica's performance to the leader, if that supports cluster version 4. Without a leader the sample is dropped, because it would
+    /// be old when it arrives. From now on, the client stays connected to the leader.
+    ///
+    /// # Errors
+    /// [`ClientError::TooLarge`].
+    pub fn send_sample(&mut self, service: u32, data: &str) -> Result<(), ClientError> {
+        if data.len() > SAMPLE_BYTES_MAX {
+            return Err(ClientError::TooLarge { bytes: data.len(), limit_bytes: SAMPLE_BYTES_MAX });
+        }
+        self.engine.send_sample(service, data);
         Ok(())
     }
 

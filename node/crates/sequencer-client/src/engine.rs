@@ -6,7 +6,7 @@ use std::time::Duration;
 use sequencer_protocol::{
     Ask, Command, FILTER_SCHEMAS_MAX, Filter, QUERY_ANSWER_BYTES_MAX, Query, QueryAnswer, Record, Serve,
 };
-use sequencer_wire::{LogEnd, PAYLOAD_BYTES_MAX, Position};
+use sequencer_wire::{ClusterVersion, LogEnd, PAYLOAD_BYTES_MAX, Position};
 
 use crate::calls::{Calls, Expected, Reading};
 use crate::commands::Commands;
@@ -35,6 +35,10 @@ pub(crate) struct Engine {
     pub(crate) outputs: Option<Outputs>,
     pub(crate) queries: Queries,
     pub(crate) serving: Option<Serving>,
+    /// The caller sends samples.
+    is_sampling: bool,
+    /// Service and data of a sample, until the next turn.
+    sample: Option<(u32, String)>,
     /// Number with which the outputs were opened first; every offer names it.
     offering_replica: u32,
     pub(crate) subscription: Option<Subscription>,
@@ -60,6 +64,8 @@ impl Engine {
             outputs: None,
             queries: Queries::default(),
             serving: None,
+            is_sampling: false,
+            sample: None,
             offering_replica: 0,
             subscription: None,
             has_to_unsubscribe: false,
@@ -176,6 +182,10 @@ impl Engine {
         Ok(())
     }
 
+    pub(crate) fn send_sample(&mut self, service: u32, data: &str) {
+        (self.is_sampling, self.sample) = (true, Some((service, data.into())));
+    }
+
     pub(crate) fn answer_query(&mut self, answer: QueryAnswer<'_>) -> Result<(), ClientError> {
         let bytes = answer.content.payload.len();
         if bytes > QUERY_ANSWER_BYTES_MAX {
@@ -268,16 +278,19 @@ impl Engine {
     fn is_needed(&self, purpose: Purpose) -> bool {
         let is_subscribed = self.subscription.as_ref().is_some_and(|held| held.purpose() == purpose);
         let has_session = self.session.as_ref().is_some_and(Session::is_alive);
-        let has_to_lead =
-            has_session || self.outputs.is_some() || !self.commands.is_empty() || !self.queries.is_empty();
+        let has_to_lead = has_session || self.is_silent() || !self.commands.is_empty();
         is_subscribed || (purpose == Purpose::Leader && has_to_lead)
     }
 
     /// Whether the client pings the node from time to time, because nothing else would show that the node is gone.
     fn is_pinged(&self, purpose: Purpose) -> bool {
         let is_subscribed = self.subscription.as_ref().is_some_and(|held| held.purpose() == purpose);
-        let is_silent = self.outputs.is_some() || !self.queries.is_empty();
-        is_subscribed || (purpose == Purpose::Leader && is_silent)
+        is_subscribed || (purpose == Purpose::Leader && self.is_silent())
+    }
+
+    /// Whether the client needs the leader for something that gets no prompt reply.
+    fn is_silent(&self) -> bool {
+        self.outputs.is_some() || self.is_sampling || !self.queries.is_empty()
     }
 
     /// Returns the next action for a connection. A returned [`Plan::Dial`] counts as started.
@@ -342,6 +355,7 @@ impl Engine {
             self.read_for_calls(now_ns);
         }
         let is_pinged = self.is_pinged(purpose);
+        let sample = self.sample.take_if(|_| purpose == Purpose::Leader);
         let Self {
             session,
             commands,
@@ -371,6 +385,9 @@ impl Engine {
                 serving.begin(into, tags, connection.supported);
             }
             queries.ask(into, now_ns);
+            if let Some((service, data)) = sample.filter(|_| connection.supported >= ClusterVersion::STORES) {
+                send(into, tags, &Ask::Sample { service, data: &data });
+            }
         }
         if purpose == Purpose::Leader && std::mem::take(has_to_unsubscribe) {
             send(into, tags, &Ask::Unsubscribe);

@@ -212,6 +212,13 @@ impl Core {
             .expect("the size was checked and the space reserved");
         self.log.advance(bytes);
         self.last_frame_ns = timestamp_ns;
+        if matches!(head.kind, FrameKind::Message | FrameKind::Output | FrameKind::SequencedQuery) {
+            let schema = usize::from(head.schema_id);
+            if schema >= self.arrivals.len() {
+                self.arrivals.resize(schema + 1, (0, Position(0)));
+            }
+            self.arrivals[schema] = (self.arrivals[schema].0 + 1, at);
+        }
         (at, timestamp_ns)
     }
 

@@ -74,6 +74,8 @@ pub struct Core {
     pub(crate) refusals: BTreeMap<&'static str, u64>,
     /// Timestamp of the last frame in the log.
     pub(crate) last_frame_ns: u64,
+    /// See [`Core::arrivals`]; by the id of the schema.
+    pub(crate) arrivals: Vec<(u64, Position)>,
     /// Buffer for encoding a body; reused.
     pub(crate) scratch: Vec<u8>,
 
@@ -133,6 +135,7 @@ impl Core {
         let mut core = Self {
             random: Random::new(config.seed),
             counters: Counters::default(),
+            arrivals: Vec::new(),
             role: Role::Follower,
             // The node may have crashed after it stored a leader's first frame and before it saved the new term.
             term: hard_state.term.max(terms.last_term()),

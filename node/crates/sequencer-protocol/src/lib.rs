@@ -34,7 +34,7 @@ pub use hello::{
 };
 pub use message::{
     Ask, Command, Done, EndReason, FROM_END, HEAD_BYTES, Kind, Leader, MESSAGE_BYTES_MAX, Open, Positions,
-    REPORT_BYTES_MAX, Reply, Tell,
+    REPORT_BYTES_MAX, Reply, SAMPLE_BYTES_MAX, Tell,
 };
 pub use message_decode::{Head, decode_ask, decode_ask_again, decode_tell, peek_message};
 pub use message_encode::{encode_ask, encode_frames_head, encode_tell};

@@ -18,6 +18,8 @@ pub const HEAD_BYTES: usize = 16;
 pub const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// Maximum size of a replica's report, in bytes; the leader keeps the newest one of each replica in memory.
 pub const REPORT_BYTES_MAX: usize = 256 << 10;
+/// Largest sample of a replica, in bytes.
+pub const SAMPLE_BYTES_MAX: usize = 32 << 10;
 /// Subscribing from this position means from the end of the committed log.
 pub const FROM_END: Position = Position(u64::MAX);
 
@@ -72,6 +74,8 @@ pub enum Kind {
     Steady = 32,
     /// Outputs of a replica that runs ahead.
     OutputsAhead = 33,
+    /// Sample of a replica's performance.
+    Sample = 34,
 
     /// Acknowledgement: messages are committed.
     Admitted = 64,
@@ -155,6 +159,13 @@ pub enum Ask<'a> {
     Steady {
         /// Ids of the schemas that it handles, with two bytes each; none if the replica is no longer steady.
         schemas: &'a [[u8; 2]],
+    },
+    /// Says how fast a replica works. It needs no offer, and gets no answer unless it is refused. Only for nodes that support cluster version 4.
+    Sample {
+        /// Id of the service.
+        service: u32,
+        /// Up to [`SAMPLE_BYTES_MAX`] bytes of JSON.
+        data: &'a str,
     },
 }
 

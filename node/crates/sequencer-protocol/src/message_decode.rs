@@ -11,7 +11,7 @@ use crate::error::LinkError;
 use crate::filter::{FilteredRequest, Selected};
 use crate::message::{
     Ask, Command, EndReason, HEAD_BYTES, Kind, Leader, MESSAGE_BYTES_MAX, Open, Positions, REPORT_BYTES_MAX,
-    Tell,
+    SAMPLE_BYTES_MAX, Tell,
 };
 use crate::message_encode::FRAMES_HEAD_BYTES;
 use crate::query::{Query, QueryAnswer, QueryAnswered, QueryWanted, Serve, flag};
@@ -218,6 +218,15 @@ fn ask_of<'a>((head, body): (Head, Reader<'a>)) -> Result<(Head, Ask<'a>), LinkE
             }
             body.exactly(8 + 2 * count)?;
             Ask::Steady { schemas: &bytes[8..].as_chunks().0[..count] }
+        }
+        Kind::Sample => {
+            body.at_least(8)?;
+            let length = u32_at(bytes, 4) as usize;
+            if length > SAMPLE_BYTES_MAX {
+                return Err(body.wrong("the size of the sample", length as u64));
+            }
+            body.exactly(8 + length)?;
+            Ask::Sample { service: u32_at(bytes, 0), data: body.text("the sample", 8, length)? }
         }
         Kind::Query => Ask::Query(Query::decode(&body)?),
         Kind::Serve => Ask::Serve(Serve::decode(&body)?),

@@ -111,6 +111,12 @@ pub fn encode_ask(into: &mut Vec<u8>, tag: u32, ask: &Ask<'_>) {
             put(into, at, (schemas.len() as u32).to_le_bytes());
             into[at + 8..][..2 * schemas.len()].copy_from_slice(schemas.as_flattened());
         }
+        Ask::Sample { service, data } => {
+            let at = begin(into, Kind::Sample, tag, 8 + data.len());
+            put(into, at, service.to_le_bytes());
+            put(into, at + 4, (data.len() as u32).to_le_bytes());
+            into[at + 8..][..data.len()].copy_from_slice(data.as_bytes());
+        }
         Ask::Query(query) => query.encode(into, tag),
         Ask::Serve(serve) => serve.encode(into, tag),
         Ask::QueryAnswer(answer) => answer.encode(into, tag),

@@ -32,6 +32,7 @@ enum OwnedAsk {
     ReadLocally,
     Report(bool, Vec<u8>),
     Steady(Vec<[u8; 2]>),
+    Sample(u32, String),
     Query([u32; 2], u64, bool, u16, Vec<u8>),
     Serve([u32; 2], u64, bool),
     QueryAnswer([u64; 3], u8, u16, String),
@@ -64,6 +65,7 @@ impl OwnedAsk {
             Self::Unsubscribe => Ask::Unsubscribe,
             Self::Locate => Ask::Locate,
             Self::Steady(schemas) => Ask::Steady { schemas },
+            Self::Sample(service, data) => Ask::Sample { service: *service, data },
             Self::ReadLocally => Ask::ReadLocally,
             Self::Report(is_standby, data) => Ask::Report { is_standby: *is_standby, data },
             Self::Query([service, timeout_ms], at_least, is_latest, schema, payload) => Ask::Query(Query {
@@ -108,6 +110,7 @@ fn ask() -> impl Strategy<Value = OwnedAsk> {
         Just(OwnedAsk::Unsubscribe),
         Just(OwnedAsk::Locate),
         prop::collection::vec(any::<[u8; 2]>(), 0..9).prop_map(OwnedAsk::Steady),
+        (any::<u32>(), ".{0,40}").prop_map(|(service, data)| OwnedAsk::Sample(service, data)),
         Just(OwnedAsk::ReadLocally),
         (any::<bool>(), bytes()).prop_map(|(is_standby, data)| OwnedAsk::Report(is_standby, data)),
         (any::<[u32; 2]>(), any::<u64>(), any::<bool>(), any::<u16>(), bytes())

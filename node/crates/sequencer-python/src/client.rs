@@ -157,14 +157,18 @@ impl Client {
         Ok(self.state()?.client.cancel_call(number).map(|position| position.0))
     }
 
+    fn wake(&self) {
+        // Waking fails only when the poll is gone.
+        let _woken = self.waker.as_ref().map(|waker| waker.wake());
+    }
+
     fn lend(&self) {
         self.is_lent.store(true, Ordering::SeqCst);
     }
 
     fn take_back(&self, py: Python<'_>) -> Result<Option<OpenCall>, Error> {
         self.is_lent.store(false, Ordering::SeqCst);
-        // Waking fails only when the poll is gone.
-        let _woken = self.waker.as_ref().map(|waker| waker.wake());
+        self.wake();
         py.detach(|| self.state.lock().map(|mut state| state.open_call.take()).map_err(|_| Error::Broken))
     }
 
@@ -273,6 +277,10 @@ impl Client {
     #[pyo3(signature = (data, *, is_standby = false))]
     fn report(&self, data: &[u8], is_standby: bool) -> Result<(), Error> {
         Ok(self.state()?.client.report(data, is_standby)?)
+    }
+
+    fn send_sample(&self, service: u32, data: &str) -> Result<(), Error> {
+        Ok(self.state()?.client.send_sample(service, data)?)
     }
 
     fn report_steady(&self, schemas: Vec<u16>) -> Result<(), Error> {

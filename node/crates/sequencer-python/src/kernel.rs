@@ -10,7 +10,9 @@ use std::sync::{Mutex, MutexGuard, TryLockError};
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple, PyType};
-use sequencer_service::python::{BadInputs, Batch, Differs, Figures, PythonCopying, Told, differs, told};
+use sequencer_service::python::{
+    BadInputs, Batch, Differs, Figures, HandlerGauge, PythonCopying, Told, differs, told,
+};
 use sequencer_service::{
     BadInputPolicy, Divergence, Epoch, Halt, Head, KernelSettings, Outbox, Place, Schema, Stop, Trouble,
     Unfit,
@@ -175,6 +177,10 @@ impl Engine {
     fn sample_at(&self, position: u64) -> PyResult<()> {
         self.engine()?.program.sample_at = position;
         Ok(())
+    }
+
+    fn gauge(&self) -> PyResult<HandlerGauge> {
+        Ok(HandlerGauge::of(&mut *self.engine()?))
     }
 
     fn take_sample(&self) -> PyResult<Option<(u16, u64)>> {

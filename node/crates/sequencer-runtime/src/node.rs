@@ -30,6 +30,7 @@ mod replica_outputs;
 mod restored_log;
 mod retention;
 mod running_ahead;
+mod samples;
 mod service_view;
 mod sockets;
 mod stepped_node;

@@ -1,13 +1,14 @@
 //! Engine of services: applies the log to the state machines of a replica, and tracks the epochs and outputs of their service in the log. State machines in
 //! Rust run on it through [`Kernel`](crate::Kernel), those in Python through `sequencer._native`.
 //!
-//! The engine is pure: it uses no clock, files, sockets or threads. [`apply`] describes how the log is applied.
+//! The engine is pure: it uses no files, sockets or threads, and a clock only to measure its handlers on request. [`apply`] describes how the log is applied.
 
 mod apply;
 mod progress;
 mod versions;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use sequencer_wire::WireError;
 
@@ -15,6 +16,7 @@ use crate::epochs::{Awaited, Epoch, Epochs, NOWHERE, runner_of};
 use crate::failure::{BadInput, BadInputPolicy, BadInputReason};
 use crate::frame_header::Walk;
 use crate::machine::Schema;
+use crate::meter::{Gauge, Meter};
 use crate::outbox::OutputBatch;
 use crate::program::{Program, Stop};
 use crate::replica_state::{Divergence, Progress, ReplicaState};
@@ -139,6 +141,7 @@ pub struct Engine<P: Program> {
     versions: Versions,
     /// Queries answered with a failure, found while the engine looks ahead. A later skip has no effect on them.
     failed_ahead: BTreeSet<u64>,
+    meter: Option<Meter>,
 }
 
 impl<P: Program> Engine<P> {
@@ -169,7 +172,13 @@ impl<P: Program> Engine<P> {
             registrations: Vec::new(),
             versions: Versions::default(),
             failed_ahead: BTreeSet::new(),
+            meter: None,
         }
+    }
+
+    /// Measures the handlers from now on with a clock in ns, and returns the figures for other threads.
+    pub fn gauge(&mut self, clock: fn() -> u64) -> Arc<Gauge> {
+        self.meter.get_or_insert_with(|| Meter::new(clock, self.position)).gauge()
     }
 
     /// Returns the settings of the replica.

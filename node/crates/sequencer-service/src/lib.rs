@@ -1,7 +1,7 @@
 //! State machines in Rust, for services that need the lowest latency.
 //!
 //! A [`StateMachine`] handles each message of the log and emits outputs through a [`Context`]. A [`Kernel`] runs it over the log, by the same rules as
-//! `sequencer.state_machine` for state machines in Python. This crate never reads a clock, a file or a socket. With the feature `python`,
+//! `sequencer.state_machine` for state machines in Python. The engine never reads a clock, a file or a socket. With the feature `python`,
 //! [`host!`](crate::host) turns a state machine into a class that `sequencer service` runs; see `docs/guides/native-state-machines.md`.
 
 #![forbid(unsafe_code)]
@@ -15,6 +15,7 @@ mod frame_header;
 mod kernel;
 mod lookahead;
 mod machine;
+mod meter;
 mod native;
 mod outbox;
 mod program;
@@ -34,6 +35,7 @@ pub use frame_header::Head;
 pub use kernel::{ApplyError, Continued, Export, Kernel, StateFacts, TransferError, Unanswered};
 pub use lookahead::{Lookahead, Replaced, ordinary_prefix};
 pub use machine::{BadState, Handled, Invariant, Message, Schema, StateMachine};
+pub use meter::{Gauge, Reading, Work};
 pub use native::{Fault, Native};
 pub use outbox::{Outbox, OutputBatch};
 pub use program::{Program, Stop, Trouble};

@@ -3,6 +3,7 @@
 //! [`host!`](crate::host) creates the class around a [`Hosted`]. `sequencer.service._native_kernel` is the caller. The class may be part of an extension
 //! module built for another release, so `NATIVE_ABI` identifies the interface, which uses only plain values.
 
+mod gauge;
 mod host;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,8 @@ use crate::{
     Poison, Program, Progress, Schema, Side, SnapshotError, StateFacts, StateMachine, TransferError,
     Unanswered,
 };
+
+pub use gauge::HandlerGauge;
 
 /// Version of the interface, raised with each change of it. An added method is no change: the caller checks whether a class has it.
 pub const NATIVE_ABI: u32 = 2;
@@ -151,6 +154,11 @@ impl<M: StateMachine> Hosted<M> {
     #[must_use]
     pub fn figures(&self) -> Figures {
         figures(&self.kernel)
+    }
+
+    /// Measures the handlers from now on; see [`Engine::gauge`].
+    pub fn gauge(&mut self) -> HandlerGauge {
+        HandlerGauge::of(&mut self.kernel)
     }
 
     /// Returns the next outputs; see [`Kernel::outputs`].

@@ -46,6 +46,7 @@ from sequencer.node.config import NODE_ID_MAX
 from sequencer.node.native import Done, Refusal, read_status
 from sequencer.node.peer_endpoints import cluster_digest
 from sequencer.node.status import NodeStatus, is_ready
+from sequencer.performance.samples import Samples
 
 TEXT: Final = "text/plain; charset=utf-8"
 
@@ -85,12 +86,18 @@ def get_metrics(surface: Surface) -> Answer:
 
 def get_status(surface: Surface) -> NodeStatus:
     """Request the status from the event loop."""
-    status = read_status(surface.node)
+    status = surface.watch.read_status()
     members = tuple(
         msgspec.structs.replace(one, admin=surface.admin_endpoint_of(one.id, one.address))
         for one in status.members
     )
     return msgspec.structs.replace(status, members=members, process=surface.describe())
+
+
+def get_samples(surface: Surface) -> Samples:
+    """Return the history from which this node makes its verdicts."""
+    evidence = surface.watch.evidence
+    return Samples(looks=() if evidence is None else evidence.history)
 
 
 def get_saved_state(surface: Surface) -> SavedState:
@@ -215,6 +222,15 @@ ROUTES: Final = (
         get_status,
         NodeStatus,
         {503: NOT_YET},
+        is_for_monitors=True,
+    ),
+    Route(
+        "GET",
+        "/v1/samples",
+        "Samples of up to a day, from which this node makes its verdicts on performance.",
+        get_samples,
+        Samples,
+        {},
         is_for_monitors=True,
     ),
     Route(

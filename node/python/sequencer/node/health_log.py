@@ -1,6 +1,7 @@
 """Polls the status of the event loop once a second, logs changes, and records the last response."""
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterator
@@ -9,9 +10,9 @@ from typing import NamedTuple
 import msgspec
 
 from sequencer.errors import UnavailableError
-from sequencer.node.clock_offset import describe_clock
+from sequencer.node.evidence import Evidence
 from sequencer.node.native import NativeNode, read_status
-from sequencer.node.status import NodeStatus, Role
+from sequencer.node.status import NodeStatus
 
 logger = logging.getLogger(__name__)
 
@@ -34,11 +35,21 @@ class Change(NamedTuple):
 class Watch:
     """Monitors whether the event loop is alive.
 
+    Args:
+        evidence: Gets each status, for the verdicts on performance.
+
     Attributes:
         status: Last status of the node; None before the first response.
     """
 
-    def __init__(self, node: NativeNode, *, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        node: NativeNode,
+        *,
+        evidence: Evidence | None = None,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.evidence = evidence
         self._node = node
         self._clock = clock
         self._heard_at_s = clock()
@@ -75,6 +86,19 @@ class Watch:
         for change in changes(self.status, status):
             logger.log(change.level, change.message, extra={"facts": change.facts})
         self.status = status
+        if self.evidence is not None:
+            with contextlib.suppress(UnavailableError):
+                self.evidence.add(status)
+
+    def read_status(self) -> NodeStatus:
+        """Request the present status, and add the verdicts.
+
+        Raises:
+            UnavailableError: The event loop did not respond in time, or has stopped.
+        """
+        status = read_status(self._node)
+        performance = None if self.evidence is None else self.evidence.performance(status)
+        return msgspec.structs.replace(status, performance=performance)
 
     async def run(self) -> None:
         """Poll until cancelled."""
@@ -135,11 +159,6 @@ def changes(before: NodeStatus | None, after: NodeStatus) -> Iterator[Change]:
                 "TLS with a member fails: check both certificates",
                 {"member": member, "why": why},
             )
-    was_off, offset = before is not None and describe_clock(before), describe_clock(after)
-    if offset and not was_off:
-        yield Change(logging.WARNING, "the log's clock differs from this host's", {"why": offset})
-    if was_off and not offset and after.role is Role.LEADER:
-        yield Change(logging.INFO, "the log's clock agrees with this host's again", {})
     known = {member.id: member.role for member in before.members} if before else None
     members = {member.id: member.role for member in after.members}
     if known is not None and known != members:

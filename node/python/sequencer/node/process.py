@@ -35,10 +35,11 @@ from sequencer.node.admin_surface import Surface
 from sequencer.node.config import NodeConfig
 from sequencer.node.config_check import split_address
 from sequencer.node.config_file import config_to_json, read_admin_token
+from sequencer.node.evidence import Evidence
 from sequencer.node.health_log import Watch
 from sequencer.node.lifelines import serve_lifelines
 from sequencer.node.metrics import NodeCollector, make_registry
-from sequencer.node.native import NativeNode, read_status
+from sequencer.node.native import NativeNode
 from sequencer.node.peer_endpoints import admin_endpoint_of
 from sequencer.node.saved_state import read_saved_state
 from sequencer.node.startup import Opening
@@ -196,9 +197,9 @@ async def serve(
         NodeEndedError: The node stopped without a request.
     """
     opening = Opening()
-    watch = Watch(opening)
+    watch = Watch(opening, evidence=Evidence(opening, reserve_bytes=config.limits.reserve_bytes))
     collector = NodeCollector(
-        status=lambda: _status_or_none(opening), counters=lambda: _counters_or_none(config.directory)
+        status=lambda: _status_or_none(watch), counters=lambda: _counters_or_none(config.directory)
     )
     surface = Surface(
         node=opening,
@@ -338,9 +339,9 @@ def _describe(config: NodeConfig, access: Access | None) -> ProcessStatus:
     )
 
 
-def _status_or_none(node: NativeNode) -> NodeStatus | None:
+def _status_or_none(watch: Watch) -> NodeStatus | None:
     try:
-        return read_status(node)
+        return watch.read_status()
     except UnavailableError:
         return None
 

@@ -1,5 +1,7 @@
 """Names what is slow: verdicts on services, handlers, replicas, disks and the log's clock."""
 
+from sequencer.performance._judge import judge
+from sequencer.performance.samples import Look
 from sequencer.performance.values import (
     HandlerFigures,
     Performance,
@@ -11,9 +13,11 @@ from sequencer.performance.values import (
 
 __all__ = [
     "HandlerFigures",
+    "Look",
     "Performance",
     "PerformanceVerdict",
     "ReplicaFigures",
     "ServiceFigures",
     "VerdictKind",
+    "judge",
 ]

@@ -42,6 +42,7 @@ class PerformanceVerdict(Struct, frozen=True, kw_only=True):
     is_critical: Annotated[bool, Meta(description="Whether clients suffer already.")] = False
     service: Annotated[str, Meta(description="Name of the service; empty for a disk or the clock.")] = ""
     replica: Annotated[int | None, Meta(description="Number of the replica, if it concerns only one.")] = None
+    node: Annotated[int | None, Meta(description="Id of the node, for a disk or the clock.")] = None
     handler: Annotated[
         str, Meta(description="Handler that is the cause, such as `Auctions.bid`; empty if none is.")
     ] = ""

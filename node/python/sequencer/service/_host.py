@@ -44,7 +44,7 @@ from sequencer.service._readiness import Observation, Readiness, ReadyState
 from sequencer.service._record_sender import RecordSender
 from sequencer.service._replica_reports import ReplicaReports
 from sequencer.service._replica_view import ReplicaView
-from sequencer.service._settings import ServiceSettings
+from sequencer.service._settings import ServiceSettings, connect_replica
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service._starting_point import StartingPoint
 from sequencer.service._status_reports import StatusReports
@@ -123,7 +123,7 @@ class Host(ReplicaView):
         self.snapshots = keeper
         if uploads is not None:
             keeper.store_with(uploads)
-        native = self._native = (connect or self._connect)(settings)
+        native = self._native = connect(settings) if connect else connect_replica(settings, environment)
         self._connection_errors = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
         self.requests = LeaderRequests(native, settings, handled=self.reads, schemas=keeper.schemas)
@@ -144,6 +144,7 @@ class Host(ReplicaView):
             timing=self.timing,
             listener=Listener(self._on_kernel, self._on_applied, self._on_passed),
         )
+        self.gauged = self.kernel, self.kernel.gauge()
         self.sending = OutputSender(native, self.kernel, resend_s=settings.resend_s)
         self.runs = SteadyRuns(
             native,
@@ -187,16 +188,6 @@ class Host(ReplicaView):
             standby=standby,
         )
         self.canary: Canary | None = self._new_canary() if standby or self._canary_reads_always else None
-
-    def _connect(self, settings: ServiceSettings) -> _native.Client:
-        return self.environment.transport.connect(
-            settings.cluster,
-            settings.addresses,
-            identity=settings.identity,
-            secret=settings.secret,
-            role=settings.role,
-            tls=settings.tls,
-        )
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Run until asked to stop, and then take a snapshot.
@@ -461,6 +452,8 @@ class Host(ReplicaView):
     # News from the follower and from switches.
 
     def _on_kernel(self) -> None:
+        if self.kernel is not self.gauged[0]:
+            self.gauged = self.kernel, self.kernel.gauge()
         self._canary_due_s = self._duties_due_s = -math.inf
         if self.kernel.is_in_charge and not self._canary_reads_always:
             # The canary's next turn ends its workers, which takes CPU time from the first answers.

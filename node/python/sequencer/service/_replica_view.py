@@ -1,5 +1,7 @@
 """Where a replica stands, for its metrics, its reports and its canary."""
 
+from typing import TYPE_CHECKING
+
 from sequencer.service._follower import Follower
 from sequencer.service._log_reader import LogReader
 from sequencer.service._mode import Mode, Stage
@@ -9,12 +11,17 @@ from sequencer.service.machine_loader import Machines
 from sequencer.state_machine import Kernel, StoppedError
 from sequencer.types import Position
 
+if TYPE_CHECKING:
+    from sequencer._native import _Gauge
+
 
 class ReplicaView:
     """The part of `Host` that changes nothing. Other threads may read all of it except `active_version`."""
 
     reader: LogReader
     snapshots: ReplicaSnapshots
+    gauged: "tuple[Kernel | NativeKernel, _Gauge | None]"
+    """The kernel, with the figures of its handlers."""
     _follower: Follower
     _machines: Machines
 

@@ -4,6 +4,8 @@ from pathlib import Path
 
 import msgspec
 
+from sequencer import _native
+from sequencer.environment import Environment
 from sequencer.errors import ConfigError
 from sequencer.state_machine import BadInputPolicy
 
@@ -135,3 +137,15 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
             raise ConfigError(f"idle is {self.idle!r}, but must be wait, yield or spin.", path="idle")
         if self.role not in {"client", "operator"}:
             raise ConfigError(f"role is {self.role!r}, but must be client or operator.", path="role")
+
+
+def connect_replica(settings: ServiceSettings, environment: Environment) -> _native.Client:
+    """Return a client with the credentials of a replica."""
+    return environment.transport.connect(
+        settings.cluster,
+        settings.addresses,
+        identity=settings.identity,
+        secret=settings.secret,
+        role=settings.role,
+        tls=settings.tls,
+    )

@@ -6,7 +6,7 @@ call that may change them. Other threads, such as the one for metrics, read thes
 
 import struct
 from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from sequencer.state_machine.inputs import (
     Awaited,
@@ -19,6 +19,9 @@ from sequencer.state_machine.inputs import (
     Record,
 )
 from sequencer.types import Position
+
+if TYPE_CHECKING:
+    from sequencer._native import _Gauge
 
 OUTPUT_OVERHEAD_BYTES: Final = 48
 """Overhead of an output beside its payload, in the size limits of batches."""
@@ -89,6 +92,10 @@ class EngineView:
     def _start(self) -> None:
         """Initialize the attributes of an engine that has not applied anything yet."""
         self._look()
+
+    def gauge(self) -> "_Gauge | None":
+        """Measure the handlers from now on; None for a state machine in Rust that was built for release 0.2.0."""
+        return self._native.gauge() if hasattr(self._native, "gauge") else None
 
     @property
     def epoch_version(self) -> int:

@@ -166,6 +166,7 @@ impl Bench {
                 | Ask::ReadLocally
                 | Ask::Halted { .. }
                 | Ask::Steady { .. }
+                | Ask::Sample { .. }
                 | Ask::Report { .. } => {
                     panic!("a node of the first release refuses {ask:?}")
                 }

@@ -75,6 +75,13 @@ impl Core {
         self.clock.last_ns()
     }
 
+    /// For each schema: its id, the number of messages, outputs and queries that this process has admitted, and the position of the last one. A later leader
+    /// may have replaced them.
+    pub fn arrivals(&self) -> impl Iterator<Item = (u16, u64, Position)> {
+        let all = self.arrivals.iter().enumerate();
+        all.filter(|(_, (count, _))| *count > 0).map(|(id, (count, last))| (id as u16, *count, *last))
+    }
+
     /// First position of the log.
     pub fn log_start(&self) -> Position {
         self.log_start

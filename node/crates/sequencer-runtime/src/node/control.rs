@@ -70,6 +70,7 @@ enum Do {
     ServiceRecord { id: u32, body: String },
     ServiceSkip { id: u32, position: u64 },
     ServiceView { id: u32 },
+    TakeSamples {},
     GiveUpClaim { term: u64, position: u64 },
     LeaseTake { name: String, timeout_ms: u64 },
 }
@@ -87,7 +88,7 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
     hot: &mut Hot<N, D>,
     now: Now,
 ) -> Result<(), ReplicaError> {
-    let Hot { replica, answers, links, shares, queries, .. } = hot;
+    let Hot { replica, answers, links, shares, queries, samples, config, .. } = hot;
     // The caller may have stopped waiting for the reply; the command takes effect anyway.
     let tell = |json: Vec<u8>| {
         let _gone = reply.try_send(json);
@@ -169,6 +170,10 @@ pub(crate) fn carry_out<D: Disk, N: Listener>(
                 (Err(Refusal::NotLeader { .. }), Ok(view)) => tell(view.to_string().into_bytes()),
                 (Err(refusal), _) => tell(encode_reply(&Err(refusal), None)),
             }
+            return Ok(());
+        }
+        Do::TakeSamples {} => {
+            tell(samples.take(replica.core(), &config.limits, now).to_string().into_bytes());
             return Ok(());
         }
         Do::Finalize { version } => {

@@ -46,6 +46,7 @@ use crate::node::pending_replies::Answers;
 use crate::node::queries::Queries;
 use crate::node::replica_outputs::Shares;
 use crate::node::running_ahead::RunningAhead;
+use crate::node::samples::Samples;
 use crate::node::timing::Timing;
 use crate::node::waits::{self, Timed, Waits};
 use crate::replica::Replica;
@@ -78,6 +79,7 @@ pub(crate) struct Hot<N: Listener, D: Disk> {
     pub(crate) audit: Audit,
     pub(crate) shares: Shares,
     pub(crate) queries: Queries,
+    pub(crate) samples: Samples,
     pub(crate) egress: Egress,
     pub(crate) ahead: RunningAhead,
     pub(crate) early: EarlyAnswers,
@@ -159,6 +161,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
             audit: Audit::default(),
             shares: Shares::new(),
             queries: Queries::default(),
+            samples: Samples::default(),
             egress,
             waits: Waits::default(),
             controls,
@@ -291,6 +294,7 @@ impl<N: Listener, D: Disk> Hot<N, D> {
                     answers: &mut self.answers,
                     shares: &mut self.shares,
                     queries: &mut self.queries,
+                    samples: &mut self.samples,
                     egress: &mut self.egress,
                     audit: &self.audit,
                     now,

@@ -22,6 +22,7 @@ use crate::node::pending_replies::{Answers, Asker};
 use crate::node::permissions::is_of_replicas;
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
+use crate::node::samples::Samples;
 use crate::node::service_view;
 use crate::replica::Replica;
 
@@ -43,6 +44,7 @@ pub(crate) struct LeaderRequests<'a, D: Disk> {
     pub(crate) answers: &'a mut Answers,
     pub(crate) shares: &'a mut Shares,
     pub(crate) queries: &'a mut Queries,
+    pub(crate) samples: &'a mut Samples,
     pub(crate) egress: &'a mut Egress,
     pub(crate) audit: &'a Audit,
     pub(crate) now: Now,
@@ -137,6 +139,9 @@ pub(crate) fn take_in<D: Disk>(
             }
             Ask::Report { is_standby, data } => {
                 desk.queries.note_report(Place { index, generation }, data, is_standby, desk.now);
+            }
+            Ask::Sample { service, data } if permitted.is_ok() => {
+                desk.samples.note(service, index, data, desk.replica.core(), desk.now);
             }
             // Uncommitted frames pass no filter, so an identity that reads only a part of the log never runs ahead.
             Ask::Steady { .. } if client.filter().is_some() => {}
@@ -409,6 +414,7 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
         | Ask::Unsubscribe
         | Ask::Halted { .. }
         | Ask::Report { .. }
+        | Ask::Sample { .. }
         | Ask::Steady { .. }
         | Ask::Locate
         | Ask::ReadLocally

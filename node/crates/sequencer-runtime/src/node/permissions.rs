@@ -70,6 +70,7 @@ impl Permissions {
             Ask::Command(command) => self.check_command(command),
             Ask::Query(query) => need(has(&self.ask, query.service), "ask", "service", query.service),
             Ask::Serve(serve) => self.check_run(serve.service),
+            Ask::Sample { service, .. } => self.check_run(*service),
             // The last four have an effect only after an offer.
             Ask::Subscribe { .. }
             | Ask::SubscribeFiltered(_)

@@ -55,10 +55,15 @@ pub(crate) fn is_disk_filling(limits: &Limits, core: &Core, free_bytes: u64) -> 
     let status = core.status();
     let stored_bytes = status.end.position.0 - status.log_start.0;
     let room_bytes = free_bytes.saturating_sub(limits.reserve_bytes);
-    room_bytes < stored_bytes / 2 && growth_bytes(limits, stored_bytes, held_bytes(core)) > room_bytes
+    room_bytes < stored_bytes / 2 && may_grow_bytes(limits, core) > room_bytes
 }
 
 /// Bytes by which the log will grow until trims limit its size.
+pub(crate) fn may_grow_bytes(limits: &Limits, core: &Core) -> u64 {
+    let status = core.status();
+    growth_bytes(limits, status.end.position.0 - status.log_start.0, held_bytes(core))
+}
+
 fn growth_bytes(limits: &Limits, stored_bytes: u64, held_bytes: u64) -> u64 {
     let retain_bytes = limits.retain_bytes;
     if retain_bytes == 0 || held_bytes > retain_bytes {

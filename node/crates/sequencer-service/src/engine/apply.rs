@@ -19,6 +19,8 @@ use crate::epochs::NOWHERE;
 use crate::failure::BadInputPolicy;
 use crate::frame_header::{Frames, Head, Listed, Walk};
 use crate::machine::Schema;
+use crate::meter::Work;
+use crate::outbox::Outbox;
 use crate::program::{Program, Stop, Trouble};
 
 const NO_SCHEMA: Schema = Schema { id: 0, version: 0 };
@@ -78,6 +80,7 @@ impl<P: Program> Engine<P> {
             self.begin_epochs(upto);
             self.state.epochs.prune();
         }
+        self.meter.iter().for_each(|meter| meter.reach(self.position));
     }
 
     fn apply_all<'a>(&mut self, mut frames: impl Frames<'a>) -> Result<(), Halt<P::Fault>> {
@@ -267,8 +270,9 @@ impl<P: Program> Engine<P> {
         while let Some(timer) = self.program.take_due(time_ns, barrier) {
             let run = |engine: &mut Self| {
                 engine.acting = (at, NO_SCHEMA, true);
-                let Self { program, state, .. } = engine;
-                program.on_timer(&timer, at, time_ns, state.outbox()).map_err(Trouble::Failed)
+                engine.call(Work::Timer(timer.kind), (at, time_ns), |program, outbox| {
+                    program.on_timer(&timer, at, time_ns, outbox).map_err(Trouble::Failed)
+                })
             };
             if self.settings.skips.contains(&at) {
                 self.attempt(run)?;
@@ -298,8 +302,9 @@ impl<P: Program> Engine<P> {
     #[inline]
     fn handle(&mut self, head: &Head<'_>, place: u16) -> Result<(), Trouble<P::Fault>> {
         self.acting = (head.at, head.schema, false);
-        let Self { program, state, .. } = self;
-        let outcome = program.on_message(head, place, state.outbox());
+        let outcome = self.call(Work::Schema(head.schema.id), (head.at, head.time_ns), |program, outbox| {
+            program.on_message(head, place, outbox)
+        });
         if outcome.is_ok() { Ok(()) } else { self.judge(head, outcome) }
     }
 
@@ -309,9 +314,27 @@ impl<P: Program> Engine<P> {
             return Ok(());
         }
         self.acting = (head.at, head.schema, false);
-        let Self { program, state, .. } = self;
-        let outcome = program.on_query(head, request, is_tried, state.outbox());
+        let outcome = self.call(Work::Schema(head.schema.id), (head.at, head.time_ns), |program, outbox| {
+            program.on_query(head, request, is_tried, outbox)
+        });
         self.judge(head, outcome)
+    }
+
+    /// Runs a handler for the input with this position and time.
+    #[inline]
+    fn call<T>(
+        &mut self,
+        work: Work,
+        (at, time_ns): (u64, u64),
+        run: impl FnOnce(&mut P, &mut Outbox) -> T,
+    ) -> T {
+        let Self { program, state, meter, .. } = self;
+        let call = meter.as_mut().map(|meter| meter.begin(work, at, time_ns));
+        let outcome = run(program, state.outbox());
+        if let Some((meter, call)) = meter.as_mut().zip(call) {
+            meter.end(call);
+        }
+        outcome
     }
 
     /// Skips an input that cannot be decoded, if the policy of the service allows it.

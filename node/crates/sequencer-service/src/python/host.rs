@@ -60,6 +60,10 @@ macro_rules! host {
                 self.0.figures()
             }
 
+            fn gauge(&mut self) -> $crate::python::HandlerGauge {
+                self.0.gauge()
+            }
+
             fn outputs<'py>(
                 &mut self,
                 py: ::pyo3::Python<'py>,

@@ -1,0 +1,81 @@
+"""Verdicts on a node's disk and on the log's clock."""
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+from sequencer._units import size_text, span_text
+from sequencer.performance._growth import find_growth
+from sequencer.performance._words import growth_text
+from sequencer.performance.samples import Look
+from sequencer.performance.values import PerformanceVerdict, VerdictKind
+
+_DISK_SPAN_S_MIN: Final = 300.0
+_CLOCK_OFFSET_S: Final = 5.0
+"""Largest difference that is not reported. A change of the leader may cause a second."""
+_SLEW: Final = 8
+"""The log's clock never jumps within a term. It runs an eighth faster or slower until it meets the wall clock."""
+
+
+def judge_disk(history: Sequence[Look]) -> PerformanceVerdict | None:
+    """Return the verdict on the disk; None if it will not be full."""
+    node, disk = history[-1].node, history[-1].disk
+    held = f"{disk.holder} holds the oldest part of the log. " if disk.holder else ""
+    advice = f"{held}Release holds and trim the log, or enlarge the disk; `sequencer doctor` shows the steps."
+    if disk.is_full:
+        text = f"The disk of node {node} is full, so the node stores nothing."
+    elif disk.is_low:
+        text = f"The disk of node {node} has reached its reserve, so the node refuses messages when it leads."
+    elif (forecast := _forecast(history)) is not None:
+        left_s, per_s, is_log = forecast
+        text = (
+            f"The disk of node {node} will be full in about {span_text(left_s)}: "
+            f"{'the log takes' if is_log else 'other files take'} {growth_text(per_s)}, "
+            f"and {size_text(disk.room_bytes)} are left."
+        )
+        advice = (
+            advice if is_log else "Find the files that grow beside the log, or give the log its own disk."
+        )
+    elif disk.is_filling:
+        text = f"The log will fill the disk of node {node}: it has {size_text(disk.log_bytes)} already."
+    else:
+        return None
+    is_critical = disk.is_full or disk.is_low
+    return PerformanceVerdict(
+        kind=VerdictKind.DISK_FILLING, is_critical=is_critical, node=node, text=text, advice=advice
+    )
+
+
+def _forecast(history: Sequence[Look]) -> tuple[float, float, bool] | None:
+    """Return the seconds until the reserve, the bytes per second of the main cause, and whether that is the log."""
+    now = history[-1]
+    room = now.disk.room_bytes
+    for growth in find_growth(
+        [(one.at_s, -one.disk.room_bytes) for one in history], span_s_min=_DISK_SPAN_S_MIN
+    ):
+        first = next(one for one in history if one.at_s >= now.at_s - growth.span_s - 1e-3)
+        log = min(growth.per_s, max(0.0, (now.disk.log_bytes - first.disk.log_bytes) / growth.span_s))
+        others, left_s = growth.per_s - log, room / growth.per_s
+        if log * left_s > now.disk.log_may_grow_bytes:
+            # Trims stop the log before that.
+            left_s, log = (room - now.disk.log_may_grow_bytes) / others if others else math.inf, 0.0
+        if left_s <= growth.forecast_s:
+            return left_s, max(log, others), log >= others
+    return None
+
+
+def judge_clock(look: Look) -> PerformanceVerdict | None:
+    """Return the verdict on the log's clock; None if it is near the leader's wall clock."""
+    if (offset_s := abs(look.clock_ahead_s)) <= _CLOCK_OFFSET_S:
+        return None
+    offset, until = span_text(offset_s), span_text(_SLEW * offset_s)
+    if look.clock_ahead_s < 0:
+        text = f"The log's clock is {offset} behind that of node {look.node}, so timestamps are old and timers late."
+        advice = (
+            f"It catches up in {until}. If the node's clock is right, a new term corrects it at once: run "
+            "`sequencer leader transfer`, or restart a single node."
+        )
+    else:
+        text = f"The log's clock is {offset} ahead of that of node {look.node}."
+        advice = f"Check the node's clock. The log's clock never goes back: it runs slower until they meet, in {until}."
+    return PerformanceVerdict(kind=VerdictKind.CLOCK_OFF, node=look.node, text=text, advice=advice)

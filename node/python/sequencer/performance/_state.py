@@ -1,0 +1,55 @@
+"""The verdict on a state that grows."""
+
+import math
+from typing import Final
+
+from sequencer._units import size_text, span_text
+from sequencer.performance._growth import Growth, find_growth
+from sequencer.performance._handlers import same_run
+from sequencer.performance._window import Window
+from sequencer.performance._words import growth_text
+from sequencer.performance.samples import Arrival
+from sequencer.performance.values import PerformanceVerdict, VerdictKind
+
+_SPAN_S_MIN: Final = 120.0
+_LARGE_BYTES: Final = 256 * 2**20
+"""Far from the limit, growth counts if it has added this much, and a third of the present size."""
+
+
+def judge_state(window: Window) -> PerformanceVerdict | None:
+    """Return the verdict if the memory of all replicas grows, for the one that will reach its limit first."""
+    histories = [same_run(window.arrivals[replica]) for replica in window.fresh]
+    judged = [_find(one) for one in histories if one[-1].at_s - one[0].at_s >= _SPAN_S_MIN]
+    found = [one for one in judged if one is not None]
+    if not found or len(found) < len(judged):
+        return None
+    left_s, growth, arrivals = min(found, key=lambda one: one[0])
+    last = arrivals[-1].sample
+    size, ago = size_text(last.memory_bytes), span_text(growth.span_s)
+    text = f"The memory of {window.now.name} has reached {size}, and grows by {growth_text(growth.per_s)}"
+    if left_s <= growth.forecast_s:
+        text += f", so it will reach its limit of {size_text(last.memory_limit_bytes)} in about {span_text(left_s)}"
+    first = next(one for one in arrivals if one.at_s >= arrivals[-1].at_s - growth.span_s - 1e-3).sample
+    gains = {name: count - first.entries.get(name, 0) for name, count in last.entries.items()}
+    advice = "Remove the entries that the service no longer needs, or give its replicas more memory."
+    if gains and gains[name := max(gains, key=gains.__getitem__)] > last.entries[name] // 100:
+        text += f"; `{name}` has {last.entries[name]:,} entries, {gains[name]:,} more than {ago} ago"
+    else:
+        advice = (
+            f"No attribute gains entries, so look inside their values, and at caches in modules. {advice}"
+        )
+    return PerformanceVerdict(
+        kind=VerdictKind.GROWING_STATE, service=window.now.name, text=f"{text}.", advice=advice
+    )
+
+
+def _find(arrivals: list[Arrival]) -> tuple[float, Growth, list[Arrival]] | None:
+    last = arrivals[-1].sample
+    for growth in find_growth(
+        [(one.at_s, one.sample.memory_bytes) for one in arrivals], span_s_min=_SPAN_S_MIN
+    ):
+        room = max(0, last.memory_limit_bytes - last.memory_bytes) if last.memory_limit_bytes else math.inf
+        is_large = growth.per_s * growth.span_s >= max(_LARGE_BYTES, last.memory_bytes / 3)
+        if is_large or room / growth.per_s <= growth.forecast_s:
+            return room / growth.per_s, growth, arrivals
+    return None

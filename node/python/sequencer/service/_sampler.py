@@ -1,0 +1,165 @@
+"""Sends a sample of the replica to the leader once per second, for the verdicts on performance.
+
+It has a thread and a connection of its own, so that samples also leave while a handler runs for long, or for ever.
+
+Invariant: it changes nothing in the replica and runs no code of the application. An error here ends only the samples.
+"""
+
+import contextlib
+import logging
+import secrets
+import sys
+import sysconfig
+import threading
+import time
+import traceback
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+import sequencer
+from sequencer import _native
+from sequencer.performance.samples import ATTRIBUTES_MAX, HANDLERS_MAX, TEXT_MAX, HandlerSample, ReplicaSample
+from sequencer.service._process_figures import ProcessFigures
+from sequencer.service._replica_view import ReplicaView
+from sequencer.service._settings import ServiceSettings
+from sequencer.service.machine_loader import handled_schemas
+from sequencer.state_machine import Kernel
+from sequencer.state_machine.onlooker import collection_sizes, handler_names
+
+_LOG = logging.getLogger(__name__)
+_EVERY_S: Final = 1.0
+_STACK_AFTER: Final = 3
+"""Number of samples without progress after which the stack is logged."""
+_STANDARD_LIBRARY: Final = Path(sysconfig.get_path("stdlib"))
+_NOT_APPLICATION: Final = (str(Path(sequencer.__file__).parent), "<")
+
+
+class Sampler:
+    """Takes the samples of a replica. Create it in the thread that runs the handlers."""
+
+    def __init__(self, replica: ReplicaView, settings: ServiceSettings) -> None:
+        self._replica = replica
+        self._settings = settings
+        self._thread = threading.get_ident()
+        self._process = ProcessFigures()
+        self._run: tuple[object, int] = (None, 0)
+        self._progress: object = None
+        self._still = 0
+
+    def take(self) -> ReplicaSample | None:
+        """Return the present sample; None if the replica has no state, or its engine is of an older release."""
+        replica, (kernel, gauge) = self._replica, self._replica.gauged
+        if gauge is None or replica.is_standby:
+            return None
+        if gauge is not self._run[0]:
+            self._run = gauge, secrets.randbits(48)
+        position, running, totals = gauge.read()
+        names = handler_names(kernel) if isinstance(kernel, Kernel) else {}
+
+        def name(key: tuple[bool, int]) -> str:
+            return names.get(key, f"{'timer' if key[0] else 'schema'} {key[1]}")[:TEXT_MAX]
+
+        figures = dict.fromkeys(names, (0, 0)) | {key: (total_ns, count) for key, count, total_ns in totals}
+        costliest = sorted(figures.items(), key=lambda one: one[1], reverse=True)[:HANDLERS_MAX]
+        sample = ReplicaSample(
+            version=self._settings.version,
+            replica=self._settings.replica,
+            run=self._run[1],
+            position=position,
+            schemas=tuple(handled_schemas(replica.answering_machines)),
+            handlers=tuple(
+                HandlerSample(name(key), None if key[0] else key[1], count, total_ns / 1e9)
+                for key, (total_ns, count) in costliest
+            ),
+            running="" if running is None else name(running[0]),
+            running_time_ns=0 if running is None else running[1],
+            is_halted=kernel.stopped is not None,
+            waited_s=self._process.waited_s(),
+            probe_s=_probe(),
+            memory_bytes=self._process.memory_bytes(),
+            memory_limit_bytes=self._process.memory_limit_bytes,
+            entries=_largest(kernel) if isinstance(kernel, Kernel) else {},
+        )
+        self._still = self._still + 1 if sample.progress == self._progress else 0
+        self._progress = sample.progress
+        return msgspec.structs.replace(sample, where=self._where(sample)) if self._still else sample
+
+    def _where(self, sample: ReplicaSample) -> str:
+        """Return the innermost line of the application in the handlers' thread; log the stack if that stays there."""
+        frame = sys._current_frames().get(self._thread)
+        where = ""
+        for one, line in traceback.walk_stack(frame) if frame else ():
+            path = one.f_code.co_filename
+            if one.f_code.co_name == "turn" and path.startswith(_NOT_APPLICATION):
+                # Further out is the program that runs the replica.
+                break
+            if not path.startswith(_NOT_APPLICATION) and Path(path).parent != _STANDARD_LIBRARY:
+                where = f"{Path(path).name}:{line}"[-TEXT_MAX:]
+                break
+        if (
+            self._still == _STACK_AFTER
+            and (where or sample.running or self._replica.lag_bytes)
+            and not sample.is_halted
+        ):
+            facts = {"position": sample.position, "stack": "".join(traceback.format_stack(frame, limit=12))}
+            _LOG.warning("the replica makes no progress", extra={"facts": facts})
+        return where
+
+
+def _probe() -> float:
+    best = 1.0
+    for _ in range(3):
+        began = time.thread_time()
+        total = 0
+        for i in range(1000):
+            total += i * i
+        best = min(best, time.thread_time() - began)
+    return best
+
+
+def _largest(kernel: Kernel) -> dict[str, int]:
+    entries = sorted(collection_sizes(kernel).items(), key=lambda one: -one[1])
+    return {name[:TEXT_MAX]: count for name, count in entries[:ATTRIBUTES_MAX]}
+
+
+@contextlib.contextmanager
+def sending_samples(
+    replica: ReplicaView, settings: ServiceSettings, client: _native.Client
+) -> Iterator[None]:
+    """Send samples while the body runs, and a last one after it."""
+    sampler, is_over = Sampler(replica, settings), threading.Event()
+
+    def send() -> None:
+        if (sample := sampler.take()) is not None:
+            client.send_sample(settings.service, msgspec.json.encode(sample).decode())
+
+    def run() -> None:
+        due_s = time.monotonic()
+        while not is_over.is_set():
+            if (now_s := time.monotonic()) >= due_s:
+                due_s = now_s + _EVERY_S
+                send()
+            events = client.poll(max(0.0, due_s - time.monotonic()))
+            if any(event[0] == "connected" for event in events):
+                # A sample without a leader was dropped.
+                due_s = min(due_s, time.monotonic() + _EVERY_S / 20)
+        send()
+        client.poll(0.0)
+
+    def guarded() -> None:
+        try:
+            run()
+        except Exception:  # noqa: BLE001  # the replica must go on
+            _LOG.exception("this replica sends no more samples, so the verdicts on it are unknown")
+
+    thread = threading.Thread(target=guarded, name="samples", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        client.wake()
+        thread.join()

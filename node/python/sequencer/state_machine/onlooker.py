@@ -1,0 +1,44 @@
+"""What another thread can learn about running state machines, without running any of their code."""
+
+from collections import deque
+from typing import Final
+
+from sequencer.state_machine._kernel import Kernel
+from sequencer.state_machine.messages import schema_of
+
+_COLLECTIONS: Final = (dict, list, set, deque, bytearray)
+
+
+def handler_names(kernel: Kernel) -> dict[tuple[bool, int], str]:
+    """Return names such as `Auctions.bid`, by (False, schema) and by (True, kind of a timer).
+
+    A name has all methods that get the input. It also has the input's class if a method gets several.
+    """
+    running = kernel._machines
+    methods: dict[tuple[bool, int], list[str]] = {}
+    inputs = {}
+    for index, cls in enumerate(running.classes):
+        spec = cls._spec
+        for message, method in (*(spec.validators | spec.handlers).items(), *spec.answers.items()):
+            key = False, schema_of(message, spec.name).schema_id
+            methods.setdefault(key, []).append(f"{cls.__name__}.{method}")
+            inputs[key] = message.__name__
+        for timer, method in spec.timers.items():
+            key = True, running.timer_kind(index, timer)
+            methods[key], inputs[key] = [f"{cls.__name__}.{method}"], timer
+    names = {key: " + ".join(found) for key, found in methods.items()}
+    every = list(names.values())
+    return {key: name if every.count(name) == 1 else f"{name}({inputs[key]})" for key, name in names.items()}
+
+
+def collection_sizes(kernel: Kernel) -> dict[str, int]:
+    """Return the number of entries in each attribute that is a built-in collection, as `Machine.attribute`."""
+    sizes = {}
+    for machine in kernel.machines:
+        # A handler may add an attribute at any time, but not during the copy.
+        for name, value in object.__getattribute__(machine, "__dict__").copy().items():
+            if (
+                base := next((one for one in _COLLECTIONS if issubclass(type(value), one)), None)
+            ) is not None:
+                sizes[f"{type(machine).__name__}.{name}"] = base.__len__(value)
+    return sizes
