@@ -3,7 +3,6 @@
 import os
 
 import msgspec
-
 from sequencer.state_machine import Context, StateMachine, handles, message
 
 NUMBER = int(os.environ.get("AUCTIONS_NUMBER", "0"))

@@ -135,11 +135,8 @@ def healthy(stage: Stage, minutes: float, _: int) -> Figures:
     stage.start("Audit", "audit", 2)
     stage.wait_for(3)
     stage.session.publish(Tune(0, steps_for(BID_S)))
-    rng, end_s, events = (
-        random.Random(1),
-        time.monotonic() + 60 * minutes,
-        {"elections": 0, "restarts": 0, "bursts": 0},
-    )
+    rng, end_s = random.Random(1), time.monotonic() + 60 * minutes  # noqa: S311
+    events = {"elections": 0, "restarts": 0, "bursts": 0}
     looks = unknown = 0
     while time.monotonic() < end_s:
         rates: dict[type[Bid | Entry], float] = {
