@@ -19,14 +19,14 @@ import sys
 import time
 from typing import Any, Final, NamedTuple
 
-from sequencer.service._host import Host
+from sequencer.service import _host
+from sequencer.service._settings import connect_replica
 
 PREFIX: Final = "long turn: "
 BURN_S: Final = 2.0
 _LONG_S: Final = 0.001
 # The guard of state machines replaces these by slower functions.
 _monotonic, _thread_time = time.monotonic, time.thread_time
-_connect = Host._connect
 
 
 class Turn(NamedTuple):
@@ -94,5 +94,5 @@ class _Probe:
 
 def install() -> None:
     """Observe the replica that this process is about to start."""
-    host: Any = Host
-    host._connect = lambda *arguments: _Probe(_connect(*arguments))
+    host: Any = _host
+    host.connect_replica = lambda *arguments: _Probe(connect_replica(*arguments))

@@ -24,6 +24,7 @@ PROMISED = {
     ("get", "/readyz"),
     ("get", "/metrics"),
     ("get", "/v1/status"),
+    ("get", "/v1/samples"),
     ("get", "/v1/saved-state"),
     ("post", "/v1/leader/transfer"),
     ("post", "/v1/members"),
@@ -107,7 +108,7 @@ def test_a_native_node_takes_the_configuration_and_has_the_declared_status(tmp_p
         assert node.wait(30.0) == ""
     declared = {field.encode_name for field in msgspec.structs.fields(NodeStatus)}
     # The Python part of the node adds `process`, and the admin endpoint of each member.
-    assert tree.keys() == declared - {"process"}
+    assert tree.keys() == declared - {"process", "performance"}
     assert set(DOCUMENT["components"]["schemas"]["NodeStatus"]["properties"]) == declared
     # Decoding and encoding with the declared type must keep every field, and `status_tree` must have them all.
     passed_on = json.loads(msgspec.json.encode(decode_status(json.dumps(tree).encode())))

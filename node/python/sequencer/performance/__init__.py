@@ -1,4 +1,8 @@
-"""Names what is slow: verdicts on services, handlers, replicas, disks and the log's clock."""
+"""Names what is slow: verdicts on services, handlers, replicas, disks and the log's clock.
+
+Each node makes them with `judge`, from its history of `Look`s, and serves them in its status. `sequencer.monitoring`
+collects those of a cluster.
+"""
 
 from sequencer.performance._judge import judge
 from sequencer.performance.samples import Look

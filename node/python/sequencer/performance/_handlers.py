@@ -1,6 +1,7 @@
 """Processing times of the handlers of one replica: the present ones, and whether they have risen."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -10,12 +11,14 @@ from sequencer.performance.values import HandlerFigures
 
 PERIODS: Final = 4
 """A level holds if all but one of this many periods reach it."""
-_PERIOD_S: Final = 4.5
+_PERIOD_S: Final = 5.0
 _PERIOD_INPUTS: Final = 5
 _FRESH_S: Final = 120.0
 """A handler without inputs for this long has no present time."""
 _BASELINE_PERIODS: Final = 5
 _BASELINE_PERIODS_MIN: Final = 3
+_BASELINE_S: Final = 50.0
+"""Old periods are long, because the history is thinned. Fewer of them are a baseline if they last this long."""
 _RATIO: Final = 1.5
 _RATIO_TO_END: Final = 1.3
 _EXTRA_S: Final = 0.0005
@@ -24,11 +27,17 @@ _EXTRA_SHARE: Final = 0.1
 
 
 class Period(NamedTuple):
-    """A handler in at least `_PERIOD_S`, with at least `_PERIOD_INPUTS`."""
+    """A handler in about `_PERIOD_S`, or in as much more as it needs for `_PERIOD_INPUTS`."""
 
     at_s: float
+    span_s: float
+    inputs: int
     mean_s: float
-    per_s: float
+
+    @property
+    def per_s(self) -> float:
+        """Inputs per second."""
+        return self.inputs / self.span_s
 
 
 class Slowdown(NamedTuple):
@@ -92,16 +101,17 @@ def periods_of(arrivals: Sequence[Arrival], name: str) -> list[Period]:
     """Return the periods of a handler, newest first; none if it has had too few inputs lately."""
     periods: list[Period] = []
     end: tuple[Arrival, HandlerSample] | None = None
-    for arrival in reversed(arrivals):
+    # The bounds of the periods stay where they are as time passes, so that a verdict does not come and go.
+    for arrival in {one.at_s // _PERIOD_S: one for one in reversed(arrivals)}.values():
         if (found := _find(arrival, name)) is None:
             continue
         if end is None or end[0].sample.run != arrival.sample.run or end[1].count == found.count:
             end = arrival, found
             continue
         span_s, count = end[0].at_s - arrival.at_s, end[1].count - found.count
-        if span_s >= _PERIOD_S and count >= _PERIOD_INPUTS:
+        if span_s >= _PERIOD_S / 2 and count >= _PERIOD_INPUTS:
             mean_s = max(1e-9, (end[1].total_s - found.total_s) / count)
-            periods.append(Period(end[0].at_s, mean_s, count / span_s))
+            periods.append(Period(end[0].at_s, span_s, count, mean_s))
             end = arrival, found
     return periods if periods and arrivals[-1].at_s - periods[0].at_s <= _FRESH_S else []
 
@@ -116,16 +126,15 @@ def find_slowdown(name: str, periods: Sequence[Period]) -> Slowdown | None:
     if len(periods) < PERIODS + _BASELINE_PERIODS_MIN:
         return None
     now_s, per_s = level_s(periods), median(one.per_s for one in periods[:PERIODS])
-    # A verdict that has begun lasts down to a lower ratio, so that it does not come and go.
-    peak_s = max(level_s(periods[start:]) for start in range(PERIODS))
-    earlier, baselines = periods[PERIODS:][::-1], []
-    for start in range(0, len(earlier) - _BASELINE_PERIODS_MIN + 1, _BASELINE_PERIODS):
-        group = earlier[start : start + _BASELINE_PERIODS]
+    # A verdict that has begun lasts down to a lower ratio.
+    levels = [level_s(periods[start:]) for start in range(min(3 * PERIODS, len(periods) - PERIODS))]
+    baselines = []
+    for group in _baselines(periods[PERIODS:]):
         before_s = median(one.mean_s for one in group)
         # At a higher rate the caches are warmer, so a small handler was faster then.
         is_alike = now_s - before_s >= _EXTRA_S or median(one.per_s for one in group) <= 2 * per_s
-        has_risen = peak_s >= _RATIO * before_s and now_s >= _RATIO_TO_END * before_s
-        if has_risen and is_alike and is_noticeable(peak_s - before_s, per_s):
+        peak_s = max(takewhile((_RATIO_TO_END * before_s).__le__, levels), default=0.0)
+        if peak_s >= _RATIO * before_s and is_alike and is_noticeable(peak_s - before_s, per_s):
             baselines.append((before_s, group[len(group) // 2].at_s))
     if not baselines:
         return None
@@ -135,6 +144,21 @@ def find_slowdown(name: str, periods: Sequence[Period]) -> Slowdown | None:
     return Slowdown(
         name, mean_s, before_s, periods[0].at_s - then_s, trend.slope if trend.agreement >= 0.8 else 0.0
     )
+
+
+def _baselines(periods: Sequence[Period]) -> Iterator[list[Period]]:
+    """Return groups of consecutive periods that are long enough to say how fast a handler was."""
+    group: list[Period] = []
+    for period in reversed(periods):
+        group.append(period)
+        has_inputs = sum(one.inputs for one in group) >= _BASELINE_PERIODS * _PERIOD_INPUTS
+        if len(group) == _BASELINE_PERIODS or (
+            has_inputs and sum(one.span_s for one in group) >= _BASELINE_S
+        ):
+            yield group
+            group = []
+    if len(group) >= _BASELINE_PERIODS_MIN:
+        yield group
 
 
 def _find(arrival: Arrival, name: str) -> HandlerSample | None:

@@ -59,8 +59,10 @@ class Sampler:
         position, running, totals = gauge.read()
         names = handler_names(kernel) if isinstance(kernel, Kernel) else {}
 
+        machine = getattr(replica.answering_machines[0], "__name__", "")
+
         def name(key: tuple[bool, int]) -> str:
-            return names.get(key, f"{'timer' if key[0] else 'schema'} {key[1]}")[:TEXT_MAX]
+            return (names.get(key) or f"{machine}({'timer' if key[0] else 'schema'} {key[1]})")[:TEXT_MAX]
 
         figures = dict.fromkeys(names, (0, 0)) | {key: (total_ns, count) for key, count, total_ns in totals}
         costliest = sorted(figures.items(), key=lambda one: one[1], reverse=True)[:HANDLERS_MAX]

@@ -170,5 +170,7 @@ mod tests {
         ] {
             assert_eq!(lacks(7, record.encode()), Some("administer"));
         }
+        let may_sample = |service| replica.check(&Ask::Sample { service, data: "" }, &Ledger::new()).is_ok();
+        assert_eq!((may_sample(7), may_sample(8)), (true, false));
     }
 }
