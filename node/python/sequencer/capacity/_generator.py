@@ -5,7 +5,8 @@ the log, so there are two proofs:
 
 1. An output whose cause lies at or behind the message. Further outputs, and the class of an output, do not matter.
 2. The reply to a probe: an empty query that waits for the position of the message. The replica refuses it as unknown
-   after it has applied that position. Probes cost the replica time, so they are only for messages without an output.
+   after it has applied that position. Probes cost the replica time, and their replies overtake outputs. So unless many
+   messages have no output, a probe is sent after a silence, and its reply counts after a second one.
 
 The loop must outrun the service, so it times batches, not single messages.
 """
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
 
 _QUIET_S: Final = 0.005
-"""Time without an event after which a probe is sent in any case."""
+"""Least time without an event that counts as a silence. On a slow disk, it is that of three commits."""
 _CHECK_EVERY_S: Final = 0.5
 _STALL_S_MAX: Final = 60.0
 _PROBES_MAX: Final = 32
@@ -53,7 +54,7 @@ class LoadGenerator:
     Args:
         client: A client without a session.
         service: Id of the service.
-        probes_always: Whether a probe follows each acknowledgement at once.
+        probes_always: Whether a probe follows each acknowledgement at once, and its reply counts at once.
         check: Called while nothing moves. It raises if the service has halted, or a process has ended.
 
     Attributes:
@@ -79,15 +80,19 @@ class LoadGenerator:
         self._passed = 0
         """The service has processed the messages up to this position."""
         self._probes: dict[int, int] = {}
-        self._probed = 0
+        self._probed = self._replied = self._read = 0
         self.sent = 0
         self.outputs = Counter[int]()
         client.open_session("sweep", timeout_s=_STALL_S_MAX, window_messages=window, window_bytes=64 << 20)
         client.subscribe(0, at="leader", verify=False)
 
-    def unanswered(self) -> int:
-        """Return the number of messages without an output, except the last few, whose outputs may be on their way."""
-        return len(set(self._positions[:-4]).difference(self._causes))
+    def count_unanswered(self, end: int) -> int:
+        """Read the outputs up to the end of the log, and return the number of messages without one."""
+        deadline_s = time.monotonic() + _STALL_S_MAX
+        while self._read < end and time.monotonic() < deadline_s:
+            for event in self._client.poll(_QUIET_S):
+                self._take(event)
+        return len(set(self._positions).difference(self._causes))
 
     def run(self, stretch: Stretch) -> Timing:
         """Send the messages of a stretch, and wait until they are processed.
@@ -104,7 +109,7 @@ class LoadGenerator:
         """Number behind the last message of each batch in flight, and the time of its sending."""
         round_trips: list[tuple[float, int]] = []
         unsent: list[Encoded] = []
-        cpu_s = time.thread_time()
+        cpu_s, quiet_s = time.thread_time(), _QUIET_S
         began_s = now_s = moved_s = checked_s = clock()
         while True:
             end = first + (most if now_s < began_s + seconds else least)
@@ -124,10 +129,14 @@ class LoadGenerator:
             elif done == self.sent:
                 cpu_s = time.thread_time() - cpu_s
                 return Timing(done - first, now_s - began_s, cpu_s, round_trips)
-            events = poll(_QUIET_S)
+            events, was_acknowledged = poll(quiet_s), len(self._positions) == self.sent
             for event in events:
                 self._take(event)
+            if self._probes_always or not events:
+                self._passed = max(self._passed, self._replied)
             now_s, reached = clock(), bisect_right(self._positions, self._passed, done)
+            if not was_acknowledged and len(self._positions) == self.sent:
+                quiet_s = max(_QUIET_S, 3 * (now_s - batches[-1][1]))
             while done < reached:
                 behind, sent_s = batches[0]
                 if behind <= reached:
@@ -152,6 +161,7 @@ class LoadGenerator:
 
     def _take(self, event: "NativeEvent") -> None:
         if event[0] == "frames":
+            self._read = event[1] + len(event[4])
             inputs, _ = _native.decode_inputs(
                 event[4], at=event[1], previous_term=event[2], kinds=1 << _OUTPUT, schemas=frozenset()
             )
@@ -165,7 +175,7 @@ class LoadGenerator:
                 # A new leader does not tell the positions of messages that it had already. They pass with earlier ones.
                 self._positions = array("Q", accumulate(self._positions, max))
         elif event[0] == "query_refused" and event[2][0] == "unknown_query":
-            self._passed = max(self._passed, self._probes.pop(event[1]))
+            self._replied = max(self._replied, self._probes.pop(event[1]))
         elif event[0] in ("query_refused", "query_timed_out"):
             del self._probes[event[1]]
             self._probed = 0

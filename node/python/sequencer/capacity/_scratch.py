@@ -102,6 +102,10 @@ class ScratchService:
         )
         return Measured(stretch.in_flight, timing.messages, timing.seconds, timing.round_trips, cores)
 
+    def count_unanswered(self) -> int:
+        """Return the number of messages so far that had no output."""
+        return self.generator.count_unanswered(self._cluster.wait_for_leader().positions.end)
+
     def handlers(self) -> tuple[HandlerCost, ...]:
         """Return the costs of the handlers, as soon as the leader has counted all messages."""
 

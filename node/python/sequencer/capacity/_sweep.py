@@ -73,7 +73,7 @@ def sweep_service(
     widest = plan_steps({1 << power: 0 for power in range(sweep.window.bit_length())}, 0, usable)
     with start(probes_always=True) as service:
         rates = _try_out(service, [one.in_flight for one in widest.steps], sweep.seconds, usable)
-        probes_always = service.generator.unanswered() > _UNANSWERED_MAX * service.generator.sent
+        probes_always = service.count_unanswered() > _UNANSWERED_MAX * service.generator.sent
 
     rounds: list[list[Measured]] = []
     handlers: tuple[HandlerCost, ...] = ()
@@ -86,11 +86,11 @@ def sweep_service(
             service.measure(plan.warmup)
             rounds.append([service.measure(one) for one in plan.slices(index / sweep.rounds)])
             handlers = service.handlers() if index == sweep.rounds - 1 else ()
+            unanswered += service.count_unanswered()
             generator = service.generator
         rates |= {one.in_flight: one.per_s for one in points_of(rounds[-1:])}
         inputs.update(one[0] for one in islice(cycle(source.encoded), generator.sent))
         outputs += generator.outputs
-        unanswered += generator.unanswered()
         passes = max(passes, math.ceil(generator.sent / len(source.encoded)))
 
     points = points_of(rounds)

@@ -1,0 +1,129 @@
+"""From the plan of a sweep to its sentences and its picture.
+
+Input: slices of a modelled service, in the order of the real plan. No cluster runs.
+"""
+
+from xml.etree import ElementTree
+
+import pytest
+from msgspec.structs import replace
+from sequencer.capacity import Cores, HandlerCost, SweepResult, draw_curve, fit_scalability
+from sequencer.capacity._figures import Measured, drift_of, points_of
+from sequencer.capacity._findings import find_all
+from sequencer.capacity._plan import plan_steps
+from sequencer.errors import ConfigError
+from sequencer.node.config import Durability
+
+COUNTS = [2**power for power in range(11)]
+CORES = Cores(replica=0.5, node=0.3, generator=0.2, sweep=1.2, host=1.2)
+
+
+def plateau(n, place=0.0):
+    return 3000 * n / (1 + 0.02 * (n - 1))
+
+
+def swept(rate, cores=CORES, **changed):
+    """`rate` takes the number in flight, and the place in the round from 0 to 1."""
+    plan, rounds = plan_steps({n: rate(n, 0) for n in COUNTS}, 0.5), []
+    for index in range(5):
+        slices = plan.slices(index / 5)
+        rates = [rate(one.in_flight, at / len(slices)) for at, one in enumerate(slices)]
+        rounds.append(
+            [
+                Measured(one.in_flight, per_s * one.seconds, one.seconds, [(0.001, 98), (0.009, 2)], cores)
+                for one, per_s in zip(slices, rates, strict=True)
+            ]
+        )
+    points = points_of(rounds)
+    result = SweepResult(
+        service="worker",
+        nodes=3,
+        durability=Durability.MEMORY,
+        replicas=1,
+        cores=2,
+        points=points,
+        law=fit_scalability({one.in_flight: one.rounds_per_s for one in points}),
+        handlers=(),
+        inputs={"Job": 1},
+        outputs={},
+        unanswered=0,
+        passes=1,
+        drift=drift_of(rounds),
+    )
+    result = replace(result, **changed)
+    return result, {one.kind: one.text for one in find_all(result)}
+
+
+def test_a_plateau_has_parameters_and_no_peak():
+    result, found = swept(plateau)
+    assert list(found) == ["law", "no_peak", "handlers", "no_limit", "capacity"]
+    assert "λ = 3,000 (3,000 to 3,000) messages/s, contention α = 0.0200" in found["law"]
+    assert found["capacity"].startswith(
+        "worker took up to 143,000 messages/s, with 1,024 in flight. 512 in flight"
+    )
+    assert "about 286,000 messages/s" in found["no_limit"]
+    assert (result.points[0].p50_us, result.points[0].p99_us) == (1000, 9000)
+
+
+def test_a_falling_rate_has_a_peak():
+    _, found = swept(lambda n, _: 3000 * n / (1 + 1e-4 * n * (n - 1)))
+    assert "peaks at 100 (" in found["peak"]
+
+
+def test_a_growing_state_is_reported_and_does_not_bend_the_curve():
+    result, found = swept(lambda n, place: plateau(n) / (1 + 2 * place))
+    assert result.drift == pytest.approx(-2 / 3, abs=0.05) and "slowing" in found
+    assert result.law.contention.value == pytest.approx(0.02, rel=0.05) and "no_peak" in found
+
+
+@pytest.mark.parametrize(
+    ("rate", "why"),
+    [
+        (lambda n, _: 100 * n**1.3, "faster than linearly"),
+        (lambda n, _: 3000 * min(n, 32), "knee at 32 in flight"),
+    ],
+)
+def test_a_bad_fit_has_a_reason_and_no_parameters(rate, why):
+    result, found = swept(rate)
+    assert why in found["bad_fit"] and not found.keys() & {"law", "peak", "no_peak"}
+    assert "α" not in draw_curve(result)
+
+
+@pytest.mark.parametrize(
+    ("used", "kind"),
+    [
+        ({"replica": 0.95}, "service_limits"),
+        ({"generator": 0.6}, "generator_limits"),
+        ({"node": 0.9}, "node_limits"),
+        ({"sweep": 1.9, "host": 1.9}, "host_limits"),
+        ({"host": 1.9}, "busy_host"),
+    ],
+)
+def test_the_limit_is_named(used, kind):
+    assert kind in swept(plateau, replace(CORES, **used))[1]
+
+
+def test_doubts_about_the_messages_are_stated():
+    assert swept(plateau, passes=3, unanswered=0.4)[1].keys() >= {"repeated", "unanswered"}
+
+
+def test_the_picture_has_the_handlers_as_text():
+    result, found = swept(plateau, handlers=(HandlerCost(name="<b>.bid", count=9, mean_us=49e3, share=1),))
+    assert found["handlers"].startswith("<b>.bid costs most: 49.0 ms")
+    assert "<b>.bid, 49.0 ms each" in ElementTree.fromstring(draw_curve(result)).itertext()  # noqa: S314
+
+
+@pytest.mark.parametrize(
+    ("available", "widest"), [(105, 16), (200, 16), (201, 32), (10_000, 1024), (10**9, 1024)]
+)
+def test_a_round_never_needs_more_messages_than_there_are(available, widest):
+    plan = plan_steps({n: plateau(n) for n in COUNTS}, 0.5, available)
+    slices = [plan.warmup, *plan.slices(0.2)]
+    assert sum(one.most for one in slices) <= plan.messages <= available
+    assert all(one.most >= one.least >= 3 * one.in_flight for one in slices)
+    assert plan.steps[-1].in_flight == widest
+
+
+def test_too_few_messages_are_refused():
+    with pytest.raises(ConfigError, match="at least 105 messages, but there are only 104"):
+        plan_steps({n: plateau(n) for n in COUNTS}, 0.5, 104)
