@@ -1,18 +1,22 @@
 """How well the fit of `sequencer bench --sweep` predicts a point that it has not seen.
 
-It sweeps one service with a cheap and with a costly handler, leaves each point out in turn, and prints all errors. The
-exit status is 1 if the worst one exceeds 15 %. `--guide` instead runs the sweep of docs/guides/capacity.md, and writes
-its picture. docs/internals/performance.md has the figures.
+It sweeps one service with a cheap, a medium and a costly handler, leaves each point out in turn, and prints all errors.
+The exit status is 1 if the worst one exceeds 15 %. docs/internals/performance.md has the figures. `--guide` instead
+runs the sweep of docs/guides/capacity.md, and renews its output and its picture.
 """
 
 import argparse
+import contextlib
+import io
+import shutil
 import sys
 import tempfile
 from pathlib import Path
 
 import msgspec
-from sequencer.capacity import Sweep, sweep_service
+from sequencer.capacity import Sweep, SweepResult, sweep_service
 from sequencer.capacity._law import ERROR_MAX
+from sequencer.cli.bench_sweep import print_sweep
 from sequencer.node.config import Durability
 from support.machines.swept import jobs
 from support.shown_output import ROOT, blocks, run_shell
@@ -38,12 +42,19 @@ def measure(name: str, sweep: Sweep, directory: Path | None) -> float:
     return max(map(abs, result.law.omitted_errors.values()))
 
 
-def draw_guide() -> None:
-    """Run the first section of the guide, print its output, and keep its picture."""
-    script = "".join(one.commands for one in blocks(GUIDE) if one.section == "Measure a service")
+def renew_guide() -> None:
+    """Run the first section of the guide, and replace its picture, its output and the result that a test compares."""
+    script, shown = (one for one in blocks(GUIDE) if one.language == "sh" or one.role == "output")
     with tempfile.TemporaryDirectory() as directory:
-        print(run_shell(script, Path(directory), limit_s=600))
-        (ROOT / GUIDE).with_suffix(".svg").write_bytes(Path(directory, "ledger/capacity.svg").read_bytes())
+        run_shell(f"{script.commands.rstrip()} -o json > result.json", Path(directory), limit_s=600)
+        shutil.copy(Path(directory, "ledger/capacity.svg"), (ROOT / GUIDE).with_suffix(".svg"))
+        result = Path(
+            shutil.copy(Path(directory, "ledger/result.json"), ROOT / "tests/data/capacity/ledger.json")
+        )
+    with contextlib.redirect_stdout(io.StringIO()) as printed:
+        print_sweep(msgspec.json.decode(result.read_bytes(), type=SweepResult))
+    page = (ROOT / GUIDE).read_text(encoding="utf-8")
+    (ROOT / GUIDE).write_text(page.replace(shown.text, printed.getvalue()), encoding="utf-8")
 
 
 def main() -> int:
@@ -58,7 +69,7 @@ def main() -> int:
     parser.add_argument("--guide", action="store_true")
     given = parser.parse_args()
     if given.guide:
-        draw_guide()
+        renew_guide()
         return 0
     sweep = Sweep(durability=given.durability, nodes=given.nodes, rounds=given.rounds, seconds=given.seconds)
     worst = max(measure(name, sweep, given.keep) for name in given.handler or ADDITIONS)

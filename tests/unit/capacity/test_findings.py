@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from sequencer.capacity import Cores, HandlerCost, SweepResult, draw_curve, fit_scalability
 from sequencer.capacity._figures import Measured, drift_of, points_of
 from sequencer.capacity._findings import find_all
-from sequencer.capacity._plan import plan_steps
+from sequencer.capacity._plan import plan_steps, try_out
 from sequencer.errors import ConfigError
 from sequencer.node.config import Durability
 
@@ -111,6 +111,24 @@ def test_the_picture_has_the_handlers_as_text():
     result, found = swept(plateau, handlers=(HandlerCost(name="<b>.bid", count=9, mean_us=49e3, share=1),))
     assert found["handlers"].startswith("<b>.bid costs most: 49.0 ms")
     assert "<b>.bid, 49.0 ms each" in ElementTree.fromstring(draw_curve(result)).itertext()  # noqa: S314
+
+
+@pytest.mark.parametrize(
+    ("rate", "widest"),
+    [
+        (plateau, 1024),
+        (lambda n: 40 if n == 16 else plateau(n), 1024),
+        (lambda n: 10 * n, 1024),
+        (lambda n: 500, 32),
+        (lambda n: 20, 16),
+    ],
+    ids=["cheap", "a pause of the host", "a slow disk", "2 ms", "50 ms"],
+)
+def test_the_range_ends_where_more_messages_would_only_wait(rate, widest):
+    def measure(stretch):
+        return Measured(stretch.in_flight, rate(stretch.in_flight), 1, [], CORES)
+
+    assert max(try_out(measure, COUNTS, 0.5, 50_000)) == widest
 
 
 @pytest.mark.parametrize(

@@ -50,6 +50,7 @@ def positions(tmp_path, monkeypatch):
     writer.write()
     Path("few").write_text('{"key": 1}\n{\n "key": 2\n}\n')
     Path("wrong").write_text('{"key": 1}\n{"kye": 2}\n')
+    Path("wide").write_text('{"key": 1}\n', encoding="utf-16")
     Path("empty").touch()
     Path("sweep_loads.py").write_text(
         "from support.machines.swept import *\n"
@@ -106,6 +107,7 @@ def test_an_endless_source_is_read_only_as_far_as_needed_and_within_a_limit(monk
         (f"--sweep a --messages empty {TYPE} --repeat", "no message to send"),
         (f"--sweep a --messages missing {TYPE}", "missing cannot be used"),
         (f"--sweep a --messages wrong {TYPE}", "in line 2 of wrong, the fields do not match Job"),
+        (f"--sweep a --messages wide {TYPE}", "The file wide is UTF-16"),
         ("--sweep a --log node", "there are only 3"),
         ("--sweep sequencer.service.native:Echo --log node", "no message for this service"),
         ("--sweep a --generate sweep_loads", "names no function"),

@@ -39,7 +39,7 @@ def draw_curve(result: SweepResult) -> str:
             height_px=130,
         ),
     ]
-    if result.handlers:
-        rows = [(f"{one.name}, {duration(one.mean_us)} each", one.share) for one in result.handlers]
-        panels.append(bars("Time in handlers", rows[:_HANDLERS_MAX], "{:.0%}".format))
+    if shown := [one for one in result.handlers[:_HANDLERS_MAX] if one.share >= 0.005]:
+        rows = [(f"{one.name}, {duration(one.mean_us)} each", one.share) for one in shown]
+        panels.append(bars("Time in handlers", rows, "{:.0%}".format))
     return picture(*panels)

@@ -69,8 +69,8 @@ def _doubts(result: SweepResult) -> Iterator[SweepFinding]:
     if (shortest_s := min(one.seconds for one in result.points)) < _STEP_S_MIN:
         text = f"A step lasted only {duration(shortest_s * 1e6)}, so the figures are rough. Supply more messages."
         yield SweepFinding("short_steps", text)
-    if (others := median(one.cores.host - one.cores.sweep for one in result.points)) > result.cores / 4:
-        text = f"Other programs used {others:.1f} of {result.cores} cores meanwhile. Repeat the sweep on a quiet host."
+    if (others := median(one.cores.host - one.cores.sweep for one in result.points) / result.cores) > 0.2:
+        text = f"Other programs used {min(others, 1):.0%} of the cores meanwhile. Repeat the sweep on a quiet host."
         yield SweepFinding("busy_host", text)
     if result.drift < -ERROR_MAX:
         text = (

@@ -6,10 +6,12 @@ large states, and a fast and a slow host. Otherwise such changes would pass for 
 
 import math
 import random
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from sequencer.capacity._figures import Measured
 from sequencer.capacity._law import POINTS_MIN
+from sequencer.capacity._values import WINDOW_MIN
 from sequencer.errors import ConfigError
 
 _ROUND_TRIPS_MIN: Final = 3
@@ -18,6 +20,8 @@ _SLICE_S: Final = 0.05
 _MESSAGES_MAX: Final = 200_000
 """For one step. It bounds the memory, and the time for generating messages."""
 _HEADROOM: Final = 2
+_TRIAL_PART: Final = 0.1
+"""Duration of a step of the trial, as a part of a measured one."""
 
 
 class Stretch(NamedTuple):
@@ -50,6 +54,21 @@ class Plan(NamedTuple):
             phase = (index / len(shuffled) + turn) % 1
             placed += [((one + phase) / count, piece) for one in range(count)]
         return [piece for _, piece in sorted(placed)]
+
+
+def try_out(
+    measure: Callable[[Stretch], Measured], counts: Sequence[int], seconds: float, messages: int
+) -> dict[int, float]:
+    """Measure rough rates, up to the number in flight from which more would only wait. `messages` limits their sum."""
+    rates: dict[int, float] = {}
+    for n in counts:
+        most = n + (messages - sum(counts)) // len(counts)
+        measured = measure(Stretch(n, seconds * _TRIAL_PART, n, most))
+        # A pause of the host must not end the range.
+        rates[n] = max([measured.messages / measured.seconds, *rates.values()])
+        if n >= WINDOW_MIN and n / rates[n] > seconds * _TRIAL_PART and rates[n] < 2 * rates[n // 8]:
+            break
+    return rates
 
 
 def plan_steps(rates: Mapping[int, float], seconds: float, available: float = math.inf) -> Plan:

@@ -22,16 +22,14 @@ from sequencer.capacity._figures import Measured, drift_of, points_of
 from sequencer.capacity._findings import find_all
 from sequencer.capacity._law import fit_scalability, require_scipy
 from sequencer.capacity._messages import Messages, Recording
-from sequencer.capacity._plan import Stretch, plan_steps
-from sequencer.capacity._scratch import ScratchService, check_no_tunnel, run_scratch_service
-from sequencer.capacity._values import WINDOW_MIN, HandlerCost, Sweep, SweepResult
+from sequencer.capacity._plan import plan_steps, try_out
+from sequencer.capacity._scratch import check_no_tunnel, run_scratch_service
+from sequencer.capacity._values import HandlerCost, Sweep, SweepResult
 from sequencer.errors import ConfigError
 from sequencer.service.machine_loader import Machines, default_name, load_machines, python_machines
 from sequencer.state_machine.message_types import MessageTypes
 
 _TRIAL_MESSAGES: Final = 50_000
-_TRIAL_PART: Final = 0.1
-"""Duration of a step of the trial, as a part of a measured one."""
 _UNANSWERED_MAX: Final = 0.002
 """Above this part, waiting before each probe would distort the rates more than probing always."""
 
@@ -72,7 +70,7 @@ def sweep_service(
     # Too few messages are refused before anything starts.
     widest = plan_steps({1 << power: 0 for power in range(sweep.window.bit_length())}, 0, usable)
     with start(probes_always=True) as service:
-        rates = _try_out(service, [one.in_flight for one in widest.steps], sweep.seconds, usable)
+        rates = try_out(service.measure, [one.in_flight for one in widest.steps], sweep.seconds, usable)
         probes_always = service.count_unanswered() > _UNANSWERED_MAX * service.generator.sent
 
     rounds: list[list[Measured]] = []
@@ -110,20 +108,6 @@ def sweep_service(
         drift=drift_of(rounds),
     )
     return msgspec.structs.replace(result, findings=find_all(result))
-
-
-def _try_out(
-    service: ScratchService, counts: Sequence[int], seconds: float, messages: int
-) -> dict[int, float]:
-    """Return rough rates. They end where more messages in flight would only wait longer."""
-    rates: dict[int, float] = {}
-    for n in counts:
-        most = n + (messages - sum(counts)) // len(counts)
-        measured = service.measure(Stretch(n, seconds * _TRIAL_PART, n, most))
-        rates[n] = measured.messages / measured.seconds
-        if n >= WINDOW_MIN and n / rates[n] > seconds * _TRIAL_PART and rates[n] < 2 * rates[n // 8]:
-            break
-    return rates
 
 
 def _by_class(counts: Mapping[int, int], machines: Machines) -> dict[str, int]:

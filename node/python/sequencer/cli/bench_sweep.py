@@ -137,7 +137,7 @@ def run_sweep(
     if output is Output.JSON:
         print_json(result)
     else:
-        _print_result(result)
+        print_sweep(result)
     if given.plot is not None:
         given.plot.write_text(draw_curve(result), encoding="utf-8")
 
@@ -180,7 +180,8 @@ def _open_source(
 
 
 def _parsed(struct: type[msgspec.Struct], path: Path, descriptor: int) -> Iterator[msgspec.Struct]:
-    for batch in join_objects(read_lines(descriptor)):
+    name = f"the file {path}"
+    for batch in join_objects(read_lines(descriptor, name=name), name=name):
         for number, text in batch:
             try:
                 yield parse_message(struct, text)
@@ -217,7 +218,8 @@ def _interrupted_by_signals() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def _print_result(result: "SweepResult") -> None:
+def print_sweep(result: "SweepResult") -> None:
+    """Print the tables and the findings."""
     from sequencer.capacity._findings import duration, mix, number
 
     columns = ("in flight", "per second", "p50", "p99", "replica's CPU")

@@ -13,9 +13,12 @@ READ_BYTES = 1 << 20
 """Largest amount of input that is published at a time, in bytes."""
 JSON_BYTES_MAX = 8 << 20
 """Longest JSON text of one message. It is longer than the encoded message, for which a frame has 1 MiB."""
+_STDIN = "standard input"
 
 
-def read_lines(descriptor: int, line_bytes_max: int = JSON_BYTES_MAX) -> Iterator[list[bytes]]:
+def read_lines(
+    descriptor: int, line_bytes_max: int = JSON_BYTES_MAX, *, name: str = _STDIN
+) -> Iterator[list[bytes]]:
     """Read lines without their line endings, as soon as they arrive.
 
     Interactive input is published line by line, and a file in blocks of a megabyte. Both LF and CRLF end a line. A
@@ -23,29 +26,30 @@ def read_lines(descriptor: int, line_bytes_max: int = JSON_BYTES_MAX) -> Iterato
 
     Args:
         line_bytes_max: Length from which the end of a line is no longer awaited.
+        name: What errors call the input.
 
     Raises:
         FailedError: The input cannot be read, has a longer line, or is UTF-16 or UTF-32, in which line ends cannot be
             found in this way.
     """
     rest, count = b"", 0
-    while data := _read_available(descriptor):
+    while data := _read_available(descriptor, name):
         rest += data
         if not count and b"\n" in rest:
-            rest = _without_mark(rest)
+            rest = _without_mark(rest, name)
         *lines, rest = rest.replace(b"\r\n", b"\n").split(b"\n")
         if lines:
             count += len(lines)
             yield lines
         if len(rest) > line_bytes_max + len(codecs.BOM_UTF8 + b"\r"):
-            raise _too_long(count + 1, line_bytes_max)
+            raise _too_long(count + 1, name, line_bytes_max)
     if not count:
-        rest = _without_mark(rest)
+        rest = _without_mark(rest, name)
     if rest:
         yield [rest]
 
 
-def join_objects(batches: Iterable[list[bytes]]) -> Iterator[list[tuple[int, bytes]]]:
+def join_objects(batches: Iterable[list[bytes]], *, name: str = _STDIN) -> Iterator[list[tuple[int, bytes]]]:
     """Join the lines of each indented JSON object, and return it with the number of its first line.
 
     Empty lines between objects are skipped. The caller's parser refuses an object that is never closed.
@@ -74,19 +78,19 @@ def join_objects(batches: Iterable[list[bytes]]) -> Iterator[list[tuple[int, byt
                 text.clear()
         yield objects
         if len(text) > JSON_BYTES_MAX:
-            raise _too_long(first, JSON_BYTES_MAX)
+            raise _too_long(first, name, JSON_BYTES_MAX)
     if text:
         yield [(first, bytes(text))]
 
 
-def _too_long(line: int, bytes_max: int) -> FailedError:
+def _too_long(line: int, name: str, bytes_max: int) -> FailedError:
     return FailedError(
-        f"The message in line {line} of standard input is longer than {bytes_max:,} bytes. Split it, or store it "
+        f"The message in line {line} of {name} is longer than {bytes_max:,} bytes. Split it, or store it "
         "elsewhere and publish a reference."
     )
 
 
-def _read_available(descriptor: int) -> bytes:
+def _read_available(descriptor: int, name: str) -> bytes:
     """Wait for input, and return all available bytes; none at its end."""
     pieces: list[bytes] = []
     total = 0
@@ -97,12 +101,16 @@ def _read_available(descriptor: int) -> bytes:
             pieces.append(data)
             total += len(data)
     except OSError as error:
-        raise FailedError(f"Standard input cannot be read: {error.strerror}.") from error
+        raise FailedError(f"{_capital(name)} cannot be read: {error.strerror}.") from error
     return b"".join(pieces)
 
 
-def _without_mark(data: bytes) -> bytes:
+def _without_mark(data: bytes, name: str) -> bytes:
     encoding = marked_encoding(data)
     if encoding in (None, "UTF-8"):
         return data.removeprefix(codecs.BOM_UTF8)
-    raise FailedError(f"Standard input is {encoding}; save it as UTF-8. Nothing was published.")
+    raise FailedError(f"{_capital(name)} is {encoding}; save it as UTF-8. Nothing was published.")
+
+
+def _capital(name: str) -> str:
+    return name[0].upper() + name[1:]
