@@ -443,6 +443,24 @@ fn an_early_answer_needs_a_committed_cause_a_request_and_the_permission() {
 }
 
 #[test]
+fn a_caller_that_joins_behind_its_command_gets_an_early_answer() {
+    let (mut log, mut node) = (Log::new(), Dispatcher::default());
+    let _other = callers(1, &mut node, &log);
+    let earlier = log.append(FrameKind::Message, 1, Position(0), 1, &[]);
+    serve(&mut node, &log, 0);
+    let command = log.append(FrameKind::Message, 2, Position(0), 1, &[]);
+    log.append(FrameKind::Output, 7, earlier, 2, b"of another caller");
+    let offered = offer_early(&mut node, &log, command);
+    let mut caller = Subscriber::new(Filter::SessionEarly(2), false, command);
+    caller.connect(1, &mut node);
+    serve(&mut node, &log, 1);
+    log.append(FrameKind::Output, 7, command, 2, b"own");
+    offer_early(&mut node, &log, offered);
+    caller.receive(1, &mut node, &log, 0);
+    assert_eq!(caller.early, [(command, b"own".to_vec())]);
+}
+
+#[test]
 fn an_early_answer_never_overtakes_an_output_of_its_cause() {
     let (mut log, mut node) = (Log::new(), Dispatcher::default());
     let _other = callers(1, &mut node, &log);

@@ -135,8 +135,8 @@ pub struct Dispatcher {
     members: Vec<usize>,
     /// Number of subscribers that want early answers.
     early: usize,
-    /// Highest end of the frames that [`Self::feed_early`] has read.
-    early_end: Position,
+    /// [`Self::feed_early`] has read no output of a cause at or behind this position.
+    unanswered_from: Position,
     index: BTreeMap<Key, Vec<usize>>,
     /// Receivers of the current frame.
     receivers: Vec<usize>,
@@ -277,7 +277,9 @@ impl Dispatcher {
                 break;
             }
             fed.end = fed.end.advanced(bytes.len() as u64);
-            self.early_end = self.early_end.max(fed.end);
+            if is_output {
+                self.unanswered_from = self.unanswered_from.max(fields.cause.advanced(1));
+            }
             let slots = match is_output.then(|| group.owner(fields.cause)) {
                 Some(Owner::Session(session)) => self.index.get(&Key::Session(session)),
                 _ => None,
@@ -290,7 +292,7 @@ impl Dispatcher {
                     continue;
                 }
                 if subscriber.unsent.len() + bytes.len() >= self.limits.unsent_bytes {
-                    subscriber.early_from = Some(self.early_end);
+                    subscriber.early_from = Some(self.unanswered_from);
                     continue;
                 }
                 let FrameFields { source_id: service, cause, schema_id, schema_version, .. } = fields;
@@ -359,7 +361,7 @@ impl Dispatcher {
         subscriber.report(&own);
         let group = self.group.get_or_insert_with(|| Lineage::new(end, term, self.limits.group_runs));
         assert_eq!(group.at, end, "the group is at the end of the log");
-        subscriber.early_from = subscriber.early_from.map(|from| from.max(self.early_end));
+        subscriber.early_from = subscriber.early_from.map(|from| from.max(self.unanswered_from));
         self.members.push(slot);
         for key in &subscriber.keys {
             self.index.entry(*key).or_default().push(slot);
