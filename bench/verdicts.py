@@ -6,8 +6,9 @@ Each measurement prints one line of JSON, and fails if it misses its target:
 - `slowing`: in each of `--runs` services, a handler of 1 ms slows steadily to half its speed.
 - `stuck`: a handler begins an endless loop, `--runs` times.
 - `growing`: the state of a service grows by 4 MB per second.
+- `cost`: the CPU time that samples and verdicts take in a replica and in the leader, beside all of their time.
 
-Usage: python -m bench verdicts [healthy] [slowing] [stuck] [growing] [--minutes N] [--runs N] [--record FILE]
+Usage: python -m bench verdicts [healthy] [slowing] [stuck] [growing] [cost] [--minutes N] [--runs N] [--record FILE]
 """
 
 import argparse
@@ -15,20 +16,25 @@ import contextlib
 import gzip
 import json
 import random
+import statistics
 import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import msgspec
+from sequencer._native import encode_body
 from sequencer.client.blocking import Session
 from sequencer.environment import SYSTEM
 from sequencer.errors import RetryableError
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
 from sequencer.performance import Look, Performance, PerformanceVerdict, VerdictKind
 from sequencer.performance.samples import Samples
+from sequencer.state_machine import Kernel
+from sequencer.types import FrameKind
 
-from bench._verdict_services import Auctions, Bid, Entry, Tune
+from bench._verdict_services import Auctions, Audit, Bid, Entry, Tune
+from bench.kernel import Log
 
 Figures = dict[str, object]
 BID_S = 0.001
@@ -228,11 +234,94 @@ def growing(stage: Stage, minutes: float, _: int) -> Figures:
     return {"named_after_s": round(time.monotonic() - began_s), "ok": is_named}
 
 
+def meter_s() -> float:
+    """Return what measuring adds to one input: two kernels apply the same batches in turn, one of them with a meter."""
+    kernels, log = [Kernel([Audit], service=1, version=1) for _ in range(2)], Log()
+    kernels[1].gauge()
+    body = encode_body(
+        FrameKind.SERVICE_REGISTRATION, version=1, hold_bytes_max=0, tick_ns=0, agree=1, name="audit"
+    )
+    batch: list[tuple[FrameKind, bytes, dict[str, int]]] = [
+        (FrameKind.SERVICE_REGISTRATION, body, {"source_id": 1})
+    ]
+    added = []
+    for turn in range(400):
+        frames, took = log.write(batch), [0.0, 0.0]
+        for index in (turn % 2, 1 - turn % 2):
+            began_s = time.thread_time()
+            kernels[index].apply_frames(*frames)
+            took[index] = time.thread_time() - began_s
+        added.append((took[1] - took[0]) / len(batch))
+        batch = [(FrameKind.MESSAGE, b"\x80", {"source_id": 9, "schema_id": 405, "schema_version": 1})] * 2000
+    return statistics.median(added)
+
+
+def cpu_times(process: Process) -> tuple[float, float, float]:
+    """Return the CPU time of all threads, of those in Python, and of the first one."""
+    threads = {
+        int(task.name): ((task / "comm").read_text(), int((task / "schedstat").read_text().split()[0]) / 1e9)
+        for task in Path(f"/proc/{process.pid}/task").iterdir()
+    }
+    python, first_s = threads[process.pid]
+    times = threads.values()
+    return sum(cpu_s for _, cpu_s in times), sum(cpu_s for name, cpu_s in times if name == python), first_s
+
+
+def cost(stage: Stage, minutes: float, _: int) -> Figures:
+    """Return the ratios of all CPU time to that without the cost, while the status is requested every 2 s.
+
+    In a replica, the cost is the meter and the thread of the samples. In the leader, it is what the Python threads use
+    beyond those of a follower.
+    """
+    replica, _other = stage.start("Ledger", "ledger", 2)
+    stage.start("Auctions", "auctions", 2)
+    stage.start("Audit", "audit", 2)
+    stage.wait_for(3)
+    leading = stage.cluster.wait_for_leader().node
+    processes = stage.cluster.nodes[leading], stage.cluster.nodes[leading % 3 + 1], replica
+    per_input_s, ratios = meter_s(), {}
+    figures: Figures = {"meter_ns": round(per_input_s * 1e9, 1)}
+    for rate in (2000, 20_000):
+        before = [cpu_times(one) for one in processes]
+        sent = run_load(stage, rate, span_s := 30 * minutes)
+        leader, follower, own = (
+            [b - a for a, b in zip(old, cpu_times(one), strict=True)]
+            for old, one in zip(before, processes, strict=True)
+        )
+        costs = {
+            "leader": (leader[0], leader[1] - follower[1]),
+            "replica": (own[0], own[0] - own[2] + sent * per_input_s),
+        }
+        ratios = {name: round(whole_s / (whole_s - cost_s), 3) for name, (whole_s, cost_s) in costs.items()}
+        ms_per_s = {name: [round(one / span_s * 1e3, 1) for one in both] for name, both in costs.items()}
+        figures[f"at_{rate}"] = {
+            "ratios": ratios,
+            "whole_and_cost_ms_per_s": ms_per_s,
+            "follower_python_ms_per_s": round(follower[1] / span_s * 1e3, 1),
+        }
+    return figures | {"ok": max(ratios.values()) <= 1.02}
+
+
+def run_load(stage: Stage, rate: int, seconds: float) -> int:
+    """Publish entries in a thousand steps per second, and return their number."""
+    began_s, sent, looks = time.monotonic(), 0, 0
+    while (elapsed_s := time.monotonic() - began_s) < seconds:
+        time.sleep(0.001 - elapsed_s % 0.001)
+        due = round((time.monotonic() - began_s) * rate) - sent
+        stage.session.publish_many([Entry(1)] * due)
+        sent += due
+        if elapsed_s > 2 * looks:
+            looks += 1
+            stage.cluster.admin.status()
+    return sent
+
+
 MEASUREMENTS: dict[str, tuple[Callable[[Stage, float, int], Figures], float]] = {
     "healthy": (healthy, 60.0),
     "slowing": (slowing, 10.0),
     "stuck": (stuck, 0.0),
     "growing": (growing, 5.0),
+    "cost": (cost, 1.0),
 }
 
 

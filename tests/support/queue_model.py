@@ -24,7 +24,7 @@ GIB = 2**30
 
 @dataclass
 class Replica:
-    """One replica. `speed` is its share of a core; `factor` multiplies the cost of its handlers."""
+    """One replica. `speed` is its share of a core; `factor` says how slow that core is."""
 
     number: int
     phase: int
@@ -39,6 +39,8 @@ class Replica:
     memory_bytes: float = 50 * 2**20
     entries: float = 0
     waited_s: float = 0.0
+    probes: int = 0
+    probes_s: float = 0.0
     spent_s: float = 0.0
     queue: deque = field(default_factory=deque)
     totals: dict = field(default_factory=lambda: {schema: [0, 0.0] for schema in NAMES})
@@ -163,6 +165,7 @@ class Model:
         replica.position = min(commit, replica.queue[0][1]) if replica.queue else commit
 
     def _sample(self, replica):
+        replica.probes, replica.probes_s = replica.probes + 1, replica.probes_s + 40e-6 * replica.factor
         is_running = replica.queue and replica.position < (self.commit or self.end) and not replica.is_halted
         sample = ReplicaSample(
             version=replica.version,
@@ -177,6 +180,8 @@ class Model:
             running_time_ns=int(replica.queue[0][3] * 1e9) if is_running else 0,
             is_halted=replica.is_halted,
             waited_s=replica.waited_s,
+            probes=replica.probes,
+            probes_s=replica.probes_s,
             memory_bytes=int(replica.memory_bytes),
             memory_limit_bytes=4 * GIB,
             entries={"Auctions.bids": int(replica.entries)},

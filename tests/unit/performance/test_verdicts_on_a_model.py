@@ -98,6 +98,16 @@ def test_a_small_handler_that_slows_at_the_same_high_rate_is_named():
     assert only(model.run(30)).handler == "Auctions.cancel"
 
 
+def test_slower_cores_do_not_make_a_slowing_handler():
+    model = busy_model()
+    for replica in model.replicas.values():
+        replica.factor = 1.8
+    model.run(40)
+    assert model.kinds() == set()
+    model.costs[BID] *= 1.5
+    assert only(model.run(30)).kind == Kind.SLOWING_HANDLER
+
+
 def test_a_rare_handler_is_judged_by_enough_inputs():
     model = Model()
     model.rates[BID], model.costs[BID] = 0.2, 0.010

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
 const TIMED_EVERY_NS: u64 = 300_000;
-const STRIDE_MAX: u64 = 256;
+const STRIDE_MAX: u64 = 1024;
 /// Inputs of a handler that are timed after each reading, so that rare inputs get no old time.
 const TIMED_AFTER_READING: u32 = 8;
 const IDLE: u64 = u64::MAX;
@@ -211,7 +211,7 @@ mod tests {
             panic!("wrong totals: {totals:?}")
         };
         assert!(uneven_ns.abs_diff(2_450_000_000) < 245_000_000, "{uneven_ns}");
-        assert!(READINGS.get() < 40_000, "{} readings of the clock for 2 M inputs", READINGS.get());
+        assert!(READINGS.get() < 30_000, "{} readings of the clock for 2 M inputs", READINGS.get());
     }
 
     #[test]

@@ -21,6 +21,7 @@ _BASELINE_S: Final = 50.0
 """Old periods are long, because the history is thinned. Fewer of them are a baseline if they last this long."""
 _RATIO: Final = 1.5
 _RATIO_TO_END: Final = 1.3
+_RATIO_TO_HOST: Final = 1.25
 _EXTRA_S: Final = 0.0005
 _EXTRA_SHARE: Final = 0.1
 """A rise counts if it costs `_EXTRA_S` for each input, or this part of a core. Cold caches cost less."""
@@ -33,6 +34,8 @@ class Period(NamedTuple):
     span_s: float
     inputs: int
     mean_s: float
+    probe_s: float
+    """Time of the fixed computation in the same replica; 1 if it is unknown."""
 
     @property
     def per_s(self) -> float:
@@ -111,7 +114,12 @@ def periods_of(arrivals: Sequence[Arrival], name: str) -> list[Period]:
         span_s, count = end[0].at_s - arrival.at_s, end[1].count - found.count
         if span_s >= _PERIOD_S / 2 and count >= _PERIOD_INPUTS:
             mean_s = max(1e-9, (end[1].total_s - found.total_s) / count)
-            periods.append(Period(end[0].at_s, span_s, count, mean_s))
+            probes, probes_s = (
+                end[0].sample.probes - arrival.sample.probes,
+                end[0].sample.probes_s - arrival.sample.probes_s,
+            )
+            probe_s = probes_s / probes if probes > 0 and probes_s > 0 else 1.0
+            periods.append(Period(end[0].at_s, span_s, count, mean_s, probe_s))
             end = arrival, found
     return periods if periods and arrivals[-1].at_s - periods[0].at_s <= _FRESH_S else []
 
@@ -126,15 +134,20 @@ def find_slowdown(name: str, periods: Sequence[Period]) -> Slowdown | None:
     if len(periods) < PERIODS + _BASELINE_PERIODS_MIN:
         return None
     now_s, per_s = level_s(periods), median(one.per_s for one in periods[:PERIODS])
-    # A verdict that has begun lasts down to a lower ratio.
-    levels = [level_s(periods[start:]) for start in range(min(3 * PERIODS, len(periods) - PERIODS))]
+    probe_s = median(one.probe_s for one in periods[:PERIODS])
     baselines = []
     for group in _baselines(periods[PERIODS:]):
         before_s = median(one.mean_s for one in group)
+        if now_s < _RATIO_TO_END * before_s:
+            continue
+        # Cores become slower and faster with their clock, and with the load of other virtual machines.
+        is_own = now_s / probe_s >= _RATIO_TO_HOST * before_s / median(one.probe_s for one in group)
+        # A verdict that has begun lasts down to a lower ratio.
+        levels = (level_s(periods[start : start + PERIODS]) for start in range(len(periods) - PERIODS))
         # At a higher rate the caches are warmer, so a small handler was faster then.
         is_alike = now_s - before_s >= _EXTRA_S or median(one.per_s for one in group) <= 2 * per_s
         peak_s = max(takewhile((_RATIO_TO_END * before_s).__le__, levels), default=0.0)
-        if peak_s >= _RATIO * before_s and is_alike and is_noticeable(peak_s - before_s, per_s):
+        if peak_s >= _RATIO * before_s and is_own and is_alike and is_noticeable(peak_s - before_s, per_s):
             baselines.append((before_s, group[len(group) // 2].at_s))
     if not baselines:
         return None

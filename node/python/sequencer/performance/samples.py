@@ -39,6 +39,8 @@ class ReplicaSample(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
         where: Line of the application that runs, if the replica has made no progress since the last sample.
         is_halted: Whether it cannot process the input at `position`.
         waited_s: Time for which the thread of the handlers has waited for a core.
+        probes: Number of runs of a fixed computation, which shows how fast the host is.
+        probes_s: Their CPU time.
         memory_bytes: Memory of the process without files; 0 if it is unknown.
         memory_limit_bytes: Limit of its container or host.
         entries: Sizes of the largest collections in the state, such as `Auctions.bids`.
@@ -55,7 +57,8 @@ class ReplicaSample(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     where: _Text = ""
     is_halted: bool = False
     waited_s: _Seconds = 0.0
-    probe_s: float = 0.0
+    probes: _Count = 0
+    probes_s: _Seconds = 0.0
     memory_bytes: _Count = 0
     memory_limit_bytes: _Count = 0
     entries: Annotated[dict[_Text, _Count], Meta(max_length=ATTRIBUTES_MAX)] = {}

@@ -15,7 +15,7 @@ import time
 import traceback
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -37,6 +37,15 @@ _STANDARD_LIBRARY: Final = Path(sysconfig.get_path("stdlib"))
 _NOT_APPLICATION: Final = (str(Path(sequencer.__file__).parent), "<")
 
 
+class _Known(NamedTuple):
+    """The part of a sample that changes only with the engine, its code or its epoch, which are the `source`."""
+
+    source: object
+    run: int
+    names: dict[tuple[bool, int], str]
+    schemas: tuple[int, ...]
+
+
 class Sampler:
     """Takes the samples of a replica. Create it in the thread that runs the handlers."""
 
@@ -45,33 +54,41 @@ class Sampler:
         self._settings = settings
         self._thread = threading.get_ident()
         self._process = ProcessFigures()
-        self._run: tuple[object, int] = (None, 0)
+        self._known: _Known | None = None
+        self._probes, self._probes_s = 0, 0.0
         self._progress: object = None
         self._still = 0
 
     def take(self) -> ReplicaSample | None:
         """Return the present sample; None if the replica has no state, or its engine is of an older release."""
-        replica, (kernel, gauge) = self._replica, self._replica.gauged
-        if gauge is None or replica.is_standby:
+        kernel, gauge = self._replica.gauged
+        if gauge is None or self._replica.is_standby:
             return None
-        if gauge is not self._run[0]:
-            self._run = gauge, secrets.randbits(48)
-        position, running, totals = gauge.read()
-        names = handler_names(kernel) if isinstance(kernel, Kernel) else {}
-
-        machine = getattr(replica.answering_machines[0], "__name__", "")
+        machines = self._replica.answering_machines
+        if self._known is None or self._known.source != (gauge, machines, kernel.epoch):
+            names = handler_names(kernel) if isinstance(kernel, Kernel) else {}
+            schemas = tuple(handled_schemas(machines))
+            self._known = _Known((gauge, machines, kernel.epoch), secrets.randbits(48), names, schemas)
+        known, (position, running, totals) = self._known, gauge.read()
 
         def name(key: tuple[bool, int]) -> str:
-            return (names.get(key) or f"{machine}({'timer' if key[0] else 'schema'} {key[1]})")[:TEXT_MAX]
+            found = (
+                known.names.get(key)
+                or f"{getattr(machines[0], '__name__', '')}({'timer' if key[0] else 'schema'} {key[1]})"
+            )
+            return found[:TEXT_MAX]
 
-        figures = dict.fromkeys(names, (0, 0)) | {key: (total_ns, count) for key, count, total_ns in totals}
+        figures = dict.fromkeys(known.names, (0, 0)) | {
+            key: (total_ns, count) for key, count, total_ns in totals
+        }
         costliest = sorted(figures.items(), key=lambda one: one[1], reverse=True)[:HANDLERS_MAX]
+        self._probes, self._probes_s = self._probes + 1, self._probes_s + min(_probe(), _probe())
         sample = ReplicaSample(
             version=self._settings.version,
             replica=self._settings.replica,
-            run=self._run[1],
+            run=known.run,
             position=position,
-            schemas=tuple(handled_schemas(replica.answering_machines)),
+            schemas=known.schemas,
             handlers=tuple(
                 HandlerSample(name(key), None if key[0] else key[1], count, total_ns / 1e9)
                 for key, (total_ns, count) in costliest
@@ -80,7 +97,8 @@ class Sampler:
             running_time_ns=0 if running is None else running[1],
             is_halted=kernel.stopped is not None,
             waited_s=self._process.waited_s(),
-            probe_s=_probe(),
+            probes=self._probes,
+            probes_s=self._probes_s,
             memory_bytes=self._process.memory_bytes(),
             memory_limit_bytes=self._process.memory_limit_bytes,
             entries=_largest(kernel) if isinstance(kernel, Kernel) else {},
@@ -112,14 +130,11 @@ class Sampler:
 
 
 def _probe() -> float:
-    best = 1.0
-    for _ in range(3):
-        began = time.thread_time()
-        total = 0
-        for i in range(1000):
-            total += i * i
-        best = min(best, time.thread_time() - began)
-    return best
+    """Return the CPU time of a fixed computation."""
+    began_s, total = time.thread_time(), 0
+    for number in range(500):
+        total += number * number
+    return time.thread_time() - began_s
 
 
 def _largest(kernel: Kernel) -> dict[str, int]:
