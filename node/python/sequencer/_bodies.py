@@ -119,6 +119,12 @@ def read_query(body: bytes) -> bytes:
     return request
 
 
+def read_session_name(body: bytes) -> str | None:
+    """Decode the name of an opened session; None if a newer release wrote the body."""
+    found = decode_body(FrameKind.SESSION_OPEN, body)
+    return None if found is None else found["name"]
+
+
 def read_role_grant(body: bytes) -> tuple[int, int] | None:
     """Decode the grant of a role: the group, and the epoch of the session; None if a newer release wrote it."""
     found = decode_body(FrameKind.ROLE_GRANTED, body)

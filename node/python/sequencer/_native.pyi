@@ -1248,6 +1248,26 @@ class LogWriter:
             StorageError: The log is incomplete.
         """
 
+# analysis.rs
+
+@final
+class LogScan:
+    """Measures consecutive parts of a log, with bounded memory."""
+
+    def __new__(cls) -> LogScan: ...
+    def add(self, at: int, previous_term: int, frames: bytes) -> list[Frame]:
+        """Verify and measure the next part, without the GIL. A gap in front of it is a restore.
+
+        Returns:
+            The frames that name a service or a session, or mark an event.
+
+        Raises:
+            CorruptionError: A frame is damaged.
+        """
+
+    def finish(self) -> bytes:
+        """Return the result as JSON, as `sequencer.analysis._measured` describes it, and start anew."""
+
 # load.rs
 
 def run_load(

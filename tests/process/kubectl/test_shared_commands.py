@@ -91,6 +91,10 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
             (answer,) = stage.lines("query", "till", f"{CLASSES}:HowMany", "-o", "json")
             assert json.loads(answer)["answer"]["count"] == 2
 
+            (line,) = stage.lines("analyze", str(tmp_path / "report.html"), "--types", CLASSES, "-o", "json")
+            (till,) = json.loads(line)["services"]
+            assert (till["name"], (tmp_path / "report.html").exists()) == ("till", True)
+
             (line,) = stage.lines("top", "main", "--output", "json", "--every", "0.2")
             report = json.loads(line)
             assert (report["leader"], [node["error"] for node in report["nodes"]]) == (

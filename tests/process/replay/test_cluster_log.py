@@ -69,6 +69,11 @@ def test_the_log_is_read_without_access_to_a_disk(tmp_path, capsys):
         printed("log", "export", table, "--types", f"{MACHINES}:Answer", *stored, "--to", last.at)
         positions = pyarrow.parquet.read_table(table)["position"].to_pylist()
         assert positions == [frame.at for _, frame in asker.answers[:-1]]
+        (analysis,) = printed("analyze", tmp_path / "report.html", *stored)
+        assert (analysis["start"], analysis["services"][0]["total"]["measured"]) == (0, asker.asked)
+        # Without the store, the registration is trimmed, and the nodes tell the name.
+        (analysis,) = printed("analyze", tmp_path / "report.html", *nodes)
+        assert (analysis["start"] > 0, analysis["services"][0]["name"]) == (True, "echo")
         assert ClusterLog(connection).frame_at(last.at) == cluster_frame(connection, last)
 
         resolved = Admin(connection).resolved()

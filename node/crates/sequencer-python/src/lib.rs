@@ -3,6 +3,7 @@
 //! This crate converts values between Python and Rust, and maps errors to `sequencer.errors`. Its only other logic is `replica_loop`, which calls engines through
 //! Python. The crates that it calls define all other behaviour, and test it.
 
+mod analysis;
 mod archived_state;
 mod bodies;
 mod client;
@@ -70,6 +71,9 @@ mod _native {
 
     #[pymodule_export]
     use super::load::run_load;
+
+    #[pymodule_export]
+    use super::analysis::LogScan;
 
     #[pymodule_export]
     use super::echo::NativeEcho;

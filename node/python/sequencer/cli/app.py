@@ -18,7 +18,7 @@ from sequencer.errors import SequencerError
 _COMMANDS = (
     *("new", "manifests"),
     *("node", "dev", "status", "doctor", "publish", "subscribe", "top", "trace", "query", "gateway"),
-    *("lint", "bench", "stat", "trim", "finalize", "replay"),
+    *("lint", "bench", "stat", "trim", "finalize", "replay", "analyze"),
 )
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = {

@@ -109,8 +109,11 @@ class ClusterLog(LogHistory):
         # A part without frames would mark a restore.
         return (part for part in self._read(begin, until) if part.frames) if begin <= until else iter(())
 
-    def _recent_frame(self, position: Position) -> bytes:
-        return next(self._read(position, None)).first_frame()
+    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[Part]:
+        return (part for part in self._read(begin, until) if part.frames)
+
+    def _recent_part(self, position: Position) -> Part | None:
+        return next(self._read(position, None))
 
     def _read(self, begin: Position, until: Position | None) -> Iterator[Part]:
         """Return the log between two positions from the leader, in at least one part, which may be empty."""

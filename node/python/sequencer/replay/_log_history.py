@@ -172,6 +172,16 @@ class LogHistory(ABC):
             return self.parts(survey)
         return self.parts(self.survey(0, begin=begin, until=end)) if begin < end else iter(())
 
+    def stream(self, begin: Position, until: Position | None = None) -> Iterator[Part]:
+        """Read a range of the log once, without a survey, and with bounded memory.
+
+        Raises:
+            SequencerError: As `survey` and `parts`, but only when the reader gets to the fault.
+        """
+        yield from self.earlier.parts(begin, until)
+        if until is None or until >= self.start:
+            yield from self._stream_recent(max(begin, self.start), until)
+
     def to_arrow(
         self, *messages: type[msgspec.Struct], begin: int = 0, until: int | None = None
     ) -> "pyarrow.Table":
@@ -215,13 +225,18 @@ class LogHistory(ABC):
         Raises:
             ConfigError: No frame begins there.
         """
-        if position < self.start:
-            frame = next(self.earlier.parts(position)).first_frame()
-        else:
-            frame = self._recent_frame(position)
-        if not frame:
+        return self.part_at(position).first_frame()
+
+    def part_at(self, position: Position) -> Part:
+        """Return the frame at a position, and perhaps some behind it.
+
+        Raises:
+            ConfigError: No frame begins there.
+        """
+        part = next(self.earlier.parts(position)) if position < self.start else self._recent_part(position)
+        if part is None or not part.frames:
             raise ConfigError(f"The log {self.place} has no frame at {position}.", path="position")
-        return frame
+        return part
 
     @abstractmethod
     def _scan_recent(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
@@ -232,8 +247,18 @@ class LogHistory(ABC):
         """Read the surveyed log from `start` on."""
 
     @abstractmethod
-    def _recent_frame(self, position: Position) -> bytes:
-        """Return the frame at a position at or after `start`; no bytes at the end of the log."""
+    def _recent_part(self, position: Position) -> Part | None:
+        """Return a part from a position at or after `start` on; None or no frames at the end of the log."""
+
+    def _stream_recent(self, begin: Position, until: Position | None) -> Iterator[Part]:
+        """Read the log from a position at or after `start`, each step directly after its scan."""
+        for step in self._scan_recent(begin, until):
+            terms = [(one.at, one.term) for one in step.frames if one.kind == FrameKind.NEW_TERM]
+            terms.insert(0, (begin, step.previous_term))
+            yield from self._recent_parts(
+                Survey(begin, step.end, step.frame_count, terms, [], {}, step.part_ends)
+            )
+            begin = step.end
 
     def _scan(self, begin: Position, until: Position | None) -> Iterator[Scanned]:
         yield from map(Scanned.of, self.earlier.parts(begin, until))

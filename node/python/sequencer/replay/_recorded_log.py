@@ -125,12 +125,12 @@ class RecordedLog(LogHistory):
                 yield Part(position, term, frames)
                 position = end
 
-    def _recent_frame(self, position: Position) -> bytes:
+    def _recent_part(self, position: Position) -> Part | None:
         term = self.survey(0, begin=position, until=position).terms[-1][1]
         try:
-            return read_log(self.path, position, term, 1)
+            return Part(position, term, read_log(self.path, position, term, 1))
         except CorruptionError:
-            return b""
+            return None
 
     def _before(self, position: Position) -> tuple[Position, Term]:
         """Return the nearest known frame start at or before a position on the disk, and the term before it."""

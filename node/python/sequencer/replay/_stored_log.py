@@ -62,5 +62,5 @@ class StoredLog(LogHistory):
     def _recent_parts(self, survey: Survey) -> Iterator[Part]:
         return iter(())
 
-    def _recent_frame(self, position: Position) -> bytes:
-        return b""
+    def _recent_part(self, position: Position) -> Part | None:
+        return None

@@ -1,0 +1,395 @@
+"""Writes an analysis as one page of HTML.
+
+Invariants:
+- Text stays text: `_tag` escapes every string that is not `_Html`. The page has no script, and its policy allows only
+  its own style sheet, so a browser fetches nothing for it.
+- The size of the page is bounded: each list has a limit, and says so where it applies.
+"""
+
+import base64
+import hashlib
+import math
+import os
+import secrets
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from importlib.resources import files
+from pathlib import Path
+from typing import Final
+
+from sequencer._plots import Axis, Mark, Panel, Series, escape, inline, plot
+from sequencer.analysis._text import count_text, duration_text, period_text, time_text
+from sequencer.analysis._values import Analysis, Chain, EventKind, ServiceAnalysis
+from sequencer.errors import StorageError
+
+_START: Final = (
+    '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
+    '<meta name="generator" content="sequencer analyze">'
+)
+_VERDICTS_MAX: Final = 50
+_ROWS_MAX: Final = 100
+_PLOTS_MAX: Final = 12
+_SHADES_MAX: Final = 40
+_COLUMNS: Final = 60
+_LETTERS: Final = {
+    EventKind.ELECTION: "E",
+    EventKind.UPGRADE: "U",
+    EventKind.PROMOTION: "P",
+    EventKind.ROLLBACK: "B",
+    EventKind.VOID: "V",
+    EventKind.RESTORE: "R",
+}
+_DAY_S: Final = 86_400
+_STEPS_S: Final = (
+    1,
+    2,
+    5,
+    10,
+    15,
+    30,
+    60,
+    120,
+    300,
+    600,
+    900,
+    1800,
+    3600,
+    7200,
+    10_800,
+    21_600,
+    43_200,
+    _DAY_S,
+)
+
+
+class _Html(str):
+    """Markup, in contrast to text."""
+
+    __slots__ = ()
+
+
+def write_report(path: str | Path, analysis: Analysis) -> None:
+    """Write the page of `render_report` to a file. An earlier report stays until the new one is complete.
+
+    Raises:
+        StorageError: The file exists, and is neither empty nor an earlier report; or it cannot be written.
+    """
+    check_target(Path(path))
+    target = Path(os.path.realpath(path))
+    incomplete = target.with_name(f".report-{secrets.token_hex(8)}.incomplete")
+    try:
+        try:
+            incomplete.write_bytes(render_report(analysis).encode())
+            incomplete.replace(target)
+        finally:
+            incomplete.unlink(missing_ok=True)
+    except OSError as error:
+        raise StorageError(f"{path} cannot be written: {error.strerror}. Choose another file.") from error
+
+
+def check_target(path: Path) -> None:
+    """Raise `StorageError` if a report must not, or cannot, be written to a path."""
+    if not path.parent.is_dir():
+        raise StorageError(
+            f"{path} cannot be written, because {path.parent} is no directory. Choose another file."
+        )
+    if path.is_file():
+        with path.open("rb") as file:
+            if file.read(len(_START)) in (b"", _START.encode()):
+                return
+    if path.exists():
+        raise StorageError(f"{path} exists, and is not a report. Choose another name, or remove it.")
+
+
+def render_report(analysis: Analysis) -> str:
+    """Return an analysis as a page of HTML of at most 1 MiB, which needs no other file and no network."""
+    style = files(__package__).joinpath("report.css").read_text(encoding="utf-8")
+    digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
+    policy = f"default-src 'none'; style-src 'sha256-{digest}'; base-uri 'none'; form-action 'none'"
+    sections = (_verdicts, _traffic, _services, _chains, _events, _schemas) if analysis.frames else ()
+    body = _tag(
+        "main",
+        _tag("header", *_header(analysis)),
+        *(_tag("section", *parts) for section in (*sections, _unknown) if (parts := list(section(analysis)))),
+    )
+    return (
+        f'{_START}<meta http-equiv="Content-Security-Policy" content="{policy}">'
+        '<meta name="viewport" content="width=device-width, initial-scale=1">'
+        f"<title>Analysis of the log</title><style>{style}</style></head><body>{body}</body></html>\n"
+    )
+
+
+def _header(analysis: Analysis) -> Iterator[_Html]:
+    yield _tag("h1", "Analysis of the log")
+    when = period_text(analysis.first_ns, analysis.last_ns) if analysis.frames else "without any frame"
+    cluster = analysis.cluster or "unknown"
+    yield _tag("p.dim", f"Cluster {cluster}, positions {analysis.start} to {analysis.end}, {when}.")
+    figures = {
+        "log time": duration_text(analysis.last_ns - analysis.first_ns),
+        "frames": f"{analysis.frames:,}",
+        "messages": f"{analysis.total.messages:,}",
+        "outputs": f"{analysis.total.outputs:,}",
+        "services": f"{len(analysis.services):,}",
+    }
+    yield _tag("dl", *(_tag("div", _tag("dt", name), _tag("dd", value)) for name, value in figures.items()))
+    yield from (_tag("p.note", note) for note in analysis.notes)
+
+
+def _verdicts(analysis: Analysis) -> Iterator[_Html]:
+    yield _tag("h2", "Verdicts")
+    if not analysis.verdicts:
+        text = "The log shows no stuck or lagging service, no growing backlog, and no jump of its clock."
+        yield _tag(
+            "div.verdict fine",
+            _tag("p", text),
+            _tag("p.dim", "The last section lists what a log cannot tell."),
+        )
+    for one in analysis.verdicts[:_VERDICTS_MAX]:
+        yield _tag(
+            "div.verdict critical" if one.is_critical else "div.verdict",
+            _tag("p", _tag("b", one.kind.replace("_", " ")), " ", one.text),
+            _tag("p.dim", *_with_code(one.advice)),
+        )
+    yield from _more(len(analysis.verdicts), _VERDICTS_MAX, "verdicts")
+
+
+def _traffic(analysis: Analysis) -> Iterator[_Html]:
+    yield _tag("h2", "Traffic")
+    letters = ", ".join(f"{_LETTERS[kind]} {kind}" for kind in EventKind if kind in analysis.event_counts)
+    yield _tag(
+        "p.dim",
+        f"Each point covers {duration_text(analysis.bin_ns)}; times are in UTC. ",
+        letters and f"Dashed lines mark events: {letters}. ",
+        "Shading marks verdicts." if analysis.verdicts else "",
+    )
+    series = [
+        _rates("messages", analysis, {number: one.messages for number, one in analysis.timeline.items()}),
+        _rates("outputs", analysis, {number: one.outputs for number, one in analysis.timeline.items()}),
+    ]
+    rate = Axis("per second", _rate_text)
+    yield _figure(plot("Rates", series, x=_time_axis(analysis), y=rate, marks=_marks(analysis)))
+
+
+def _services(analysis: Analysis) -> Iterator[_Html]:
+    if not analysis.services:
+        return
+    yield _tag("h2", "Services")
+    yield _tag(
+        "p.dim",
+        "A round trip lasts from a cause to its output in the log. It includes the wait for the service.",
+    )
+    ranks = {one.service: rank for rank, one in reversed(list(enumerate(analysis.verdicts)))}
+    services = sorted(analysis.services, key=lambda one: ranks.get(one.name, math.inf))
+    yield _table(
+        ("service", ">outputs", ">median", ">p99", ">p99.9", ">longest", ">last output"),
+        (
+            (
+                one.name,
+                f"{one.total.outputs:,}",
+                *(
+                    duration_text(value) if one.total.measured else "-"
+                    for value in (one.total.p50_ns, one.total.p99_ns, one.total.p999_ns, one.total.max_ns)
+                ),
+                "none" if one.last_output_ns is None else time_text(one.last_output_ns),
+            )
+            for one in services[:_ROWS_MAX]
+        ),
+    )
+    yield from _more(len(services), _ROWS_MAX, "services")
+    plotted = [one for one in services if one.timeline][:_PLOTS_MAX]
+    for one in plotted:
+        yield _tag("article", _tag("h3", one.name), _tag("div.pair", *_service_plots(analysis, one)))
+    if (count := sum(one.total.outputs > 0 for one in services)) > len(plotted):
+        yield _tag("p.dim", f"{len(plotted)} of the {count:,} services with outputs have plots.")
+
+
+def _service_plots(analysis: Analysis, service: ServiceAnalysis) -> Iterator[_Html]:
+    time, marks = _time_axis(analysis), _marks(analysis, service)
+    measured = {number: one for number, one in service.timeline.items() if one.measured}
+
+    def line(name: str, field: str, color: int) -> Series:
+        # A logarithmic axis has no place for 0.
+        points = [
+            (_middle(analysis, number), max(getattr(measured[number], field), 1000))
+            if number in measured
+            else None
+            for number in _bins(analysis)
+        ]
+        return Series(name, points, color=color)
+
+    lines = [line("longest", "max_ns", 4), line("p99", "p99_ns", 3), line("median", "p50_ns", 2)]
+    if lines[0].points == lines[1].points:
+        del lines[0]
+    yield _figure(
+        plot("Round trips", lines, x=time, y=Axis("", duration_text, is_log=True), marks=marks, height_px=150)
+    )
+    outputs = _rates("outputs", analysis, {number: one.outputs for number, one in service.timeline.items()})
+    rate = Axis("per second", _rate_text)
+    yield _figure(plot("Rate", [outputs._replace(color=1)], x=time, y=rate, marks=marks, height_px=150))
+
+
+def _chains(analysis: Analysis) -> Iterator[_Html]:
+    if analysis.chains:
+        yield _tag("h2", "Slowest chains of causes")
+        text = "Each frame has caused the next. Chains that waited together count as one. "
+        yield _tag("p.dim", text, *_with_code("`sequencer trace POSITION` shows all effects of a frame."))
+        yield from (_chain(analysis, one, is_open=index < 3) for index, one in enumerate(analysis.chains))
+
+
+def _chain(analysis: Analysis, chain: Chain, *, is_open: bool) -> _Html:
+    first, last = chain.hops[0], chain.hops[-1]
+    kinds = dict.fromkeys(
+        one.kind for one in analysis.events if first.position < one.position < last.position
+    )
+    slowest = max(chain.hops, key=lambda hop: hop.after_cause_ns)
+    summary = _tag(
+        "summary",
+        _tag("b", duration_text(chain.total_ns)),
+        f" {' → '.join(hop.source for hop in chain.hops)} ",
+        _tag("span.dim", time_text(first.time_ns), f", across: {', '.join(kinds)}" if kinds else ""),
+    )
+    hops = (
+        _tag(
+            "li",
+            _tag(
+                "span.delay slowest" if hop is slowest else "span.delay",
+                ("…" if chain.has_earlier_causes else "start")
+                if hop is first
+                else f"+{duration_text(hop.after_cause_ns)}",
+            ),
+            _tag(
+                "div",
+                _tag("bdi", hop.source),
+                _tag("span.dim", f" {hop.kind.replace('_', ' ')} at {hop.position}"),
+                hop.content and _tag("code", hop.content),
+            ),
+        )
+        for hop in chain.hops
+    )
+    return _Html(f"<details{' open' if is_open else ''}>{summary}{_tag('ol', *hops)}</details>")
+
+
+def _events(analysis: Analysis) -> Iterator[_Html]:
+    if analysis.events:
+        yield _tag("h2", "Events")
+        yield _table(
+            ("time", "kind", "event", ">position"),
+            ((time_text(one.time_ns), one.kind, one.text, str(one.position)) for one in analysis.events),
+        )
+        for kind, count in analysis.event_counts.items():
+            if count > (kept := sum(one.kind is kind for one in analysis.events)):
+                yield _tag(
+                    "p.dim", f"The table and the plots have the last {kept} of {count_text(count, kind)}."
+                )
+
+
+def _schemas(analysis: Analysis) -> Iterator[_Html]:
+    if total := analysis.total.messages + analysis.total.outputs:
+        yield _tag("h2", "Most frequent messages and outputs")
+        yield _table(
+            ("class", ">schema", ">frames", ">share"),
+            (
+                (one.name, str(one.id), f"{one.count:,}", f"{one.count / total:.1%}")
+                for one in analysis.schemas
+            ),
+        )
+
+
+def _unknown(analysis: Analysis) -> Iterator[_Html]:
+    yield _tag("h2", "Unknown from the log alone")
+    yield _tag(
+        "ul",
+        *(_tag("li", one.text, " ", _tag("span.dim", *_with_code(one.advice))) for one in analysis.unknown),
+    )
+
+
+def _bins(analysis: Analysis) -> range:
+    return range((analysis.last_ns - analysis.first_ns) // analysis.bin_ns + 1)
+
+
+def _middle(analysis: Analysis, number: int) -> float:
+    return analysis.first_ns + (number + 0.5) * analysis.bin_ns
+
+
+def _rates(name: str, analysis: Analysis, counts: Mapping[int, int]) -> Series:
+    # The log ends within the last bin, so a rate for it would be too low, or mere chance.
+    bins = _bins(analysis)[:-1] or range(1)
+    return Series(
+        name, [(_middle(analysis, one), counts.get(one, 0) * 1e9 / analysis.bin_ns) for one in bins]
+    )
+
+
+def _rate_text(per_s: float) -> str:
+    unit, name = (1e6, " M") if per_s >= 1e6 else (1e3, " k") if per_s >= 1e3 else (1, "")
+    return f"{per_s / unit:.3g}{name}"
+
+
+def _time_axis(analysis: Analysis) -> Axis:
+    first, last = analysis.first_ns, max(analysis.last_ns, analysis.first_ns + 10**9)
+    rough_s = (last - first) / 4e9
+    step_s = next((one for one in _STEPS_S if one >= rough_s), math.ceil(rough_s / _DAY_S) * _DAY_S)
+    patterns = ((60, "%H:%M:%S"), (21_600, "%H:%M"), (_DAY_S, "%d. %H:%M"), (30 * _DAY_S, "%m-%d"))
+    pattern = next((pattern for below_s, pattern in patterns if step_s < below_s), "%y-%m-%d")
+    step_ns = step_s * 10**9
+    ticks = range(-(-first // step_ns) * step_ns, last + 1, step_ns)
+    return Axis(text=lambda time_ns: time_text(time_ns, pattern), ticks=ticks, limits=(first, last))
+
+
+def _marks(analysis: Analysis, service: ServiceAnalysis | None = None) -> list[Mark]:
+    """Return the events and verdicts of the cluster, with those of one service or of all."""
+    shades = [
+        Mark(period.from_ns, note=f"{one.service} {one.kind.replace('_', ' ')}", until=period.until_ns)
+        for one in analysis.verdicts
+        if service is None or one.service in ("", service.name)
+        for period in one.periods
+    ]
+    # Events that are too close to tell apart share one line, with one letter for each kind.
+    columns: dict[int, dict[EventKind, int]] = {}
+    for event in analysis.events:
+        if service is None or event.service in (None, service.id):
+            column = (
+                (event.time_ns - analysis.first_ns) * _COLUMNS // (analysis.last_ns - analysis.first_ns + 1)
+            )
+            columns.setdefault(column, {}).setdefault(event.kind, event.time_ns)
+    lines = [
+        Mark(
+            min(times.values()),
+            "".join(_LETTERS[kind] for kind in times),
+            "; ".join(f"{time_text(time_ns)} {kind}" for kind, time_ns in times.items()),
+        )
+        for times in columns.values()
+    ]
+    return [*shades[:_SHADES_MAX], *lines]
+
+
+def _tag(name: str, *children: str) -> _Html:
+    """Return an element. Its classes follow its name after a dot."""
+    name, _, classes = name.partition(".")
+    content = "".join(one if isinstance(one, _Html) else escape(one) for one in children)
+    return _Html(
+        f'<{name} class="{classes}">{content}</{name}>' if classes else f"<{name}>{content}</{name}>"
+    )
+
+
+def _with_code(advice: str) -> list[str]:
+    """Return an advice with its commands as code. Advice contains no text from the log."""
+    return [_tag("code", part) if index % 2 else part for index, part in enumerate(advice.split("`"))]
+
+
+def _figure(panel: Panel) -> _Html:
+    return _tag("figure", _Html(inline(panel)))
+
+
+def _table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> _Html:
+    """Return a table. Columns with numbers have `>` in front of their names."""
+
+    def row(tag: str, cells: Iterable[str]) -> _Html:
+        tags = (f"{tag}.number" if one.startswith(">") else tag for one in columns)
+        return _tag("tr", *(_tag(name, cell) for name, cell in zip(tags, cells, strict=True)))
+
+    heading = row("th", (one.removeprefix(">") for one in columns))
+    return _tag("div.scroll", _tag("table", heading, *(row("td", one) for one in rows)))
+
+
+def _more(count: int, shown: int, plural: str) -> Iterator[_Html]:
+    if count > shown:
+        yield _tag("p.dim", *_with_code(f"These are {shown} of {count:,} {plural}; `-o json` prints all."))

@@ -1,0 +1,146 @@
+"""Turns the periods in which inputs waited into verdicts, and names those that a log cannot support."""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Waits
+from sequencer.analysis._text import count_text, duration_text, period_text
+from sequencer.analysis._values import LogVerdict, Period, Unknown
+from sequencer.performance import VerdictKind
+from sequencer.performance.trend import find_trend
+
+_GROWTH_FOR_NS: Final = 30 * 10**9
+_GROWTH_NS: Final = 500 * 10**6
+_GROWTH_POINTS: Final = 8
+_GROWTH_AGREEMENT: Final = 0.8
+"""A backlog grows if the shortest round trips rise for this long, by this much, and this steadily."""
+
+_HANDLERS: Final = "If it happens again, `sequencer top` names the handler that takes the most time."
+
+UNKNOWN: Final = (
+    Unknown(
+        kind=VerdictKind.STUCK,
+        text="Whether a service is stuck at the end of the log: an input without an answer proves nothing.",
+        advice="`sequencer status` judges the running services by the reports of their replicas.",
+    ),
+    Unknown(
+        kind=VerdictKind.SLOWING_HANDLER,
+        text="The processing time of a handler: a round trip includes waiting, and rises with the load.",
+        advice="`sequencer top` shows the times that the replicas measure.",
+    ),
+    Unknown(
+        kind=VerdictKind.SLOW_REPLICA,
+        text="One slow replica: the log has only the outputs of the fastest.",
+        advice="`sequencer status` compares the replicas.",
+    ),
+    Unknown(
+        kind=VerdictKind.GROWING_STATE,
+        text="Growing state: the log does not record the memory of replicas.",
+        advice="`sequencer status` judges it by their samples.",
+    ),
+    Unknown(
+        kind=VerdictKind.DISK_FILLING,
+        text="A filling disk: the log does not record free space.",
+        advice="`sequencer doctor` checks the disk of each node.",
+    ),
+    Unknown(
+        kind=VerdictKind.CLOCK_OFF,
+        text="Whether the log's clock was right: the log has no other clock to compare it with.",
+        advice="`sequencer doctor` compares it with the leader's wall clock.",
+    ),
+)
+
+
+def judge(measured: Measured, name_of: Callable[[int], str]) -> list[LogVerdict]:
+    """Return the verdicts by their kinds, most serious first, and then by their peaks."""
+    verdicts = [
+        verdict
+        for number, one in measured.services.items()
+        for verdict in _judge_service(name_of(number), one.waits)
+    ]
+    if measured.jumps.worst:
+        jump = measured.jumps.worst[0]
+        verdicts.append(
+            _verdict(
+                VerdictKind.CLOCK_OFF,
+                "",
+                measured.jumps,
+                f"The log's clock jumped by {duration_text(jump.peak_ns)}, {_when(jump)}, although ticks were due",
+                "Either no leader ran for so long, or a new leader has set the clock forward. Overdue timers then "
+                "fired at once. Unless the cluster was stopped, check the clocks of the hosts with `sequencer doctor`.",
+            )
+        )
+    order = list(VerdictKind)
+    return sorted(verdicts, key=lambda one: (order.index(VerdictKind(one.kind)), -one.periods[0].peak_ns))
+
+
+def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
+    if waits.stalls.worst:
+        stall = waits.stalls.worst[0]
+        yield _verdict(
+            VerdictKind.STUCK,
+            name,
+            waits.stalls,
+            f"{name} sent nothing for {duration_text(stall.peak_ns)} while an input waited, {_when(stall)}",
+            "Look for a restart, a halt or a slow handler in the logs of its replicas. If all services waited at that "
+            f"time, look at the disks of the nodes. `sequencer trace {stall.position}` shows the input.",
+        )
+    if waits.lags.worst:
+        lag = waits.lags.worst[0]
+        yield _verdict(
+            VerdictKind.LAGGING,
+            name,
+            waits.lags,
+            f"{name} was up to {duration_text(lag.peak_ns)} behind, {_when(lag)}",
+            f"Compare that time with the rate of messages and the last promotion; `sequencer trace {lag.position}` "
+            f"shows the input that waited longest. {_HANDLERS}",
+        )
+    if rises := [rise for one in waits.backlogs.worst if (rise := _rise(one))]:
+        (_, first_ns), *_, (_, last_ns) = rises[0].points
+        yield _verdict(
+            VerdictKind.GROWING_BACKLOG,
+            name,
+            Periods(len(rises), rises),
+            f"The backlog of {name} grew steadily {_when(rises[0])}: its shortest round trips rose from "
+            f"{duration_text(first_ns)} to {duration_text(last_ns)}",
+            f"Inputs arrived faster than it processed them. Check whether their rate rose at that time. {_HANDLERS}",
+        )
+
+
+def _rise(period: SampledPeriod) -> SampledPeriod | None:
+    """Return the part of a period from its lowest point to its highest, if the waits rise steadily in it."""
+    waits = [wait_ns for _, wait_ns in period.points]
+    top = waits.index(max(waits))
+    # Of equally low points, the last one begins the rise.
+    points = period.points[min(range(top, -1, -1), key=waits.__getitem__) : top + 1]
+    from_ns, until_ns = points[0][0], points[-1][0]
+    trend = find_trend([(time_ns - from_ns, wait_ns) for time_ns, wait_ns in points])
+    if (
+        len(points) < _GROWTH_POINTS
+        or until_ns - from_ns < _GROWTH_FOR_NS
+        or trend.agreement < _GROWTH_AGREEMENT
+        or trend.slope * (until_ns - from_ns) < _GROWTH_NS
+    ):
+        return None
+    return SampledPeriod(
+        from_ns=from_ns, until_ns=until_ns, peak_ns=period.peak_ns, position=period.position, points=points
+    )
+
+
+def _when(period: Period) -> str:
+    return period_text(period.from_ns, period.until_ns)
+
+
+def _verdict(kind: VerdictKind, service: str, periods: Periods, text: str, advice: str) -> LogVerdict:
+    again = f" That is the worst of {count_text(periods.count, 'such period')}." if periods.count > 1 else ""
+    return LogVerdict(
+        kind=kind,
+        is_critical=kind in (VerdictKind.STUCK, VerdictKind.LAGGING),
+        service=service,
+        text=f"{text}.{again}",
+        advice=advice,
+        periods=[
+            Period(from_ns=one.from_ns, until_ns=one.until_ns, peak_ns=one.peak_ns, position=one.position)
+            for one in periods.worst
+        ],
+    )
