@@ -107,13 +107,13 @@ def test_a_native_node_takes_the_configuration_and_has_the_declared_status(tmp_p
         node.stop(hand_over=False)
         assert node.wait(30.0) == ""
     declared = {field.encode_name for field in msgspec.structs.fields(NodeStatus)}
-    # The Python part of the node adds `process`, and the admin endpoint of each member.
+    # The Python part of the node adds `process`, `performance`, and the admin endpoint of each member.
     assert tree.keys() == declared - {"process", "performance"}
     assert set(DOCUMENT["components"]["schemas"]["NodeStatus"]["properties"]) == declared
     # Decoding and encoding with the declared type must keep every field, and `status_tree` must have them all.
     passed_on = json.loads(msgspec.json.encode(decode_status(json.dumps(tree).encode())))
     assert shape(passed_on) == shape(
-        tree | {"process": None, "members": [tree["members"][0] | {"admin": None}]}
+        tree | {"process": None, "performance": None, "members": [tree["members"][0] | {"admin": None}]}
     )
     assert shape({**status_tree(), "a_field_of_the_next_release": None}) == shape(
         {**tree, "a_field_of_the_next_release": None}

@@ -22,8 +22,13 @@ BANNED = {
     "a value that the caller chooses": "secrets os.urandom random.random random.choice random.uniform",
 }
 """Modules and names, by their replacement. A name with brackets may still appear in annotations."""
-EXEMPT = {"hosting/process_copies.py", "service/_canary_workers.py"}
-"""The forks themselves, which are not reached in an environment without `forks`."""
+EXEMPT = {
+    "hosting/process_copies.py",
+    "service/_canary_workers.py",
+    "service/_sampler.py",
+    "service/_process_figures.py",
+}
+"""The forks, which an environment without `forks` does not reach, and the samples, which need the system's clock."""
 
 
 def used_names(source):

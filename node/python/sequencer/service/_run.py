@@ -12,7 +12,7 @@ from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.service._divergence import DivergenceError
 from sequencer.service._host import Host
 from sequencer.service._sampler import sending_samples
-from sequencer.service._settings import ServiceSettings, connect_replica
+from sequencer.service._settings import ServiceSettings
 from sequencer.service._snapshots import ReplicaSnapshots
 from sequencer.service.diverged_state import save_diverged_state
 from sequencer.service.machine_loader import Machines, Previous, handled_schemas, python_machines
@@ -64,7 +64,7 @@ def run_service(
         environment=environment,
     ) as host:
         on_start(host)
-        with sending_samples(host, settings, connect_replica(settings, environment)):
+        with sending_samples(host, settings, environment):
             host.run(is_stopping)
 
 

@@ -20,11 +20,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 import sequencer
-from sequencer import _native
+from sequencer.environment import Clock, Environment
 from sequencer.performance.samples import ATTRIBUTES_MAX, HANDLERS_MAX, TEXT_MAX, HandlerSample, ReplicaSample
 from sequencer.service._process_figures import ProcessFigures
 from sequencer.service._replica_view import ReplicaView
-from sequencer.service._settings import ServiceSettings
+from sequencer.service._settings import ServiceSettings, connect_replica
 from sequencer.service.machine_loader import handled_schemas
 from sequencer.state_machine import Kernel
 from sequencer.state_machine.onlooker import collection_sizes, handler_names
@@ -144,9 +144,13 @@ def _largest(kernel: Kernel) -> dict[str, int]:
 
 @contextlib.contextmanager
 def sending_samples(
-    replica: ReplicaView, settings: ServiceSettings, client: _native.Client
+    replica: ReplicaView, settings: ServiceSettings, environment: Environment
 ) -> Iterator[None]:
-    """Send samples while the body runs, and a last one after it."""
+    """Send samples while the body runs, and a last one after it; none if the caller controls the clock."""
+    if type(environment.clock) is not Clock:
+        yield
+        return
+    client = connect_replica(settings, environment)
     sampler, is_over = Sampler(replica, settings), threading.Event()
 
     def send() -> None:
