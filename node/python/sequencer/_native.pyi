@@ -22,6 +22,7 @@ __all__ = [
     "Frame",
     "GatewayReader",
     "GatewayShortcut",
+    "LogScan",
     "LogWriter",
     "MachineContext",
     "NativeEcho",

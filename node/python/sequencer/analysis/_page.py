@@ -101,7 +101,7 @@ def check_target(path: Path) -> None:
 
 
 def render_report(analysis: Analysis) -> str:
-    """Return an analysis as a page of HTML of at most 1 MiB, which needs no other file and no network."""
+    """Return an analysis as a page of HTML of at most 3 MiB, which needs no other file and no network."""
     style = files(__package__).joinpath("report.css").read_text(encoding="utf-8")
     digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
     policy = f"default-src 'none'; style-src 'sha256-{digest}'; base-uri 'none'; form-action 'none'"
