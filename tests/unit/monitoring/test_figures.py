@@ -137,13 +137,12 @@ def test_lag_is_what_a_service_has_yet_to_apply() -> None:
     watched.log.add(FrameKind.TICK)
     service = watched.service(1.0)
     # The service does not need to apply its own outputs and ticks.
-    assert (service.lag_bytes, service.lag_s, service.lag_bytes_per_s) == (0, 0.0, None)
+    assert (service.lag_bytes, service.lag_bytes_per_s) == (0, None)
     for _ in range(3):
         watched.log.message(after_us=500_000)
     end = watched.log.end
     service = watched.service(2.0)
     assert service.lag_bytes == end - cause
-    assert service.lag_s == pytest.approx(1.5)
     assert service.lag_bytes_per_s == end - cause
     watched.log.progress(ECHO, end)
     service = watched.service(3.0)
@@ -199,6 +198,5 @@ def test_times_of_frames_are_found_as_long_as_they_are_kept() -> None:
         times.add(b"".join(struct.pack("<QQ", 8 * at, at) for at in range(first, first + 40, 2)))
     assert times.of(8 * 398) == 398
     assert times.of(8 * 397) is None
-    assert times.at_or_after(8 * 397) == 398
-    assert times.of(0) is None and times.at_or_after(0) is None
+    assert times.of(0) is None
     assert times.last_ns == 398

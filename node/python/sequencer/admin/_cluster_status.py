@@ -2,8 +2,10 @@
 
 from dataclasses import dataclass
 
+from sequencer.admin._verdicts import node_verdicts, service_figures
 from sequencer.errors import CertificateRefusedError, FailedError, UnavailableError
 from sequencer.node.status import NodeStatus, Role
+from sequencer.performance.values import PerformanceVerdict, ServiceFigures, VerdictKind
 
 
 @dataclass(frozen=True)
@@ -55,6 +57,34 @@ class ClusterStatus:
         followed = {one.leader for one in self.statuses} - {None}
         elsewhere = followed - {one.node for one in self.statuses}
         return elsewhere.pop() if len(followed) == 1 and elsewhere else None
+
+    @property
+    def judge(self) -> NodeStatus | None:
+        """Status of the node whose verdicts on services count: the leader, unless a node knows a newer term."""
+        leader = self.leader
+        return leader if leader and all(one.term <= leader.term for one in self.statuses) else None
+
+    @property
+    def figures(self) -> list[ServiceFigures]:
+        """State, lag and processing times of each service in use; empty without a `judge`."""
+        return [] if (judge := self.judge) is None else service_figures(judge)
+
+    def verdicts(self, command_options: str = "") -> list[PerformanceVerdict]:
+        """Return what is slow: the verdicts of the `judge`, and those of the other nodes on their disks.
+
+        Critical verdicts come first. An empty result does not mean that all is well: see the states in `figures`.
+
+        Args:
+            command_options: Text to append to advised commands, such as ` --profile prod`.
+        """
+        judge = self.judge
+        # A node may have answered at two addresses.
+        others = {one.node: one for one in self.statuses if judge is None or one.node != judge.node}
+        found = [] if judge is None else node_verdicts(judge, command_options)
+        for other in others.values():
+            own = node_verdicts(other, command_options)
+            found += [one for one in own if one.kind == VerdictKind.DISK_FILLING]
+        return sorted(found, key=lambda one: not one.is_critical)
 
     def endpoint_of(self, node: int) -> str | None:
         """Return the URL at which a node has answered; None if it has not."""

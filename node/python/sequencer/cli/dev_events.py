@@ -9,6 +9,7 @@ from typing import assert_never
 
 from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
 from sequencer.cli.replay_report import print_difference
+from sequencer.cli.verdict_text import verdict_lines
 from sequencer.local import (
     ClusterStarted,
     ClusterStopped,
@@ -19,6 +20,7 @@ from sequencer.local import (
     NodeRestarted,
     ReplicasStarted,
     ServiceNotice,
+    VerdictChanged,
 )
 from sequencer.local.cluster import config_path, log_path
 
@@ -60,6 +62,8 @@ class EventPrinter:
                 self._say("replayed", text, service=service, version=version, text=text)
             case ServiceNotice(kind=kind, service=service, version=version, text=text):
                 self._say(kind, text, service=service, version=version, text=text)
+            case VerdictChanged():
+                self._print_verdict(event)
             case ReplicasStarted(position=position):
                 self._restart_view(position)
             case _:
@@ -77,6 +81,15 @@ class EventPrinter:
             print_json({"event": event, **facts})
         else:
             print_text(*sentences.split("\n"))
+
+    def _print_verdict(self, event: VerdictChanged) -> None:
+        if self._is_json:
+            print_json({"event": "verdict" if event.holds else "verdict_ended", "verdict": event.verdict})
+        elif event.holds:
+            for line, color in verdict_lines([event.verdict]):
+                print_text(line, color=color or None)
+        else:
+            print_text(f"No longer so: {event.verdict.text}")
 
     def _print_start(self, event: ClusterStarted) -> None:
         directory, cluster, pids = event.directory, event.cluster, event.pids

@@ -1,12 +1,15 @@
 """`sequencer status`: prints the status of all nodes of a cluster."""
 
-from sequencer.admin import ClusterStatus
+from collections.abc import Iterator
+
+from sequencer.admin import ClusterStatus, ServiceHealth
 from sequencer.admin._service_views import read_health
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.service.status import advice_flags, print_health
-from sequencer.node.clock_offset import describe_clock
+from sequencer.cli.verdict_text import unknown_lines, verdict_lines
 from sequencer.node.status import Holder, NodeStatus
+from sequencer.performance.values import OK, UNKNOWN
 
 MIB = 1 << 20
 COLUMNS = (
@@ -26,7 +29,7 @@ NUMBERS = ("term", "commit", "durable", "end", "lag")
 
 
 def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
-    """Print each node's role, log positions and whether it has caught up, and the state of each service.
+    """Print each node's role, log positions and whether it has caught up, the state of each service, and what is slow.
 
     Example: sequencer status --node 10.0.0.1:7401 --token-file admin-token
     """
@@ -36,7 +39,14 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
         read_health(admin, cluster, advice_flags(options, leader)) if (leader := cluster.leader) else []
     )
     if output is Output.JSON:
-        print_json(to_json(cluster) | {"services": services})
+        print_json(
+            to_json(cluster)
+            | {
+                "services": services,
+                "verdicts": cluster.verdicts(options.flags()),
+                "figures": cluster.figures,
+            }
+        )
     else:
         for line in headlines(cluster):
             print_text(line)
@@ -44,6 +54,10 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
         if services:
             print_text("")
             print_health(services)
+        if lines := list(performance_lines(cluster, services, options.flags())):
+            print_text("")
+            for line, color in lines:
+                print_text(line, color=color or None)
     if not cluster.statuses:
         raise cluster.why_no_leader()
 
@@ -99,22 +113,27 @@ def headlines(cluster: ClusterStatus) -> list[str]:
     if leader is not None and leader.retention.holder is not None:
         lines.append(describe_holder(leader.retention.holder))
     lines += [
-        f"The disk of node {found.node} has reached its reserve." for found in statuses if found.disk.is_low
-    ]
-    lines += [
-        f"The log will fill the disk of node {found.node}. Trim it, release the oldest hold, or enlarge the disk."
-        for found in statuses
-        if found.disk.is_filling and not found.disk.is_low
-    ]
-    lines += [
         f"Node {found.node} may have lost acknowledged bytes (term {found.claim.term}, position "
         f"{found.claim.position}). It cannot lead until it has checked this with its peers."
         for found in statuses
         if found.claim is not None
     ]
-    lines += filter(None, map(describe_clock, statuses))
     lines += [one.error for one in cluster.nodes if one.error and one.is_certificate_refused and statuses]
     return lines
+
+
+def performance_lines(
+    cluster: ClusterStatus, services: list[ServiceHealth], options: str
+) -> Iterator[tuple[str, str]]:
+    """Return the verdicts, and say of the other services that answer whether they keep up."""
+    yield from verdict_lines(cluster.verdicts(options))
+    up = {one.name for one in services if one.state == "up"}
+    if up and cluster.judge is None:
+        yield from unknown_lines((name, "A newer term has begun.") for name in sorted(up))
+    figures = [one for one in cluster.figures if one.name in up]
+    yield from unknown_lines((one.name, one.why_unknown) for one in figures if one.state == UNKNOWN)
+    if well := [one.name for one in figures if one.state == OK]:
+        yield f"Keeping up: {', '.join(well)}.", ""
 
 
 def describe_holder(holder: Holder) -> str:

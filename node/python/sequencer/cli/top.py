@@ -1,4 +1,4 @@
-"""`sequencer top`: shows the throughput of the log and the lag of each service."""
+"""`sequencer top`: shows the verdicts, the throughput of the log, and the lag and the handlers of each service."""
 
 import contextlib
 from itertools import islice
@@ -21,7 +21,7 @@ def top(
         typer.Option(
             "--service-metrics",
             metavar="HOST:PORT",
-            help="Metrics address of a replica (its --metrics); may be repeated. Adds processing times.",
+            help="Metrics address of a replica (its --metrics); may be repeated. Adds the state of its process.",
         ),
     ] = None,
     every_s: Annotated[
@@ -32,7 +32,7 @@ def top(
         typer.Option(
             "--over",
             metavar="SECONDS",
-            help="Length of the sliding window for latencies, shares and trends.",
+            help="Length of the sliding window for latencies and shares.",
             min=1.0,
             max=600.0,
         ),
@@ -54,10 +54,10 @@ def top(
     ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show throughput, latency and lag of each service, the share of each replica, and the state of the nodes.
+    """Show what is slow, the throughput, latency and lag of each service, its handlers, and the state of the nodes.
 
-    The command reads new frames of the log, and needs no support from the services. With `-o json`, each update is one
-    line. The first update follows after one interval. Ctrl-C stops the command.
+    The command reads new frames of the log, and asks the nodes. With `-o json`, each update is one line.
+    The first update follows after one interval. Ctrl-C stops the command.
 
     Example: sequencer top --node 10.0.0.1:7401 --over 60
     """

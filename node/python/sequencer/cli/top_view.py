@@ -1,4 +1,4 @@
-"""Formats a report as text: a line about the log, and tables of services, replicas, message types and nodes."""
+"""Formats a report as text: a line about the log, and tables of services, replicas, handlers and nodes."""
 
 from collections.abc import Iterator
 
@@ -7,15 +7,20 @@ from rich.table import Table
 
 from sequencer._units import size_text
 from sequencer.cli.output import make_line, make_table
-from sequencer.monitoring.report import Report, ServicePart
+from sequencer.cli.verdict_text import unknown_lines, verdict_lines
+from sequencer.monitoring.replica_metrics import HostLook
+from sequencer.monitoring.report import ReplicaPart, Report, ServicePart
+from sequencer.performance.values import UNKNOWN
 
 _SERVICES = (
     *("service", "version", "epoch", "k", "outputs/s", "p50", "p99", "p99.9", "max", "timed"),
-    *("lag", "lag s", "trend"),
+    *("behind", "backlog", "verdict"),
 )
-_REPLICAS = ("service", "replica", "wins", "first", "repeated", "refused", "last k", "lag", "state")
-_TYPES = ("service", "replica", "schema", "samples", "mean", "p50 up to", "p99 up to")
-_STEADY_BYTES_PER_S = 1024
+_REPLICAS = (
+    *("service", "replica", "wins", "first", "repeated", "refused", "last k"),
+    *("behind", "backlog", "busy", "memory", "state"),
+)
+_HANDLERS = ("service", "replica", "handler", "inputs/s", "mean", "share")
 _STAGES = ("admission", "replication", "disk", "notification", "scheduler")
 _NODES = ("node", "role", "term", "commit", "durable", "lag", "disk free", "admin")
 
@@ -35,9 +40,9 @@ def parts(report: Report) -> Iterator[RenderableType]:
     if any(service.replicas for service in report.services):
         yield make_line("")
         yield _replicas(report)
-    if any(one.host and one.host.processing for service in report.services for one in service.replicas):
+    if handlers := _handler_rows(report):
         yield make_line("")
-        yield _types(report)
+        yield make_table(_HANDLERS, handlers, right=("replica", *_HANDLERS[3:]))
     if report.waits:
         yield make_line("")
         yield _waits(report)
@@ -59,6 +64,8 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
         yield f"This command lags {size_text(log.behind_bytes)} behind the committed log.", ""
     if log.looked_at_one_batch_of > 1:
         yield f"Latencies are sampled from one of {log.looked_at_one_batch_of} batches. Counts are exact.", ""
+    yield from verdict_lines(report.verdicts)
+    yield from unknown_lines((one.name, one.why_unknown) for one in report.services if one.state == UNKNOWN)
     for health in report.health:
         yield from ((line, "red") for line in health.lines())
     for service in report.services:
@@ -82,8 +89,6 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
     for node in report.nodes:
         if node.error is not None:
             yield node.error, "red"
-        elif node.disk_is_low:
-            yield f"The disk of node {node.node} has reached its reserve.", "red"
     for error in report.errors:
         yield error, "red"
 
@@ -100,7 +105,7 @@ def _waits(report: Report) -> Table:
 
 
 def _services(report: Report) -> Table:
-    return make_table(_SERVICES, [_service_row(one) for one in report.services], right=_SERVICES[1:])
+    return make_table(_SERVICES, [_service_row(one) for one in report.services], right=_SERVICES[1:-1])
 
 
 def _service_row(service: ServicePart) -> tuple[object, ...]:
@@ -114,9 +119,9 @@ def _service_row(service: ServicePart) -> tuple[object, ...]:
         count(service.outputs_per_s),
         *(duration(time) if trip.count else "" for time in times),
         count(trip.count),
-        "" if service.lag_bytes is None else size_text(service.lag_bytes),
-        "" if service.lag_s is None else f"{service.lag_s:.3f}",
-        trend(service.lag_bytes_per_s),
+        "" if service.lag_s is None else f"{service.lag_s:.1f} s",
+        "" if service.backlog is None else count(service.backlog),
+        service.state,
     )
 
 
@@ -130,43 +135,49 @@ def _replicas(report: Report) -> Table:
             count(one.repeated),
             count(one.refused),
             f"{one.last_epoch}:{one.last_k}" if one.last_k else "",
-            "" if one.host is None else size_text(one.host.lag_bytes),
-            _state(one.host.is_stopped, one.host.has_diverged, one.host.is_in_charge) if one.host else "",
+            *_load(one),
+            _state(one.host) if one.host else "",
         )
         for service in report.services
         for one in service.replicas
     ]
-    return make_table(_REPLICAS, rows, right=_REPLICAS[1:-1])
+    shown = len(_REPLICAS) if any(row[-1] for row in rows) else -1
+    return make_table(_REPLICAS[:shown], [row[:shown] for row in rows], right=_REPLICAS[1:-1])
 
 
-def _state(is_stopped: bool, has_diverged: bool, is_in_charge: bool) -> str:
-    if has_diverged:
+def _load(replica: ReplicaPart) -> tuple[str, str, str, str]:
+    if (figures := replica.figures) is None:
+        return "", "" if replica.host is None else size_text(replica.host.lag_bytes), "", ""
+    memory = size_text(figures.memory_bytes) if figures.memory_bytes else ""
+    return f"{figures.behind_s:.1f} s", count(figures.backlog), f"{figures.busy:.0%}", memory
+
+
+def _state(host: HostLook) -> str:
+    if host.has_diverged:
         return "diverged"
-    if is_stopped:
+    if host.is_stopped:
         return "stopped"
-    return "active" if is_in_charge else "waiting"
+    return "active" if host.is_in_charge else "waiting"
 
 
-def _types(report: Report) -> Table:
-    rows = [
-        (
-            service.name,
-            one.replica,
-            found.schema_id,
-            count(found.count),
-            duration(found.mean_us),
-            _bound(found.p50_us_max),
-            _bound(found.p99_us_max),
-        )
+def _handler_rows(report: Report) -> list[tuple[object, ...]]:
+    return [
+        (service.name, one.replica, *row)
         for service in report.services
         for one in service.replicas
-        for found in (one.host.processing if one.host else ())
+        for row in _handlers(one)
     ]
-    return make_table(_TYPES, rows, right=_TYPES[1:])
 
 
-def _bound(bound_us: float | None) -> str:
-    return "longer" if bound_us is None else duration(bound_us)
+def _handlers(replica: ReplicaPart) -> Iterator[tuple[str, str, str, str]]:
+    if replica.figures is not None:
+        for one in replica.figures.handlers:
+            mean = "" if one.mean_s is None else duration(one.mean_s * 1e6)
+            yield one.name, count(one.per_s), mean, f"{one.share:.1%}"
+    elif replica.host is not None:
+        # A canary, or a replica of an earlier release: only its metrics have its times, and they name no handler.
+        for found in replica.host.processing:
+            yield f"schema {found.schema_id}", "", duration(found.mean_us), ""
 
 
 def _nodes(report: Report) -> Table:
@@ -196,13 +207,3 @@ def duration(us: float) -> str:
     if us < 1000:
         return f"{us:.0f} us"
     return f"{us / 1e3:.2f} ms" if us < 1e6 else f"{us / 1e6:.2f} s"
-
-
-def trend(bytes_per_s: float | None) -> str:
-    """Return whether a lag grows, shrinks or is steady."""
-    if bytes_per_s is None:
-        return ""
-    if abs(bytes_per_s) < _STEADY_BYTES_PER_S:
-        return "steady"
-    word = "grows" if bytes_per_s > 0 else "shrinks"
-    return f"{word} {size_text(abs(bytes_per_s))}/s"

@@ -23,6 +23,7 @@ from sequencer.local.events import (
     NodeRestarted,
     ReplicasStarted,
     ServiceNotice,
+    VerdictChanged,
 )
 from sequencer.local.processes import Process, cpu_s, rss_kib
 from sequencer.local.setup import ClusterSettings, free_ports
@@ -47,6 +48,7 @@ __all__ = [
     "RestoredCluster",
     "RunningCluster",
     "ServiceNotice",
+    "VerdictChanged",
     "benchmark_cluster",
     "benchmark_new_cluster",
     "cpu_s",

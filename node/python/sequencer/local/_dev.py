@@ -11,6 +11,7 @@ from sequencer.errors import FailedError
 from sequencer.local._dev_service import DevService, ServiceSupervisor
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import LEADER_WAIT_S, RunningCluster, no_leader_error, run_cluster
+from sequencer.local._verdict_watch import VerdictWatch
 from sequencer.local.events import (
     ClusterStarted,
     ClusterStopped,
@@ -22,6 +23,7 @@ from sequencer.local.events import (
 from sequencer.local.setup import ClusterSettings
 
 _LOOK_EVERY_S: Final = 0.2
+_VERDICTS_EVERY_S: Final = 1.0
 
 
 def run_dev(
@@ -70,7 +72,7 @@ def run_dev(
 
 
 class _NodeSupervisor:
-    """Restarts nodes that have ended, and reports changes of leader."""
+    """Restarts nodes that have ended, and reports changes of the leader and of the verdicts."""
 
     def __init__(self, cluster: RunningCluster, report: Callable[[DevEvent], None], *, restart: bool) -> None:
         self._cluster = cluster
@@ -79,11 +81,14 @@ class _NodeSupervisor:
         self._restart = restart
         self._leader: tuple[int, int] | None = None
         self._deadline_s = time.monotonic() + LEADER_WAIT_S
+        self._verdicts = VerdictWatch()
+        self._verdicts_due_s = 0.0
 
     def run(self, stopping: threading.Event) -> None:
         while not stopping.is_set():
             self._restart_ended()
             self._look_for_leader()
+            self._look_for_verdicts()
             stopping.wait(_LOOK_EVERY_S)
 
     def _restart_ended(self) -> None:
@@ -114,3 +119,9 @@ class _NodeSupervisor:
             self._leader = (found.node, found.term)
         elif self._leader is None and time.monotonic() >= self._deadline_s:
             raise no_leader_error(self._cluster, LEADER_WAIT_S)
+
+    def _look_for_verdicts(self) -> None:
+        if self._leader is not None and time.monotonic() >= self._verdicts_due_s:
+            self._verdicts_due_s = time.monotonic() + _VERDICTS_EVERY_S
+            for event in self._verdicts.changes(self._cluster.admin.status()):
+                self._report(event)

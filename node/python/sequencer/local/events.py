@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from sequencer._cluster_file import LocalCluster
+from sequencer.performance.values import PerformanceVerdict
 
 if TYPE_CHECKING:
     from sequencer.replay import ShadowReport
@@ -119,6 +120,19 @@ class ServiceNotice:
     text: str
 
 
+@dataclass(frozen=True, kw_only=True)
+class VerdictChanged:
+    """A verdict has begun or ended.
+
+    Attributes:
+        verdict: The verdict, as it was at its beginning.
+        holds: True at its beginning, and False at its end.
+    """
+
+    verdict: PerformanceVerdict
+    holds: bool
+
+
 DevEvent = (
     ClusterStarted
     | LeaderElected
@@ -128,5 +142,6 @@ DevEvent = (
     | CodeReplayed
     | ReplicasStarted
     | ServiceNotice
+    | VerdictChanged
 )
 """Any event of `run_dev`."""

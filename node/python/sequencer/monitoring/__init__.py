@@ -7,6 +7,8 @@
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from sequencer.performance.values import PerformanceVerdict, VerdictKind
+
 if TYPE_CHECKING:
     from sequencer.monitoring._local_counters import CounterReading, read_local_counters
     from sequencer.monitoring._monitor import Monitor
@@ -23,10 +25,12 @@ __all__ = [
     "Finding",
     "Hop",
     "Monitor",
+    "PerformanceVerdict",
     "Report",
     "Thresholds",
     "Trace",
     "Verdict",
+    "VerdictKind",
     "diagnose",
     "make_trace",
     "read_local_counters",

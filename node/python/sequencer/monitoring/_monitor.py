@@ -18,16 +18,16 @@ from sequencer.monitoring.report import Report, Reporter
 
 
 class Monitor:
-    """Measures throughput, latency and lag of a cluster. Use it as `with Monitor(connection) as monitor`.
+    """Reports the verdicts, throughput, latency and lag of a cluster. Use it as `with Monitor(connection) as monitor`.
 
-    It follows the log from its end, in a thread of its own, and needs no support from the services. Without admin
-    endpoints in the connection, the reports contain only data from the log.
+    It follows the log from its end, in a thread of its own, and takes verdicts, lags and processing times from the
+    leader. Without admin endpoints in the connection, the reports contain only data from the log.
 
     Args:
         connection: The cluster.
         window_s: Length of the sliding window for latencies, shares and trends, in seconds.
-        replicas: Metrics addresses of replicas, as host:port or URL, which add their processing times. The default is
-            `connection.replica_addresses`.
+        replicas: Metrics addresses of replicas, as host:port or URL, which add the state of their processes. The
+            default is `connection.replica_addresses`.
         metrics: Address at which to serve the newest report to Prometheus, as host:port.
         command_options: Text to append to advised commands, such as ` --profile prod`.
 

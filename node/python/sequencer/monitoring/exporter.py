@@ -75,10 +75,14 @@ def _services(services: tuple[ServicePart, ...]) -> Iterator[Metric]:
     )
     words = ["service"]
     lag = GaugeMetricFamily(
-        f"{_PREFIX}service_lag_bytes", "Size of the log that the service has not applied yet.", labels=words
+        f"{_PREFIX}service_lag_bytes",
+        "Upper bound of the log that the service has not applied yet.",
+        labels=words,
     )
     lag_s = GaugeMetricFamily(
-        f"{_PREFIX}service_lag_seconds", "Lag of the service in log time.", labels=words
+        f"{_PREFIX}service_lag_seconds",
+        "Age of the oldest input that the service has not processed.",
+        labels=words,
     )
     growth = GaugeMetricFamily(
         f"{_PREFIX}service_lag_bytes_per_second", "Growth of the lag; negative if it shrinks.", labels=words

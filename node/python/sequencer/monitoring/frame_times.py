@@ -63,12 +63,3 @@ class FrameTimes:
                     chunk.stamps[place] if place < len(positions) and positions[place] == position else None
                 )
         return None
-
-    def at_or_after(self, position: int) -> int | None:
-        """Return the timestamp of the first frame at or after a position; None if it is too old."""
-        for chunk in reversed(self._chunks):
-            positions = chunk.positions
-            if positions and position >= positions[0]:
-                place = bisect_left(positions, position)
-                return chunk.stamps[place] if place < len(positions) else self.last_ns
-        return None

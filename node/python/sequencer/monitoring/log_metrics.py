@@ -209,7 +209,7 @@ class LogFigures:
         for number, one in sorted(self._services.items()):
             # Outputs of other services may be inputs of this one.
             newest = next(((at, end) for at, end, whose in ranked if whose != number), (-1, -1))
-            services.append(one.look(now_s, max(self._message, newest), self._times))
+            services.append(one.look(now_s, max(self._message, newest)))
         return LogLook(
             position=self._position,
             commit=self._commit,

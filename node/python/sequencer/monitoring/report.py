@@ -8,9 +8,10 @@ from sequencer.admin import ClusterStatus, NodeReport, ServiceHealth, judge_serv
 from sequencer.monitoring.durations import Percentiles
 from sequencer.monitoring.log_metrics import LogLook
 from sequencer.monitoring.replica_metrics import HostLook
-from sequencer.monitoring.service_metrics import DivergenceSeen
+from sequencer.monitoring.service_metrics import DivergenceSeen, ServiceLook
 from sequencer.monitoring.waits import Waited, WaitWindow
 from sequencer.node.status import ServiceStatus
+from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ReplicaFigures, ServiceFigures
 
 
 class LogPart(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +42,7 @@ class ReplicaPart(msgspec.Struct, frozen=True, kw_only=True):
             the start if there were none in the window. None without outputs.
         last_k: Output sequence of the last output that the replica sent to a leader.
         host: Metrics of the replica's process; None if its metrics address was not given.
+        figures: Its lag and its handlers, according to the leader; None if the leader has no samples of it.
     """
 
     replica: int
@@ -52,6 +54,7 @@ class ReplicaPart(msgspec.Struct, frozen=True, kw_only=True):
     last_epoch: int = 0
     last_k: int = 0
     host: HostLook | None = None
+    figures: ReplicaFigures | None = None
 
 
 class ServicePart(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +62,12 @@ class ServicePart(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         version: Active version.
-        lag_bytes, lag_s, lag_bytes_per_s, unmatched: As in `ServiceLook`; None before the first frame of the service.
+        state: `ok`, `unknown`, or the kind of its most serious verdict.
+        why_unknown: Which evidence is missing, as a sentence.
+        lag_s: Age of the oldest input that it handles and has not processed; None if that is unknown.
+        backlog: Number of such inputs; None if it is unknown.
+        lag_bytes, lag_bytes_per_s: As in `ServiceLook`, so an upper bound; but 0 without a backlog.
+        unmatched: As in `ServiceLook`.
     """
 
     id: int
@@ -70,6 +78,9 @@ class ServicePart(msgspec.Struct, frozen=True, kw_only=True):
     applied: int
     outputs_per_s: float
     outputs: int
+    state: str
+    why_unknown: str
+    backlog: int | None
     lag_bytes: int | None
     lag_s: float | None
     lag_bytes_per_s: float | None
@@ -107,6 +118,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         errors: Reasons why the metrics of replicas are missing.
         waits: Where messages have waited on the leader.
         health: Whether each service answers.
+        verdicts: What is slow, and what to do next.
     """
 
     window_s: float
@@ -117,6 +129,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     errors: tuple[str, ...]
     waits: tuple[Waited, ...] = ()
     health: tuple[ServiceHealth, ...] = ()
+    verdicts: tuple[PerformanceVerdict, ...] = ()
 
 
 _Totals = dict[tuple[int, int], int]
@@ -148,12 +161,15 @@ class Reporter:
             now_s,
         )
         looks = {look.id: look for look in log.services}
+        judged = {one.id: one for one in cluster.figures}
         # Before the first frame arrives, only the nodes know the end of the log.
         commit = max([log.commit, *(one.positions.commit for one in cluster.statuses)])
         services = []
         for number in sorted(known.keys() | looks.keys()):
             at_node, look = known.get(number), looks.get(number)
             name = _name(number, at_node, look.name if look else None)
+            figures = judged.get(number) or _unjudged(number, name, at_node)
+            lag_bytes, lag_s, lag_bytes_per_s = _lag(figures, look)
             services.append(
                 ServicePart(
                     id=number,
@@ -164,12 +180,15 @@ class Reporter:
                     applied=max(at_node.applied if at_node else 0, look.applied if look else 0),
                     outputs_per_s=log.outputs_per_s_by_service.get(number, 0.0),
                     outputs=look.outputs if look else 0,
-                    lag_bytes=look.lag_bytes if look else None,
-                    lag_s=look.lag_s if look else None,
-                    lag_bytes_per_s=look.lag_bytes_per_s if look else None,
+                    state=figures.state,
+                    why_unknown=figures.why_unknown,
+                    backlog=figures.backlog,
+                    lag_bytes=lag_bytes,
+                    lag_s=lag_s,
+                    lag_bytes_per_s=lag_bytes_per_s,
                     round_trip=look.round_trip if look else _NONE,
                     unmatched=look.unmatched if look else 0,
-                    replicas=_with_hosts(number, name, replicas.get(number, []), shares, hosts),
+                    replicas=_with_details(figures, replicas.get(number, []), shares, hosts),
                     divergences=look.divergences if look else (),
                 )
             )
@@ -182,6 +201,7 @@ class Reporter:
             errors=tuple(errors),
             waits=self._waits.look(status),
             health=tuple(judge_services(status, self._command_options)),
+            verdicts=tuple(cluster.verdicts(self._command_options)),
         )
 
     def _shares(self, totals: _Totals, now_s: float) -> dict[tuple[int, int], float]:
@@ -229,22 +249,41 @@ def _replicas(cluster: ClusterStatus) -> dict[int, list[ReplicaPart]]:
     return {service: [found[service][number] for number in sorted(found[service])] for service in found}
 
 
-def _with_hosts(
-    service: int,
-    name: str,
+def _unjudged(number: int, name: str, at_node: ServiceStatus | None) -> ServiceFigures:
+    why = "It is deleted." if at_node and at_node.is_deleted else "No leader has given its verdicts."
+    return ServiceFigures(id=number, name=name, state=UNKNOWN, why_unknown=why)
+
+
+def _lag(figures: ServiceFigures, look: ServiceLook | None) -> tuple[int | None, float | None, float | None]:
+    """Return the lag in bytes and in seconds, and the growth of the bytes.
+
+    The log can prove that a service has caught up, but not that it is behind: it may not handle the newer frames.
+    """
+    if figures.backlog == 0:
+        return 0, figures.behind_s, 0.0
+    if look is None:
+        return None, figures.behind_s, None
+    is_proved = figures.behind_s is None and look.lag_bytes == 0
+    return look.lag_bytes, 0.0 if is_proved else figures.behind_s, look.lag_bytes_per_s
+
+
+def _with_details(
+    service: ServiceFigures,
     replicas: list[ReplicaPart],
     shares: dict[tuple[int, int], float],
     hosts: list[HostLook],
 ) -> tuple[ReplicaPart, ...]:
     by_number = {one.replica: one for one in replicas}
-    own = {host.replica: host for host in hosts if host.service == name}
+    own = {host.replica: host for host in hosts if host.service == service.name}
+    sampled = {one.replica: one for one in service.replicas}
     return tuple(
         msgspec.structs.replace(
             by_number.get(number, ReplicaPart(replica=number)),
-            share=shares.get((service, number)),
+            share=shares.get((service.id, number)),
             host=own.get(number),
+            figures=sampled.get(number),
         )
-        for number in sorted(by_number.keys() | own.keys())
+        for number in sorted(by_number.keys() | own.keys() | sampled.keys())
     )
 
 

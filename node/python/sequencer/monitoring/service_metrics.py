@@ -37,8 +37,7 @@ class ServiceLook(msgspec.Struct, frozen=True, kw_only=True):
         applied: Position up to which the service has at least applied the log, according to its progress frames and the
             causes of its outputs.
         lag_bytes: Size of the log from there to the end of the newest message or foreign output; None before the first
-            frame of the service.
-        lag_s: The same lag in seconds of log time; None if unknown.
+            frame of the service. It is an upper bound of the lag, because the service may not handle these frames.
         lag_bytes_per_s: Growth of the lag, negative if it shrinks; None in the first report.
         round_trip: Time from the cause's timestamp to the output's.
         unmatched: Number of outputs in the window whose cause was too old for a measurement.
@@ -53,7 +52,6 @@ class ServiceLook(msgspec.Struct, frozen=True, kw_only=True):
     outputs: int
     applied: int
     lag_bytes: int | None
-    lag_s: float | None
     lag_bytes_per_s: float | None
     round_trip: Percentiles
     unmatched: int
@@ -153,15 +151,14 @@ class ServiceFigures:
 
     # Metrics.
 
-    def look(self, now_s: float, work: tuple[int, int], times: FrameTimes) -> ServiceLook:
+    def look(self, now_s: float, work: tuple[int, int]) -> ServiceLook:
         """Return the current metrics.
 
         Args:
             now_s: Current time, by the same clock as the arrival times of frames.
             work: Start and end position of the newest frame that this service may have to apply; -1 for none.
-            times: Timestamps of the frames so far.
         """
-        lag_bytes, lag_s = self._lag(work, times)
+        lag_bytes = self._lag(work)
         slope = None
         if lag_bytes is not None:
             slope = self._slope(now_s, lag_bytes)
@@ -174,7 +171,6 @@ class ServiceFigures:
             outputs=self.outputs,
             applied=max(self._applied, self._cause, 0),
             lag_bytes=lag_bytes,
-            lag_s=lag_s,
             lag_bytes_per_s=slope,
             round_trip=self._durations.percentiles(now_s),
             unmatched=sum(count for at_s, count in self._unmatched if at_s >= now_s - self._window_s),
@@ -190,16 +186,11 @@ class ServiceFigures:
         self.outputs += max(0, k - self._k)
         self._k = max(k, self._k)
 
-    def _lag(self, work: tuple[int, int], times: FrameTimes) -> tuple[int | None, float | None]:
+    def _lag(self, work: tuple[int, int]) -> int | None:
         if self._applied < 0 and self._cause < 0:
-            return None, None
+            return None
         at, end = work
-        if self._cause >= at or self._applied >= end:
-            return 0, 0.0
-        reached = max(self._applied, self._cause)
-        reached_ns, last_ns = times.at_or_after(reached), times.at_or_after(at)
-        lag_s = None if reached_ns is None or last_ns is None else (last_ns - reached_ns) / 1e9
-        return end - reached, lag_s
+        return 0 if self._cause >= at else max(0, end - max(self._applied, self._cause))
 
     def _slope(self, now_s: float, lag_bytes: int) -> float | None:
         lags = self._lags

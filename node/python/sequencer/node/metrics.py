@@ -11,6 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from prometheus_client.registry import Collector
 
+from sequencer.node.performance_metrics import performance_metrics
 from sequencer.node.status import NodeStatus, Role
 
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
@@ -190,6 +191,7 @@ def status_metrics(status: NodeStatus) -> Iterator[Metric]:
     yield _gauge("uptime_seconds", "Time since the node started.", status.uptime_s)
     yield from _member_metrics(status)
     yield from _service_metrics(status)
+    yield from performance_metrics(status)
 
 
 def _retention_metrics(status: NodeStatus) -> Iterator[Metric]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from sequencer._units import span_text
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, Observations
-from sequencer.node.clock_offset import describe_clock
+from sequencer.performance.values import VerdictKind
 
 _SYNCHRONIZE = "Find out which clock is wrong, and synchronize it, with NTP for example."
 
@@ -31,13 +31,12 @@ def judge_clocks(seen: Observations) -> Iterator[Finding]:
     }
     if offsets:
         yield from _wall_clocks(offsets, seen.thresholds.clock_offset_s)
-    if (leader := seen.leader) is None:
+    off = [one for one in seen.status.verdicts(seen.options) if one.kind == VerdictKind.CLOCK_OFF]
+    if seen.status.judge is None:
         if seen.nodes:
             yield NO_LEADER_STATUS
-    elif (trouble := describe_clock(leader)) is not None:
-        text, _, advice = trouble.partition(". ")
-        advice = advice.replace("`sequencer leader transfer`", seen.command("leader transfer"))
-        yield Finding(Verdict.WARNING, "log_clock", f"{text}.", advice)
+    elif off:
+        yield Finding(Verdict.WARNING, "log_clock", off[0].text, off[0].advice)
     else:
         yield Finding(Verdict.OK, "log_clock", "The time of the log follows the leader's clock.")
 

@@ -4,10 +4,12 @@ import shlex
 from collections.abc import Iterator
 
 from sequencer._units import size_text, span_text
+from sequencer.admin._verdicts import node_verdicts
 from sequencer.monitoring.doctor._findings import Finding, Verdict, nodes_text
 from sequencer.monitoring.doctor._observations import Observations
 from sequencer.node.config import Durability
 from sequencer.node.status import Holder, MemberRole, NodeStatus, Role
+from sequencer.performance.values import VerdictKind
 
 _SPACE = (
     (
@@ -23,7 +25,6 @@ _SPACE = (
         "The disk has reached its reserve on {}. The cluster refuses messages while this holds for the leader or a "
         "majority.",
     ),
-    ("is_filling", Verdict.WARNING, "disk_filling", "The log will fill the disk on {}."),
 )
 """Flags in the status of a disk, the worst first, with their findings."""
 
@@ -39,7 +40,17 @@ def judge_disks(seen: Observations) -> Iterator[Finding]:
             where = f"{nodes_text(one.node for one in found)} ({_least_free(found)} free)"
             yield Finding(verdict, code, text.format(where), _space_advice(seen, newest))
             rest = [one for one in rest if one not in found]
-    if rest:
+    filling = {
+        one.node: found.text
+        for one in rest
+        for found in node_verdicts(one)
+        if found.kind == VerdictKind.DISK_FILLING
+    }
+    if filling:
+        yield Finding(
+            Verdict.WARNING, "disk_filling", " ".join(filling.values()), _space_advice(seen, newest)
+        )
+    if rest := [one for one in rest if one.node not in filling]:
         text = f"At least {_least_free(rest)} are free on {nodes_text(one.node for one in rest)}."
         yield Finding(Verdict.OK, "disk_space", text)
     if len(rest) == len(seen.nodes):

@@ -22,7 +22,7 @@ class Check(StrEnum):
     STORES = "stores"
     """Whether the object stores have the log of this cluster, and how far they lag."""
     SERVICES = "services"
-    """Whether each service answers."""
+    """Whether each service answers, and keeps up with its inputs."""
 
 
 class Verdict(StrEnum):

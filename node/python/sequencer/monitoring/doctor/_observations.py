@@ -166,9 +166,14 @@ class Observations(Struct, frozen=True, kw_only=True):
         return {one.node: one.process for one in self.nodes if one.process is not None}
 
     @property
+    def status(self) -> ClusterStatus:
+        """The answers of all nodes together."""
+        return ClusterStatus(tuple(NodeReport("", one) for one in self.nodes))
+
+    @property
     def leader(self) -> NodeStatus | None:
         """Status of the leader; None if there is none, or if it has not answered."""
-        return ClusterStatus(tuple(NodeReport("", one) for one in self.nodes)).leader
+        return self.status.leader
 
     @property
     def newest(self) -> NodeStatus | None:

@@ -1,4 +1,4 @@
-"""Reports the services that do not answer, with the judgement of `sequencer service status`."""
+"""Reports the services that do not answer, as `sequencer service status` does, and the verdicts on the others."""
 
 from collections.abc import Iterator
 
@@ -6,6 +6,7 @@ from sequencer.admin._service_health import is_in_use
 from sequencer.admin._service_views import judge_with_view
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations
+from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict
 
 
 def judge_service_health(seen: Observations) -> Iterator[Finding]:
@@ -19,6 +20,7 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
         yield Finding(Verdict.OK, "no_services", "No service is registered.")
     if working := [one.name for one in services if one.state == "up" and not one.remedies]:
         yield Finding(Verdict.OK, "services_up", f"These services answer: {listed(working)}.")
+    verdicts = [one for one in seen.status.verdicts(seen.options) if one.service]
     if unknown := [one.name for one in known if one.connected is None]:
         text = f"The leader's release does not report whether these services answer: {listed(unknown)}."
         yield Finding(Verdict.UNKNOWN, "old_release", text, "Upgrade the nodes, one at a time.")
@@ -30,9 +32,35 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
                 )
         elif one.state != "up" or one.remedies:
             text, *remedies = one.lines() or [f"Service {one.name}: {one.why}"]
+            if one.state == "down":
+                # Only the verdict knows in which handler the replicas hang.
+                text = " ".join(
+                    [text, *(it.text for it in verdicts if it.service == one.name and it.handler)]
+                )
             verdict, code = (
                 (Verdict.WARNING, "replica_trouble")
                 if one.state == "up"
                 else (Verdict.FAILED, f"service_{one.state}")
             )
             yield Finding(verdict, code, text, "\n".join(line.strip() for line in remedies))
+    if up := {one.name for one in services if one.state == "up"}:
+        yield from _pace(seen, up, verdicts)
+
+
+def _pace(seen: Observations, up: set[str], verdicts: list[PerformanceVerdict]) -> Iterator[Finding]:
+    """Say whether the services that answer keep up."""
+    if seen.status.judge is None:
+        yield NO_LEADER_STATUS
+    for one in verdicts:
+        if one.service in up:
+            yield Finding(
+                Verdict.FAILED if one.is_critical else Verdict.WARNING, one.kind, one.text, one.advice
+            )
+    figures = [one for one in seen.status.figures if one.name in up]
+    for found in figures:
+        if found.state == UNKNOWN:
+            text = f"It is unknown whether {found.name} keeps up. {found.why_unknown}"
+            advice = "Repeat this check in a few seconds. Replicas need release 0.3.0 or later."
+            yield Finding(Verdict.UNKNOWN, "not_judged", text, advice)
+    if well := [one.name for one in figures if one.state == OK]:
+        yield Finding(Verdict.OK, "services_keep_up", f"These services keep up: {listed(well)}.")

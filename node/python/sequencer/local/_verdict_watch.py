@@ -1,0 +1,34 @@
+"""Notices when verdicts begin and end, for `sequencer dev`."""
+
+from sequencer.admin import ClusterStatus
+from sequencer.local.events import VerdictChanged
+from sequencer.performance.values import UNKNOWN, PerformanceVerdict
+
+
+class VerdictWatch:
+    """Remembers the verdicts that hold. A verdict whose figures change is still the same verdict."""
+
+    def __init__(self) -> None:
+        self._holding: dict[tuple[str, str, int | None, str], PerformanceVerdict] = {}
+
+    def changes(self, cluster: ClusterStatus) -> list[VerdictChanged]:
+        """Return the changes since the last call. A verdict does not end while its subject is unknown."""
+        if cluster.judge is None:
+            return []
+        # The nodes of a local cluster share their disk, so their verdicts on it count as one.
+        now = {(one.kind, one.service, one.replica, one.handler): one for one in cluster.verdicts()}
+        unknown = {one.name for one in cluster.figures if one.state == UNKNOWN}
+        ended = [key for key, one in self._holding.items() if key not in now and one.service not in unknown]
+        begun = {key: one for key, one in now.items() if key not in self._holding}
+        # A service that goes from one verdict to the next has not recovered, so only the new one is news.
+        troubled = {(one.service, one.replica) for one in begun.values() if one.service}
+        gone = [self._holding.pop(key) for key in ended]
+        self._holding |= begun
+        return [
+            *(
+                VerdictChanged(verdict=one, holds=False)
+                for one in gone
+                if (one.service, one.replica) not in troubled
+            ),
+            *(VerdictChanged(verdict=one, holds=True) for one in begun.values()),
+        ]

@@ -1,0 +1,83 @@
+"""The verdicts of a node and the figures behind them, as metrics. Only the leader has those of services."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from prometheus_client.core import GaugeMetricFamily, Metric
+
+from sequencer.node.status import NodeStatus, Role
+from sequencer.performance.values import UNKNOWN, Performance
+
+_OF_REPLICA = ("service", "replica")
+_OF_HANDLER = (*_OF_REPLICA, "handler")
+
+
+def performance_metrics(status: NodeStatus) -> Iterator[Metric]:
+    """Convert the verdicts and figures in a status to gauges. An unknown figure has no series."""
+    performance = status.performance or Performance()
+    yield _gauges(
+        "verdict",
+        "One series for each verdict that holds: 2 if clients suffer already, otherwise 1.",
+        ("kind", *_OF_HANDLER),
+        (
+            ((one.kind, one.service, one.replica, one.handler), 1 + one.is_critical)
+            for one in performance.verdicts
+        ),
+    )
+    services = performance.services or ()
+    unknown = {one.name: True for one in status.services if status.role is Role.LEADER and not one.is_deleted}
+    unknown |= {one.name: one.state == UNKNOWN for one in services}
+    yield _gauges(
+        "verdict_is_unknown",
+        "Whether the leader lacks the samples to judge the service.",
+        ("service",),
+        (((name,), value) for name, value in unknown.items()),
+    )
+    yield _gauges(
+        "service_behind_seconds",
+        "Age of the oldest input that the service handles and has not processed.",
+        ("service",),
+        (((one.name,), one.behind_s) for one in services),
+    )
+    yield _gauges(
+        "service_backlog_inputs",
+        "Inputs that the service handles and has not processed.",
+        ("service",),
+        (((one.name,), one.backlog) for one in services),
+    )
+    replicas = [((service.name, one.replica), one) for service in services for one in service.replicas]
+    yield _gauges(
+        "replica_behind_seconds",
+        "Age of the oldest input that the replica has not processed.",
+        _OF_REPLICA,
+        ((labels, one.behind_s) for labels, one in replicas),
+    )
+    # One method may handle several schemas.
+    shares: dict[tuple[object, ...], float] = {}
+    rates: dict[tuple[object, ...], float] = {}
+    for labels, replica in replicas:
+        for handler in replica.handlers:
+            key = (*labels, handler.name)
+            shares[key] = shares.get(key, 0.0) + handler.share
+            rates[key] = rates.get(key, 0.0) + handler.per_s
+    yield _gauges(
+        "handler_busy_ratio",
+        "Part of the last ten seconds that the replica has spent in the handler, from 0 to 1.",
+        _OF_HANDLER,
+        shares.items(),
+    )
+    yield _gauges(
+        "handler_inputs_per_second",
+        "Inputs of the handler in the last ten seconds.",
+        _OF_HANDLER,
+        rates.items(),
+    )
+
+
+def _gauges(
+    name: str, text: str, labels: Sequence[str], rows: Iterable[tuple[Sequence[object], float | None]]
+) -> Metric:
+    family = GaugeMetricFamily(f"sequencer_{name}", text, labels=labels)
+    for values, value in rows:
+        if value is not None:
+            family.add_metric(["" if one is None else str(one) for one in values], float(value))
+    return family
