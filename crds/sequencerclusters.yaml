@@ -1202,6 +1202,21 @@ spec:
                   type: object
                 type: array
                 description: Secret that the pod of the backup reads.
+              performance:
+                description: Verdicts on the disks and on the log's clock; see the condition `DisksAndClockOk`.
+                properties:
+                  summary:
+                    description: '`ok`, `unknown`, or each verdict with its handler, replica or member, such as `lagging(Auctions.bid)`.'
+                    maxLength: 256
+                    type: string
+                  observedAt:
+                    description: Time of the figures in the condition's message. The operator renews them once a minute.
+                    format: date-time
+                    type: string
+                required:
+                - summary
+                - observedAt
+                type: object
               conditions:
                 description: Conditions of the cluster.
                 items:

@@ -21,7 +21,9 @@ from sequencer_operator.plan.log_facts import (
     LoggedService,
     LoggedSwitch,
     NewerSchema,
+    PerformanceFacts,
     RollbackCheck,
+    Slowness,
     VerdictFacts,
 )
 
@@ -60,6 +62,28 @@ def node_facts(status: JsonObject) -> NodeFacts:
         are_gateways_off=bool(retention.get("are_gateways_off")),
         is_archived=retention.get("archived") is not None,
         stores=tuple(str(one["store"]) for one in retention.get("stores") or ()),
+        performance=_performance(status.get("performance")),
+    )
+
+
+def _performance(found: JsonObject | None) -> PerformanceFacts | None:
+    if found is None:
+        return None
+    services = found.get("services") or ()
+    return PerformanceFacts(
+        verdicts=tuple(
+            Slowness(
+                kind=str(one["kind"]),
+                service=str(one.get("service", "")),
+                replica=None if one.get("replica") is None else int(one["replica"]),
+                handler=str(one.get("handler", "")),
+                text=str(one["text"]),
+                advice=str(one["advice"]),
+            )
+            for one in found.get("verdicts", ())
+        ),
+        keeping_up=frozenset(int(one["id"]) for one in services if one["state"] == "ok"),
+        why_unknown={int(one["id"]): str(one.get("why_unknown", "")) for one in services},
     )
 
 

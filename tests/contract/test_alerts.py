@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 
 import pytest
+from sequencer.performance import VerdictKind
 from support.alert_series import ALERTS, rules
 
 ROOT = Path(__file__).parents[2]
@@ -36,6 +37,14 @@ def test_conditions_and_reasons_in_the_alerts_exist_in_the_operator() -> None:
     words = {word for one in named for word in one.split("|")}
     assert len(words) > 10
     assert not {word for word in words if f'"{word}"' not in code}
+
+
+def test_each_kind_of_verdict_has_an_alert_and_a_section_of_the_guide() -> None:
+    named = re.findall(r'sequencer_verdict\{kind=~?"([^"]+)"', ALERTS.read_text(encoding="utf-8"))
+    # The alert about the clock reads the metrics behind its verdict.
+    assert {kind for one in named for kind in one.split("|")} | {"clock_off"} == set(VerdictKind)
+    guide = PAGE.with_name("verdicts.md").read_text(encoding="utf-8")
+    assert re.findall(r"^### `(\w+)`$", guide, re.MULTILINE) == list(VerdictKind)
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,17 @@ HOLD_EVERYWHERE = {
         "command_release",
     ),
     *("host_clock", "insecure", "log_clock", "member_lags", "no_leader", "no_leader_status", "no_log_limit"),
-    *("no_status", "no_store_named", "no_view", "node_clock", "not_finalized", "replaced", "slow_syncs"),
+    *(
+        "no_status",
+        "no_store_named",
+        "no_view",
+        "node_clock",
+        "disk_filling",
+        "not_judged",
+        "not_finalized",
+        "replaced",
+        "slow_syncs",
+    ),
     *("store_gap", "store_lag_unknown", "store_left_behind", "store_not_restorable", "store_silent"),
     *("store_unreadable", "trim_held"),
 }

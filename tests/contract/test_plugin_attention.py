@@ -61,6 +61,16 @@ def test_a_restart_of_members_excuses_neither_an_obstacle_nor_a_step_that_lasts(
     assert of_cluster(false("Ready", "Restarting"), false("Available", "NotServing")) == ["NotServing"]
 
 
+def test_an_unknown_verdict_is_listed_if_it_lasts_and_has_no_other_cause():
+    def unknown(minutes):
+        return plugin.Condition("KeepingUp", "Unknown", "NoSamples", last_transition_time=ago(minutes))
+
+    assert of_service(unknown(0)) == []
+    assert of_service(unknown(6)) == ["NoSamples"]
+    assert of_service(unknown(6), false("Ready", "OOMKilled")) == ["OOMKilled"]
+    assert of_service(false("KeepingUp", "Stuck"), false("Ready", "Stopped")) == ["Stopped"]
+
+
 def test_a_missing_node_hides_no_other_cause():
     placement = false("PlacementSatisfied", "TooFewNodes")
     assert of_cluster(false("Ready", "MembersUnwell"), placement) == ["TooFewNodes"]

@@ -23,6 +23,7 @@ CONDITIONS = {
         "PlacementSatisfied": ("Placed", 1),
         "Paused": ("NotAsked", 0),
         "ChangesApplied": ("Accepted", 1),
+        "DisksAndClockOk": ("Ok", 1),
         "Archiving": ("UpToDate", 1),
         "BackupReady": ("Restorable", 1),
     },
@@ -33,6 +34,7 @@ CONDITIONS = {
         "ClusterFound": ("Found", 1),
         "Paused": ("NotAsked", 0),
         "ChangesApplied": ("Accepted", 1),
+        "KeepingUp": ("Ok", 1),
         "BackupVerified": ("Same", 1),
         "Canary": ("Promoted", 1),
     },
@@ -108,6 +110,13 @@ def changed(
     return {**gone, **condition(word, reason, holds, kind, name)}
 
 
+def verdict(kind: str, level: int = 1, number: str = "1", **labels: str) -> dict[str, str | None]:
+    """Return the series of a member's verdict, and those of the condition that reports it."""
+    of_service = ("KeepingUp", "Slow", 0, "StateMachineService", "risk")
+    reported = changed(*of_service) if "service" in labels else changed("DisksAndClockOk", "Slow", 0)
+    return {member("verdict", number, kind=kind, **labels): always(level), **reported}
+
+
 def always(value: int) -> str:
     """Return the samples of a constant series."""
     return f"{int(value)}+0x{STEPS}"
@@ -143,6 +152,7 @@ def healthy() -> dict[str, str]:
             replica("is_stopped", number): always(0),
             replica("has_diverged", number): always(0),
             replica("lag_bytes", number): always(100),
+            member("replica_behind_seconds", service="risk", replica=number): always(0),
             gateway("state", number, state="active"): always(number == "0"),
             gateway("lag_bytes", number): always(100),
         }

@@ -13,6 +13,7 @@ CLOCK = {"kind": "clock_off", "text": "The log's clock is 9 s behind.", "advice"
 
 
 def disk(node):
+    """Return the verdict of a node on its disk."""
     return {
         "kind": "disk_filling",
         "text": f"The disk of node {node} is full in 2 h.",
@@ -52,4 +53,5 @@ def slowing(**changes):
 
 
 def well():
+    """Return the status of a leader whose services keep up."""
     return judged([], [figures(7, "auctions"), figures(9, "quiet")])

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from sequencer_operator.api.common import Condition, Model
+from sequencer_operator.api.common import Condition, Model, PerformanceStatus
 from sequencer_operator.api.pods import ReferenceState
 from sequencer_operator.api.security import TlsStatus
 
@@ -224,6 +224,8 @@ class SequencerClusterStatus(Model):
     """State of encryption; absent if it is disabled."""
     references: list[ReferenceState] | None = None
     """Secret that the pod of the backup reads."""
+    performance: PerformanceStatus | None = None
+    """Verdicts on the disks and on the log's clock; see the condition `DisksAndClockOk`."""
     conditions: Annotated[
         list[Condition],
         Field(

@@ -131,6 +131,18 @@ class Resources(Model):
     """Memory, in bytes."""
 
 
+SUMMARY_MAX = 256
+
+
+class PerformanceStatus(Model):
+    """Verdicts of the nodes on performance. A condition has their sentences."""
+
+    summary: Annotated[str, Field(max_length=SUMMARY_MAX)]
+    """`ok`, `unknown`, or each verdict with its handler, replica or member, such as `lagging(Auctions.bid)`."""
+    observed_at: Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+    """Time of the figures in the condition's message. The operator renews them once a minute."""
+
+
 class Condition(Model):
     """Condition, as in the Kubernetes API conventions."""
 

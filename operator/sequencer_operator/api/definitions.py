@@ -63,6 +63,7 @@ KINDS = (
             ("Ready", "string", ".status.ready"),
             ("Version", "integer", ".status.active.version"),
             ("Requested", "integer", ".spec.version"),
+            ("Verdict", "string", ".status.performance.summary"),
         ),
         scales=True,
     ),

@@ -9,6 +9,7 @@ from sequencer_operator.api.common import (
     Condition,
     DeletionPolicy,
     Model,
+    PerformanceStatus,
     PullPolicy,
     PullSecret,
     Quantity,
@@ -395,6 +396,8 @@ class StateMachineServiceStatus(Model):
     """Fields of the version that answers, and of the one that a rollback returns to."""
     references: list[ReferenceState] | None = None
     """Secrets and ConfigMaps that the replicas read."""
+    performance: PerformanceStatus | None = None
+    """Verdicts on the service; see the condition `KeepingUp`. Empty for a gateway."""
     conditions: Annotated[
         list[Condition],
         Field(

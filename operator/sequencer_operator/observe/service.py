@@ -165,6 +165,7 @@ async def _ask_leader(
     admin: NodeAdmin, address: str, token: str, leader: NodeFacts, facts: ServiceFacts
 ) -> ServiceFacts:
     """Add what the leader knows about the service. If it does not answer fully, the facts have no leader."""
+    facts = replace(facts, performance=leader.performance)
     wanted = logged_name(facts.owner.name, facts.spec)
     log = next((one for one in leader.services if wanted in {one.name, one.id}), None)
     if log is None or leader.cluster_version < VERSION_WITH_TRANSFERS:

@@ -15,6 +15,8 @@ MESSAGE_MAX = 2000
 PLACED = "PlacementSatisfied"
 """Condition that tells whether each member has its Kubernetes node."""
 REFERENCES_FOUND = "ReferencesFound"
+KEEPING_UP = "KeepingUp"
+DISKS_AND_CLOCK = "DisksAndClockOk"
 _BAD_WHEN_TRUE = {"QuorumLost", "DataLeft", "UpgradeBlocked"}
 _NEITHER = {"Progressing", "Paused", "DeletingData", "BackupMissing"}
 HOLD_S = 3.0
@@ -24,10 +26,10 @@ NOT_ANSWERING = "NotAnswering"
 
 
 class Claim(NamedTuple):
-    """Current value of a condition, without its time."""
+    """Current value of a condition, without its time. `holds` is None if the value is unknown."""
 
     type: str
-    holds: bool
+    holds: bool | None
     reason: str
     message: str
 
@@ -44,7 +46,7 @@ def merge_conditions(
     known = {condition.type: condition for condition in before}
     merged = []
     for claim in claims:
-        status = "True" if claim.holds else "False"
+        status = "Unknown" if claim.holds is None else str(claim.holds)
         old = known.get(claim.type)
         time = old.last_transition_time if old is not None and old.status == status else now
         merged.append(
@@ -97,20 +99,30 @@ def find_true(conditions: list[Condition], name: str) -> Condition | None:
 
 
 def is_problem(condition: Condition) -> bool:
-    """Return whether a condition reports a problem. Most conditions do this when they are false."""
+    """Return whether a condition reports a problem. Most do this when they are false, and none while unknown."""
     is_good = (condition.status == "True") != (condition.type in _BAD_WHEN_TRUE)
-    return not is_good and condition.type not in _NEITHER
+    return not is_good and condition.type not in _NEITHER and condition.status != "Unknown"
 
 
 def transitions(before: list[Condition], after: list[Condition]) -> list[Condition]:
-    """Select conditions whose status has changed, and new conditions that differ from their initial status."""
-    known = {condition.type: condition.status for condition in before}
+    """Select conditions whose status has changed, and new conditions that differ from their initial status.
+
+    An unknown condition counts as absent, because each election makes one for a moment.
+    """
+    known = {condition.type: condition.status for condition in before if condition.status != "Unknown"}
     return [
         condition
         for condition in after
         if condition.status
-        != known.get(condition.type, "True" if condition.type in _TRUE_AT_THE_START else "False")
+        not in ("Unknown", known.get(condition.type, str(condition.type in _TRUE_AT_THE_START)))
     ]
 
 
-_TRUE_AT_THE_START = {"PlacementSatisfied", "ChangesApplied", "CertificatesValid", REFERENCES_FOUND}
+_TRUE_AT_THE_START = {
+    "PlacementSatisfied",
+    "ChangesApplied",
+    "CertificatesValid",
+    REFERENCES_FOUND,
+    KEEPING_UP,
+    DISKS_AND_CLOCK,
+}

@@ -12,7 +12,7 @@ from sequencer_operator.api.pods import IMAGE_USER
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.certificates import KeyPair
-from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService, VerdictFacts
+from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService, PerformanceFacts, VerdictFacts
 from sequencer_operator.plan.references import Content, Reference
 from sequencer_operator.plan.refusal import Writes
 
@@ -236,6 +236,8 @@ class NodeFacts:
     """Its connections to members without TLS."""
     plain_programs: tuple[str, ...] = ()
     """Credentials of its clients without TLS."""
+    performance: PerformanceFacts | None = None
+    """None for releases before 0.3.0."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -484,6 +486,8 @@ class ServiceFacts:
     """Reports of pods that have the code of previous versions, in their order; None if a pod does not answer."""
     verdict: VerdictFacts | None = None
     """The leader's verdict on the version that may answer next; None if it has given none."""
+    performance: PerformanceFacts | None = None
+    """The leader's verdicts on performance; None without a leader, and for releases before 0.3.0."""
     readers: dict[str, dict[int, int]] = field(default_factory=dict)
     """Newest schema versions that other services of the cluster read, by service and schema id."""
     writes: Writes = field(default_factory=Writes)

@@ -170,3 +170,28 @@ class VerdictFacts:
     pause_s: float | None = None
     """Time for which nobody would answer, according to the last rehearsal."""
     reports: tuple[CanaryFacts, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Slowness:
+    """One verdict of a node on performance."""
+
+    kind: str
+    service: str = ""
+    """Name of the service in the log; empty for a disk or the clock."""
+    replica: int | None = None
+    handler: str = ""
+    text: str
+    advice: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class PerformanceFacts:
+    """What one node says about performance. Only the leader judges services."""
+
+    verdicts: tuple[Slowness, ...] = ()
+    """Most serious first."""
+    keeping_up: frozenset[int] = frozenset()
+    """Ids of the services that were judged, and have no verdict."""
+    why_unknown: dict[int, str] = field(default_factory=dict)
+    """Why services could not be judged, by id."""

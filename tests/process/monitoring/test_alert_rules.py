@@ -25,6 +25,7 @@ from support.alert_series import (
     resource,
     rules,
     series,
+    verdict,
 )
 from support.processes.prometheus_server import find_program
 
@@ -35,6 +36,14 @@ RISK = ("StateMachineService", "risk")
 WEB = ("StateMachineService", "web")
 Changes = dict[str, str | None]
 """Samples of changed series by name; None removes a series."""
+OF_RISK = {**CLUSTER, "service": "risk"}
+CHECK = {"service": "risk", "handler": "Risk.check"}
+NOT_READY: Changes = {
+    **{replica("is_ready", one): always(0) for one in REPLICAS},
+    **changed("Ready", "ReplicasNotReady", 0, *RISK),
+    **changed("Available", "NothingAnswers", 0, *RISK),
+}
+FAR_BEHIND: Changes = {replica("lag_bytes", one): always(2_097_152) for one in REPLICAS}
 
 CASES: list[tuple[str, Changes, dict[str, str], str]] = [
     (
@@ -75,6 +84,7 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "SequencerLogHeld",
         {
             member("disk_is_filling"): always(1),
+            **verdict("disk_filling"),
             member("log_held_bytes", kind="service", holder="risk"): always(9_437_184),
         },
         {**CLUSTER, "kind": "service", "holder": "risk"},
@@ -82,19 +92,26 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
     ),
     (
         "SequencerDiskFilling",
-        {member("disk_is_filling"): always(1)},
+        {member("disk_is_filling"): always(1), **verdict("disk_filling")},
         {**CLUSTER, "pod": "main-1-0"},
         "The log of cluster trading/main will fill the disk of member main-1-0.",
     ),
     (
+        # Only the trend shows it.
+        "SequencerDiskFilling",
+        verdict("disk_filling", number="2"),
+        {**CLUSTER, "pod": "main-2-0"},
+        "The log of cluster trading/main will fill the disk of member main-2-0.",
+    ),
+    (
         "SequencerDiskFull",
-        {member("disk_is_low", "2"): always(1)},
+        {member("disk_is_low", "2"): always(1), **verdict("disk_filling", 2, "2")},
         {**CLUSTER, "pod": "main-2-0"},
         "The disk of member main-2-0 of cluster trading/main is full up to its reserve.",
     ),
     (
         "SequencerClockOff",
-        {member("clock_held_back_seconds", "1"): always(60)},
+        {member("clock_held_back_seconds", "1"): always(60), **verdict("clock_off")},
         CLUSTER,
         "The timestamps in the log of cluster trading/main differ from the leader's clock by more than 5 s.",
     ),
@@ -102,9 +119,8 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "SequencerServiceStopped",
         {
             **{replica("is_stopped", one): always(1) for one in REPLICAS},
-            **{replica("is_ready", one): always(0) for one in REPLICAS},
-            **changed("Ready", "ReplicasNotReady", 0, *RISK),
-            **changed("Available", "NothingAnswers", 0, *RISK),
+            **NOT_READY,
+            **verdict("stuck", 2, **CHECK),
         },
         SERVICE,
         "Service trading/risk has stopped at a message that its code cannot process.",
@@ -133,9 +149,56 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
             **{name: None for name in healthy() if name.startswith("sequencer_service_")},
             **changed("Ready", "ReplicasNotReady", 0, *RISK),
             **changed("Available", "NothingAnswers", 0, *RISK),
+            **verdict("stuck", 2, service="risk"),
         },
         SERVICE,
         "No replica of service trading/risk answers.",
+    ),
+    (
+        "SequencerServiceStuck",
+        {**verdict("stuck", 2, **CHECK), **NOT_READY, **FAR_BEHIND},
+        {**OF_RISK, **CHECK},
+        "Service trading/risk is stuck in the handler Risk.check, and its inputs wait.",
+    ),
+    (
+        "SequencerServiceStuck",
+        verdict("stuck", 2, service="risk"),
+        OF_RISK,
+        "Service trading/risk is stuck, and its inputs wait.",
+    ),
+    (
+        "SequencerServiceLagging",
+        {**verdict("lagging", 2, **CHECK), **NOT_READY, **FAR_BEHIND},
+        {**OF_RISK, **CHECK},
+        "Service trading/risk is seconds behind its inputs, because of the handler Risk.check.",
+    ),
+    (
+        # Two verdicts alternate.
+        "SequencerServiceSlow",
+        {
+            **verdict("slowing_handler", **CHECK),
+            member("verdict", kind="slowing_handler", **CHECK): "1 stale " * (STEPS // 2),
+            member("verdict", kind="growing_backlog", **CHECK): "stale 1 " * (STEPS // 2),
+        },
+        {**OF_RISK, **CHECK},
+        "Service trading/risk is slowing down or near its limit, because of the handler Risk.check.",
+    ),
+    (
+        "SequencerStateGrowing",
+        verdict("growing_state", service="risk"),
+        OF_RISK,
+        "The memory of service trading/risk grows steadily.",
+    ),
+    (
+        "SequencerReplicaSlow",
+        {
+            **verdict("slow_replica", service="risk", replica="1"),
+            replica("lag_bytes", "1"): always(2_097_152),
+            replica("is_ready", "1"): always(0),
+            **changed("Ready", "ReplicasNotReady", 0, *RISK),
+        },
+        {**OF_RISK, "replica": "1"},
+        "Replica 1 of trading/risk is behind the others, or much slower.",
     ),
     (
         "SequencerGatewayInactive",
@@ -148,8 +211,10 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "The gateways trading/web run, but none is active, so clients are not served.",
     ),
     (
+        # A replica of an earlier release sends no samples.
         "SequencerReplicaLags",
         {
+            member("replica_behind_seconds", service="risk", replica="1"): None,
             replica("lag_bytes", "1"): always(2_097_152),
             replica("is_ready", "1"): always(0),
             **changed("Ready", "ReplicasNotReady", 0, *RISK),
@@ -312,7 +377,7 @@ def test_an_alert_fires_alone(
 def test_every_alert_has_a_case_and_every_series_a_healthy_value() -> None:
     assert {alert for alert, *_ in CASES} == rules().keys()
     used = {name for rule in rules().values() for name in re.findall(r"\bsequencer_\w+", rule["expr"])}
-    assert used - {"sequencer_cluster"} == {name.partition("{")[0] for name in healthy()}
+    assert used - {"sequencer_cluster", "sequencer_verdict"} == {name.partition("{")[0] for name in healthy()}
 
 
 def restarted(at: int, steps: int, before: int, meanwhile: str, after: int) -> str:
@@ -355,6 +420,9 @@ def test_a_rolling_restart_raises_no_alert(tmp_path: Path) -> None:
         changes[replica("is_ready", number)] = restarted(at, away, 1, "0", 1)
         changes[replica("lag_bytes", number)] = restarted(at, away, 100, "50000000", 100)
         changes[gateway("lag_bytes", number)] = restarted(at, away, 100, "50000000", 100)
+        changes[member("verdict", kind="slow_replica", service="risk", replica=number)] = (
+            f"_x{at} 1 1 1 1 stale"
+        )
     handed_over = first + 6
     changes[gateway("state", "0", state="active")] = f"1+0x{handed_over - 1} 0+0x{STEPS - handed_over}"
     changes[gateway("state", "1", state="active")] = f"0+0x{handed_over} 1+0x{STEPS - handed_over - 1}"

@@ -122,7 +122,9 @@ def check(directory: Path, operator: Scrape) -> None:
                 re.sub(r"\b(?:on|by) \([^)]*\)|\"sequencer_\w+\"", "", rule["expr"])
             ):
                 # A healthy system has other reasons; a test of the operator compares them with its code.
-                prometheus.wait_for_values(ANY_REASON.sub("", selector))
+                # It also has no verdicts, which test_slow_handler.py causes.
+                if not selector.startswith("sequencer_verdict{"):
+                    prometheus.wait_for_values(ANY_REASON.sub("", selector))
 
         def firing() -> set[str] | None:
             found = prometheus.rules()

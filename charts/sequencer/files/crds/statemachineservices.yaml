@@ -888,6 +888,21 @@ spec:
                   type: object
                 type: array
                 description: Secrets and ConfigMaps that the replicas read.
+              performance:
+                description: Verdicts on the service; see the condition `KeepingUp`. Empty for a gateway.
+                properties:
+                  summary:
+                    description: '`ok`, `unknown`, or each verdict with its handler, replica or member, such as `lagging(Auctions.bid)`.'
+                    maxLength: 256
+                    type: string
+                  observedAt:
+                    description: Time of the figures in the condition's message. The operator renews them once a minute.
+                    format: date-time
+                    type: string
+                required:
+                - summary
+                - observedAt
+                type: object
               conditions:
                 description: Conditions of the service.
                 items:
@@ -969,6 +984,9 @@ spec:
     - name: Requested
       type: integer
       jsonPath: .spec.version
+    - name: Verdict
+      type: string
+      jsonPath: .status.performance.summary
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp

@@ -63,7 +63,9 @@ groups:
           0.5 * max by (namespace, sequencer_cluster) (
             sequencer_commit_position_bytes - sequencer_log_start_position_bytes
           )
-          and on (namespace, sequencer_cluster) sequencer_disk_is_filling == 1
+          and on (namespace, sequencer_cluster) (
+            sequencer_disk_is_filling == 1 or sequencer_verdict{kind="disk_filling"} == 1
+          )
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -74,7 +76,9 @@ groups:
 
       - alert: SequencerDiskFilling
         expr: |
-          max by (namespace, sequencer_cluster, pod, instance) (sequencer_disk_is_filling) == 1
+          max by (namespace, sequencer_cluster, pod, instance) (
+            sequencer_disk_is_filling == 1 or sequencer_verdict{kind="disk_filling"} == 1
+          )
           unless on (namespace, sequencer_cluster) (
             max by (namespace, sequencer_cluster) (sequencer_log_held_bytes)
             > 0.5 * max by (namespace, sequencer_cluster) (
@@ -99,6 +103,7 @@ groups:
             {{ $labels.namespace }}/{{ $labels.sequencer_cluster }} is full up to its reserve.
           runbook_url: docs/guides/alerts.md#sequencerdiskfull
 
+      # This is the verdict `clock_off`, from metrics that all releases have.
       - alert: SequencerClockOff
         expr: max by (namespace, sequencer_cluster) (sequencer_clock_held_back_seconds + sequencer_clock_ahead_seconds) > 5
         for: 2m
@@ -154,11 +159,65 @@ groups:
             sequencer_operator_problem{kind="StateMachineService", type="Ready", reason="Diverged"} == 1,
             "service", "$1", "name", "(.+)"
           )
+          unless on (namespace, service) (
+            ALERTS{alertname="SequencerServiceLagging", alertstate="firing"}
+            or ALERTS{alertname="SequencerServiceStuck", alertstate="firing", handler!=""}
+          )
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: No replica of service {{ $labels.namespace }}/{{ $labels.service }} answers.
           runbook_url: docs/guides/alerts.md#sequencerservicedown
+
+      # Of this alert and SequencerServiceDown, the one that knows more fires.
+      - alert: SequencerServiceStuck
+        expr: |
+          max by (namespace, sequencer_cluster, service, handler) (
+            sequencer_verdict{kind="stuck", handler!=""}
+            or (
+              sequencer_verdict{kind="stuck"} unless on (namespace, service) ALERTS{alertname="SequencerServiceDown"}
+            )
+          )
+          unless on (namespace, service) ALERTS{alertname=~"SequencerServiceStopped|SequencerServiceDiverged"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Service {{ $labels.namespace }}/{{ $labels.service }} is stuck{{ with $labels.handler }} in the handler
+            {{ . }}{{ end }}, and its inputs wait.
+          runbook_url: docs/guides/alerts.md#sequencerservicestuck
+
+      - alert: SequencerServiceLagging
+        expr: max by (namespace, sequencer_cluster, service, handler) (sequencer_verdict{kind="lagging"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Service {{ $labels.namespace }}/{{ $labels.service }} is seconds behind its
+            inputs{{ with $labels.handler }}, because of the handler {{ . }}{{ end }}.
+          runbook_url: docs/guides/alerts.md#sequencerservicelagging
+
+      # The kind is no label, so that the alert continues when one of these verdicts replaces another.
+      - alert: SequencerServiceSlow
+        expr: |
+          max by (namespace, sequencer_cluster, service, handler) (
+            sequencer_verdict{kind=~"growing_backlog|slowing_handler|busy"}
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Service {{ $labels.namespace }}/{{ $labels.service }} is slowing down or near its
+            limit{{ with $labels.handler }}, because of the handler {{ . }}{{ end }}.
+          runbook_url: docs/guides/alerts.md#sequencerserviceslow
+
+      - alert: SequencerStateGrowing
+        expr: max by (namespace, sequencer_cluster, service) (sequencer_verdict{kind="growing_state"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The memory of service {{ $labels.namespace }}/{{ $labels.service }} grows steadily.
+          runbook_url: docs/guides/alerts.md#sequencerstategrowing
 
       - alert: SequencerGatewayInactive
         expr: max by (namespace, group) (sequencer_gateway_state{state="active"}) == 0
@@ -170,11 +229,23 @@ groups:
             not served.
           runbook_url: docs/guides/alerts.md#sequencergatewayinactive
 
+      - alert: SequencerReplicaSlow
+        expr: max by (namespace, sequencer_cluster, service, replica) (sequencer_verdict{kind="slow_replica"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Replica {{ $labels.replica }} of {{ $labels.namespace }}/{{ $labels.service }} is behind the others, or
+            much slower.
+          runbook_url: docs/guides/alerts.md#sequencerreplicaslow
+
+      # Only for gateways, and for replicas of which the leader has no samples, such as those of earlier releases.
       - alert: SequencerReplicaLags
         expr: |
           max by (namespace, service, replica) (
             sequencer_service_lag_bytes > 1048576 and sequencer_service_is_in_charge == 1
           )
+          unless on (namespace, service, replica) sequencer_replica_behind_seconds
           or
           max by (namespace, service, replica) (label_replace(label_replace(
             sequencer_gateway_lag_bytes, "service", "$1", "group", "(.+)"), "replica", "$1", "name", "(.+)"
@@ -198,7 +269,10 @@ groups:
             or sequencer_operator_condition{kind="StateMachineService", type="Progressing"} == 1,
             "service", "$1", "name", "(.+)"
           )
-          unless on (namespace, service) sequencer_service_lag_bytes > 1048576
+          unless on (namespace, service) (
+            sequencer_service_lag_bytes > 1048576 unless on (namespace, service, replica) sequencer_replica_behind_seconds
+          )
+          unless on (namespace, service) sequencer_verdict{kind=~"stuck|lagging|slow_replica"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -334,7 +408,8 @@ groups:
       - alert: SequencerConditionReported
         expr: |
           max by (kind, namespace, name, type) (sequencer_operator_problem{
-            type!~"Archiving|Available|BackupReady|BackupVerified|Canary|CertificatesValid|ChangesApplied|QuorumLost|Ready"
+            type!~"Archiving|Available|BackupReady|BackupVerified|Canary|CertificatesValid|ChangesApplied|QuorumLost|Ready",
+            type!~"DisksAndClockOk|KeepingUp"
           }) == 1
         for: 10m
         labels: {severity: warning}

@@ -82,10 +82,16 @@ def _paused(cluster: Cluster, services: Sequence[Service], suffix: str) -> Itera
 
 
 def _unusual(conditions: Sequence[Condition]) -> dict[str, Condition]:
-    return {
+    found = {
         one.type: one
         for one in conditions
         if one.type not in _NEITHER and one.status != ("False" if one.type in _BAD_WHEN_TRUE else "True")
+    }
+    # The nodes cannot judge for a moment after each election, nor while the resource is not ready.
+    return {
+        name: one
+        for name, one in found.items()
+        if one.status != "Unknown" or not ("Ready" in found or _is_recent(one.last_transition_time))
     }
 
 
@@ -123,6 +129,8 @@ def _of_service(service: Service) -> Iterator[Condition]:
     elif _is_on_trial(service, canary):
         found.pop("Canary", None)
     if (ready := found.get("Ready")) is not None:
+        if ready.reason == "Stopped":
+            found.pop("KeepingUp", None)
         answers = found.pop("Available", None) is None
         is_in_step = _is_recent(ready.last_transition_time) or "Canary" in found
         if answers and ready.reason == "Updating" and is_in_step:
@@ -164,6 +172,8 @@ def _for_cluster(cluster: Cluster, condition: Condition) -> str:
             return f"kubectl sequencer replace {name} {lost[0].id}" if lost else "kubectl get nodes"
         case "PlacementSatisfied", _:
             return "kubectl get nodes"
+        case "DisksAndClockOk", _:
+            return f"kubectl sequencer doctor --cluster {name}"
         case "BackupMissing", _:
             return f"kubectl edit seq {name}"
         case "Archiving", "NotRunning":
@@ -202,6 +212,8 @@ def _for_service(service: Service, condition: Condition) -> str:
             return f"kubectl describe sms {name}"
         case "Canary", _:
             return f"kubectl sequencer canary {name}"
+        case "KeepingUp", _:
+            return f"kubectl sequencer top --cluster {service.spec.cluster_ref}"
         case "BackupVerified", _:
             return "kubectl get jobs"
         case (("Ready" | "Available"), reason):

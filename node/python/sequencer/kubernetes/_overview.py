@@ -33,6 +33,8 @@ class ServicePart(Part, frozen=True):
     run_by: int | None = None
     canary: Canary | None = None
     active_pod: str | None = None
+    verdict: str = "unknown"
+    """`ok`, `unknown`, or what is slow, as `kubectl get sms` shows it."""
 
 
 class BackupPart(Part, frozen=True):
@@ -153,4 +155,5 @@ def _part(service: Service, active_pod: str | None) -> ServicePart:
         run_by=None if active is None else active.run_by,
         canary=service.status.canary,
         active_pod=active_pod,
+        verdict=service.status.performance.summary,
     )

@@ -255,6 +255,12 @@ class ServiceSpec(Part, frozen=True):
     entrypoints: list[str] = []
 
 
+class Performance(Part, frozen=True):
+    """Verdicts on a service, in one word each."""
+
+    summary: str = "unknown"
+
+
 class ServiceStatus(Part, frozen=True):
     """Observed state of a service."""
 
@@ -265,6 +271,7 @@ class ServiceStatus(Part, frozen=True):
     active: ActiveVersion | None = None
     canary: Canary | None = None
     rollback: Rollback | None = None
+    performance: Performance = Performance()
     conditions: list[Condition] = []
 
 

@@ -49,6 +49,7 @@ from sequencer_operator.plan.conditions import Claim, merge_conditions, write_ti
 from sequencer_operator.plan.facts import ClusterFacts, Identity
 from sequencer_operator.plan.names import CLUSTER_LABEL, PART_LABEL
 from sequencer_operator.plan.node_config import link_address
+from sequencer_operator.plan.performance import judge_disks_and_clock
 from sequencer_operator.plan.references import judge_references, reference_claims
 from sequencer_operator.plan.refusal import applied_claim
 
@@ -78,6 +79,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
     asked, facts = facts, as_it_runs(facts)
     operation = judge_operation(facts, identity, health)
     rejected = judge_rejection(asked, identity, health, operation)
+    hosts = judge_disks_and_clock(facts, identity, health.leader)
     return SequencerClusterStatus(
         observed_generation=facts.owner.generation,
         cluster_id=identity.cluster,
@@ -103,7 +105,8 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         restore=identity.restore,
         references=judge_references(facts.status.references, facts.references, facts.now),
         tls=tls_status(facts, identity),
-        conditions=_conditions(facts, identity, health, operation, rejected),
+        performance=hosts.status,
+        conditions=_merge(facts, [*_claims(facts, identity, health, operation, rejected), hosts.claim]),
     )
 
 
@@ -163,13 +166,13 @@ def _phase(
     return "Degraded" if health.reasons or len(identity.members) != facts.spec.replicas else "Ready"
 
 
-def _conditions(
+def _claims(
     facts: ClusterFacts,
     identity: Identity,
     health: Health,
     operation: OperationStatus | None,
     rejected: RejectedImage | None,
-) -> list[Condition]:
+) -> list[Claim]:
     sick = "; ".join(f"member {member}: {why}" for member, why in sorted(health.reasons.items()))
     count = f"{len(health.healthy)} of {max(facts.spec.replicas, len(identity.members))} members are healthy"
     claims = [
@@ -208,7 +211,7 @@ def _conditions(
             *tls_claims(facts, identity),
             *external_claims(facts, identity),
         ]
-    return _merge(facts, claims)
+    return claims
 
 
 def _quorum(facts: ClusterFacts, identity: Identity, health: Health, count: str, sick: str) -> Claim:

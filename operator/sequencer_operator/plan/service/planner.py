@@ -28,6 +28,7 @@ from sequencer_operator.plan.advice import Advice, advise_all
 from sequencer_operator.plan.conditions import NOT_ANSWERING, Claim, merge_conditions, write_time
 from sequencer_operator.plan.facts import PodFacts, ServiceFacts
 from sequencer_operator.plan.names import CODE_ANNOTATION, SERVICE_LABEL, covers, members_name
+from sequencer_operator.plan.performance import judge_pace
 from sequencer_operator.plan.references import reference_claims
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
@@ -173,7 +174,8 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         canary_claims(facts) + gateway_canary_claims(facts) + _upload_claims(facts),
         _outage(facts),
     )
-    inputs = judge_inputs(facts, serving(facts))
+    inputs, pace = judge_inputs(facts, serving(facts)), judge_pace(facts)
+    claims += [] if pace is None else [pace.claim]
     facts = serving(facts) or facts
     template = service_template_hash(facts)
     current = [pod for pod in facts.pods if not is_outdated(facts, pod, template)]
@@ -201,6 +203,7 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         rollback=rollback,
         inputs=inputs,
         references=reference_records(facts),
+        performance=None if pace is None else pace.status,
         conditions=merge_conditions(
             facts.status.conditions,
             [*(outage.get(one.type, one) for one in of_pods), *claims, *reference_claims(facts.references)],

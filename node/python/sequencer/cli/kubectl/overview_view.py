@@ -92,9 +92,16 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
     if found.services:
         yield make_line("")
         yield make_table(
-            ("service", "phase", "version", "replicas", "canary"),
+            ("service", "phase", "version", "replicas", "verdict", "canary"),
             [
-                (one.name, _phase(one.phase, paused=one.paused), _version(one), one.ready, _canary(one))
+                (
+                    one.name,
+                    _phase(one.phase, paused=one.paused),
+                    _version(one),
+                    one.ready,
+                    one.verdict,
+                    _canary(one),
+                )
                 for one in found.services
             ],
         )

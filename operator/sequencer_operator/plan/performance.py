@@ -1,0 +1,119 @@
+"""Turns the verdicts of the nodes on performance into a condition and a summary.
+
+Invariant: no plan reads them. They describe a resource, and never delay an upgrade, a promotion or readiness.
+
+The figures in a verdict change every second. So a message stays for `REFRESH_S`, unless its reason or summary changes.
+"""
+
+import re
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final, NamedTuple
+
+from sequencer_operator.api.cluster_status import SequencerClusterStatus
+from sequencer_operator.api.common import SUMMARY_MAX, PerformanceStatus
+from sequencer_operator.api.service import ServiceKind, StateMachineServiceStatus
+from sequencer_operator.plan.conditions import DISKS_AND_CLOCK, KEEPING_UP, MESSAGE_MAX, Claim, write_time
+from sequencer_operator.plan.facts import ClusterFacts, Identity, ServiceFacts
+from sequencer_operator.plan.log_facts import Slowness
+
+REFRESH_S: Final = 60.0
+_COMMAND = re.compile(r"`sequencer (?!bench|dev|lint)([^`]+)`")
+_OF_DISK = "disk_filling"
+
+
+class Judgement(NamedTuple):
+    """The condition, and the field `performance` of the status."""
+
+    claim: Claim
+    status: PerformanceStatus
+
+
+def judge_pace(facts: ServiceFacts) -> Judgement | None:
+    """Say whether a service keeps up with its inputs; None for a gateway, of which the nodes have no samples."""
+    if facts.spec.kind is not ServiceKind.MACHINE:
+        return None
+    log, found = facts.log, facts.performance
+    if facts.leader is None:
+        claim = Claim(KEEPING_UP, None, "NoLeader", "No leader answers the operator.")
+    elif log is None:
+        claim = Claim(KEEPING_UP, None, "NoSamples", "The log has no registration of the service yet.")
+    elif found is None:
+        claim = Claim(
+            KEEPING_UP, None, "NodesTooOld", "The leader's release gives no verdicts: upgrade the members."
+        )
+    elif verdicts := [(one, one.replica) for one in found.verdicts if one.service == log.name]:
+        claim, summary = _slow(KEEPING_UP, verdicts, facts.spec.cluster_ref, facts.owner.namespace)
+        return _steady(claim, summary, facts.status, facts.now)
+    elif log.id in found.keeping_up:
+        claim = Claim(KEEPING_UP, True, "Ok", "The service keeps up with its inputs.")
+    else:
+        why = found.why_unknown.get(log.id) or "The leader has no samples of the service yet."
+        claim = Claim(KEEPING_UP, None, "NoSamples", why)
+    return _steady(claim, "ok" if claim.holds else "unknown", facts.status, facts.now)
+
+
+def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int | None) -> Judgement:
+    """Say whether the disks will last, and the log's clock is right. Only the leader's verdict on the clock counts."""
+    known = {one.id: node.performance for one in identity.members if (node := facts.nodes.get(one.id))}
+    verdicts = [
+        (one, member if one.kind == _OF_DISK else None)
+        for member, found in sorted(known.items())
+        for one in (found.verdicts if found else ())
+        if not one.service and (member == leader or one.kind == _OF_DISK)
+    ]
+    if verdicts:
+        claim, summary = _slow(DISKS_AND_CLOCK, verdicts, facts.owner.name, facts.owner.namespace)
+        return _steady(claim, summary, facts.status, facts.now)
+    if leader is None or len(known) < len(identity.members):
+        claim = Claim(
+            DISKS_AND_CLOCK, None, "NoStatus", "A member does not answer, or none leads: see condition Ready."
+        )
+    elif None in known.values():
+        claim = Claim(
+            DISKS_AND_CLOCK, None, "NodesTooOld", "A member's release gives no verdicts: upgrade the members."
+        )
+    else:
+        claim = Claim(DISKS_AND_CLOCK, True, "Ok", "No disk is filling up, and the log's clock is right.")
+    return _steady(claim, "ok" if claim.holds else "unknown", facts.status, facts.now)
+
+
+def _slow(
+    name: str, verdicts: Sequence[tuple[Slowness, int | None]], cluster: str, namespace: str
+) -> tuple[Claim, str]:
+    """Return the condition and the summary for verdicts, each with the number of its replica or member."""
+    words = []
+    for one, number in verdicts:
+        subject = ":".join(str(part) for part in (number, one.handler) if part not in (None, ""))
+        words.append(f"{one.kind}({subject})" if subject else one.kind)
+    # Several disks have the same advice.
+    sentences = dict.fromkeys(
+        [
+            *(one.text for one, _ in verdicts),
+            *(_for_plugin(one.advice, cluster, namespace) for one, _ in verdicts),
+        ]
+    )
+    reason = "".join(re.findall("[A-Za-z]+", verdicts[0][0].kind.title()))[:64] or "Slow"
+    return Claim(name, False, reason, " ".join(sentences)), ",".join(words)[:SUMMARY_MAX]
+
+
+def _for_plugin(advice: str, cluster: str, namespace: str) -> str:
+    def adapt(found: re.Match[str]) -> str:
+        words = f"{found[1]} --cluster {cluster} --namespace {namespace}"
+        if found[1].split()[:1] == ["status"]:
+            words = f"connect --cluster {cluster} --namespace {namespace} -- sequencer {found[1]}"
+        return f"`kubectl sequencer {words}`"
+
+    return _COMMAND.sub(adapt, advice).replace("`limits.retain_bytes`", "`spec.log.retainBytes`")
+
+
+def _steady(
+    claim: Claim, summary: str, status: SequencerClusterStatus | StateMachineServiceStatus, now: datetime
+) -> Judgement:
+    """Keep the reported message if it says the same, or if only its figures differ and it is recent."""
+    old, before = next((one for one in status.conditions if one.type == claim.type), None), status.performance
+    if old is not None and before is not None and (old.reason, before.summary) == (claim.reason, summary):
+        age = now - datetime.fromisoformat(before.observed_at)
+        if old.message == claim.message[:MESSAGE_MAX] or timedelta(0) <= age < timedelta(seconds=REFRESH_S):
+            return Judgement(claim._replace(message=old.message), before)
+    return Judgement(claim, PerformanceStatus(summary=summary, observed_at=write_time(now)))
