@@ -27,6 +27,8 @@ CODE: Mapping[int, Mapping[str, Any]] = {
 }
 """Arguments of `write_bank` for the image of each version."""
 CENTS = 1000
+TURNS_MAX = 50_000_000
+"""Largest cost of a slow payment: about a second."""
 SMALL = {"resources": {"cpu": "200m", "memory": "256Mi"}}
 GATEWAY = {
     "clusterRef": "main",
@@ -99,6 +101,25 @@ class Bank:
         asyncio.run(publish())
         wait(self.resource, "the halt", lambda: self.resource.condition("Ready").get("reason") == "Stopped")
         return self.resource.condition("Ready")["message"]
+
+    def slow_down(self) -> str:
+        """Make payments slower step by step until `kubectl get sms` names a handler, and return its line."""
+
+        def line() -> str:
+            return self.cluster.namespace.run("get", "sms", "bank", "--no-headers")
+
+        async def publish() -> str:
+            async with self.cluster.client() as client, asyncio.timeout(STEP_S):
+                session = await client.open_session(_session())
+                turns = 1_000_000
+                while "(" not in (shown := await asyncio.to_thread(line)):
+                    # The last steps take longer than the round that sends them, so the service falls behind.
+                    await session.publish(Pay(-turns))
+                    turns = min(2 * turns, TURNS_MAX)
+                    await asyncio.sleep(0.3)
+                return shown
+
+        return asyncio.run(publish())
 
     def pods(self) -> list[dict[str, Any]]:
         """Return the specs of the pods of all versions."""

@@ -34,6 +34,7 @@ def test_no_metric_is_defined_outside_of_the_modules_that_the_generator_reads():
         r"MetricFamily\(|^from prometheus_client import .*\b(Counter|Gauge|Histogram)\b", re.MULTILINE
     )
     assert {"/".join(path.parts[-2:]) for path in PYTHON if defines.search(read(path))} == {
+        "node/performance_metrics.py",
         *("node/metrics.py", "service/metrics.py", "gateway/metrics.py", "archiving/monitoring.py"),
         *(
             "monitoring/exporter.py",

@@ -128,7 +128,7 @@ def test_replay(directory, admin, replicas, tmp_path):
         guide.run("Differences", changed, values=node, exit_code=6)
 
 
-def test_top_and_trace(cluster, directory, replicas):
+def test_top_and_trace(cluster, directory, admin, replicas):
     (position,) = deposit(cluster, [("bob", 250)])
     with Client.from_directory(cluster.directory) as client:
         next(frame for frame in client.subscribe(position) if frame.cause == position)
@@ -139,12 +139,18 @@ def test_top_and_trace(cluster, directory, replicas):
             while not done.wait(0.01):
                 session.publish(msgspec.msgpack.encode({"account": "cy", "cents": 1}), **DEPOSIT)
 
+    def has_times():
+        sampled = [
+            one for service in admin.status().figures if service.state == "ok" for one in service.replicas
+        ]
+        return len(sampled) == 2 and all(one.handlers and one.handlers[0].mean_s for one in sampled)
+
     with Guide("docs/guides/watch-a-service.md") as guide:
         guide.run("`sequencer trace`", directory, values={"271072": position})
         (thread := threading.Thread(target=load)).start()
         try:
-            values = dict(zip(("127.0.0.1:19101", "127.0.0.1:19102"), replicas, strict=True))
-            guide.run("`sequencer top`", directory, values=values)
+            wait_for(lambda: has_times() or None, "processing times of both replicas")
+            guide.run("`sequencer top`", directory)
         finally:
             done.set()
             thread.join()

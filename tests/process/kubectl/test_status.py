@@ -31,7 +31,12 @@ def to_do(stage: PluginStage) -> dict[str, str]:
 def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     stage.set("sequencerclusters", "main", spec={"backup": {"stores": ["s3://books"]}})
     stage.set("sequencerclusters", "main", status={"backup": {"snapshotAt": "2026-05-31T14:30:00Z"}})
-    stage.add_service("risk", {}, active={"version": 1, "runBy": 3, "epoch": 4})
+    stage.add_service(
+        "risk",
+        {},
+        active={"version": 1, "runBy": 3, "epoch": 4},
+        performance={"summary": "ok", "observedAt": "2026-05-31T14:30:00Z"},
+    )
     stage.add_service("websocket", {"kind": "Gateway"})
     stage.add_service("other", {"clusterRef": "another"})
     for number, is_ready in (("0", False), ("1", True)):
@@ -42,7 +47,7 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     assert lines[0] == "main in namespace trading: Ready; member 1 leads in term 4, 3/3 members are healthy."
     cells = [line.split() for line in lines]
     assert ["2", "kube-2", "Follower", "healthy"] in cells
-    assert ["risk", "Ready", "1,", "run", "by", "3", "2/2"] in cells
+    assert ["risk", "Ready", "1,", "run", "by", "3", "2/2", "ok"] in cells
     assert ["websocket", "Ready", "2/2", "websocket-1"] in cells
     stage.set("statemachineservices", "websocket", status={"activeGateway": "websocket-0"})
     assert any(line.endswith("websocket-0") for line in stage.lines("status"))

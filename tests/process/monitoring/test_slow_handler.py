@@ -1,0 +1,106 @@
+"""Of three services, one has a handler that slows down step by step. Each place names that handler, and nothing else.
+
+`sequencer dev`, its nodes, the replicas and Prometheus are real processes; alerts fire without delay. The client waits
+for each answer, so no backlog can form: only the processing time reveals the handler.
+"""
+
+import contextlib
+import json
+import re
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import yaml
+from sequencer._cluster_file import read_local_cluster
+from sequencer.admin import Admin, Connection
+from sequencer.client.blocking import Client
+from support.alert_series import ALERTS
+from support.machines import market
+from support.processes.dev_cluster import WAIT_S, running, wait_for
+from support.processes.prometheus_server import Prometheus, find_program, scrape
+from support.processes.services import ReplicaProcess
+
+SERVICES = {"auctions": (market.BID, market.SET_COST), "payments": (market.PAY,), "auditor": (market.AUDIT,)}
+PLACE = {"namespace": "trading", "sequencer_cluster": "main"}
+STEP_S = 2.0
+STEPS_MAX = 90
+PAUSE_S = 0.02
+
+
+def send(directory, done):
+    """Keep two services at work, and make bids slower in each step."""
+    with Client.from_directory(directory) as client, client.open_session("market") as session:
+
+        def call(service, request):
+            session.call(service, request, market.Done, timeout_s=WAIT_S)
+
+        call("auditor", market.Audit())
+        for step in range(STEPS_MAX):
+            call("auctions", market.SetCost(market.FIRST_COST * (2 + step) // 2))
+            until_s = time.monotonic() + STEP_S
+            while time.monotonic() < until_s:
+                if done.wait(PAUSE_S):
+                    return
+                call("auctions", market.Bid())
+                call("payments", market.Pay())
+
+
+def rules_without_delay(directory):
+    """Write the alerts on clusters and services; there is no operator."""
+    rules = yaml.safe_load(re.sub(r"for: \w+", "for: 0s", ALERTS.read_text(encoding="utf-8")))
+    rules["groups"] = [one for one in rules["groups"] if one["name"] != "sequencer-operator"]
+    (path := directory / "alerts.yaml").write_text(yaml.safe_dump(rules), encoding="utf-8")
+    return path
+
+
+def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
+    find_program("prometheus")
+    with contextlib.ExitStack() as stack:
+        dev = stack.enter_context(running(tmp_path / "cluster"))
+        dev.event("leader")
+        local, admin = read_local_cluster(dev.directory), Admin(Connection.from_directory(dev.directory))
+        addresses = {one.id: one.address for one in local.nodes}
+        cluster = SimpleNamespace(directory=tmp_path, addresses=addresses, name=str(local.cluster))
+        for name, schemas in SERVICES.items():
+            machine = f"support.machines.market:{name.title()}"
+            stack.enter_context(ReplicaProcess(cluster, name, 1, machine=machine, schemas=schemas))
+        wait_for(
+            lambda: [one.state for one in admin.status().figures] == ["ok"] * 3 or None,
+            "three judged services",
+        )
+        scrapes = [scrape(one.admin, PLACE) for one in local.nodes]
+        prometheus = stack.enter_context(Prometheus(tmp_path, scrapes, [rules_without_delay(tmp_path)]))
+
+        done = threading.Event()
+        sending = stack.enter_context(ThreadPoolExecutor(1)).submit(send, dev.directory, done)
+        stack.callback(done.set)
+        while not (sending.done() or admin.status().verdicts()):
+            done.wait(0.5)
+        assert not sending.done(), sending.exception() or "no verdict after all steps"
+
+        prometheus.wait_for_values('ALERTS{alertstate="firing"}')
+        (alert,) = [alert for rule in prometheus.rules() for alert in rule["alerts"]]
+        # This also finds alerts that have ended.
+        ever = prometheus.query("last_over_time(ALERTS[10m])")
+        text, top, printed = dev.run("status").stdout, dev.ask("top", "--once"), dev.event("verdict")
+        (verdict,) = dev.ask("status")["verdicts"]
+        doctor = json.loads(dev.run("doctor", "--check", "services", "-o", "json").stdout)
+
+    named = ("slowing_handler", "auctions", "Auctions.bid")
+    for one in (verdict, printed["verdict"], *top["verdicts"]):
+        assert (one["kind"], one["service"], one["handler"]) == named
+    *_, sentence, advice, others = text.splitlines()
+    assert "`Auctions.bid`" in sentence and advice.startswith("  -> ")
+    assert sorted(others.removeprefix("Keeping up: ").removesuffix(".").split(", ")) == [
+        "auditor",
+        "payments",
+    ]
+    assert alert["annotations"]["summary"].endswith("because of the handler Auctions.bid.")
+    assert [(one["metric"]["alertname"], one["metric"]["service"]) for one in ever] == [
+        ("SequencerServiceSlow", "auctions")
+    ]
+    assert [one["code"] for one in doctor["findings"] if one["verdict"] != "ok"] == ["slowing_handler"]
+    (quiet,) = [one for one in top["services"] if one["name"] == "auditor"]
+    assert (quiet["state"], quiet["lag_s"], quiet["lag_bytes"]) == ("ok", 0, 0)
