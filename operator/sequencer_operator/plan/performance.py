@@ -40,7 +40,7 @@ def judge_pace(facts: ServiceFacts) -> Judgement | None:
         claim = Claim(KEEPING_UP, None, "NoSamples", "The log has no registration of the service yet.")
     elif found is None:
         claim = Claim(
-            KEEPING_UP, None, "NodesTooOld", "The leader's release gives no verdicts: upgrade the members."
+            KEEPING_UP, None, "NoVerdicts", "The leader gives no verdicts; it needs release 0.3.0 or later."
         )
     elif verdicts := [(one, one.replica) for one in found.verdicts if one.service == log.name]:
         claim, summary = _slow(KEEPING_UP, verdicts, facts.spec.cluster_ref, facts.owner.namespace)
@@ -71,7 +71,7 @@ def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int |
         )
     elif None in known.values():
         claim = Claim(
-            DISKS_AND_CLOCK, None, "NodesTooOld", "A member's release gives no verdicts: upgrade the members."
+            DISKS_AND_CLOCK, None, "NoVerdicts", "A member gives no verdicts; it needs release 0.3.0 or later."
         )
     else:
         claim = Claim(DISKS_AND_CLOCK, True, "Ok", "No disk is filling up, and the log's clock is right.")

@@ -33,10 +33,10 @@ def send(directory, done):
     """Keep two services at work, and make bids slower in each step."""
     with Client.from_directory(directory) as client, client.open_session("market") as session:
 
-        def call(service, request):
-            session.call(service, request, market.Done, timeout_s=WAIT_S)
+        def call(service, request, answer=market.Done):
+            session.call(service, request, answer, timeout_s=WAIT_S)
 
-        call("auditor", market.Audit())
+        call("auditor", market.Audit(), market.Audited)
         for step in range(STEPS_MAX):
             call("auctions", market.SetCost(market.FIRST_COST * (2 + step) // 2))
             until_s = time.monotonic() + STEP_S
@@ -44,7 +44,7 @@ def send(directory, done):
                 if done.wait(PAUSE_S):
                     return
                 call("auctions", market.Bid())
-                call("payments", market.Pay())
+                call("payments", market.Pay(), market.Paid)
 
 
 def rules_without_delay(directory):

@@ -3,7 +3,7 @@
 import msgspec
 from sequencer.state_machine import Context, StateMachine, handles, message
 
-BID, SET_COST, PAY, AUDIT, DONE = 181, 182, 183, 184, 185
+BID, SET_COST, PAY, AUDIT, DONE, PAID, AUDITED = range(181, 188)
 FIRST_COST = 50_000
 """Turns of a loop, which take about a millisecond."""
 
@@ -32,7 +32,17 @@ class Audit(msgspec.Struct, frozen=True):
 
 @message(schema=DONE)
 class Done(msgspec.Struct, frozen=True):
-    """Answer to each input."""
+    """Answer of `Auctions`."""
+
+
+@message(schema=PAID)
+class Paid(msgspec.Struct, frozen=True):
+    """Answer of `Payments`."""
+
+
+@message(schema=AUDITED)
+class Audited(msgspec.Struct, frozen=True):
+    """Answer of `Auditor`."""
 
 
 class Auctions(StateMachine):
@@ -60,7 +70,7 @@ class Payments(StateMachine):
     def pay(self, _: Pay, ctx: Context) -> None:
         """Answer after a constant number of turns."""
         sum(range(FIRST_COST))
-        ctx.emit(Done())
+        ctx.emit(Paid())
 
 
 class Auditor(StateMachine):
@@ -69,4 +79,4 @@ class Auditor(StateMachine):
     @handles(Audit)
     def audit(self, _: Audit, ctx: Context) -> None:
         """Answer at once."""
-        ctx.emit(Done())
+        ctx.emit(Audited())

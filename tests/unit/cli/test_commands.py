@@ -115,7 +115,7 @@ def test_status_names_who_holds_the_log(
     assert run(["status", "--node", admin]) == ExitCode.OK
     lines = capsys.readouterr().out.splitlines()
     assert "Service books holds the log from position 64 on: 3.0 MiB." in lines
-    assert any(line.startswith("The log will fill the disk of node 1.") for line in lines)
+    assert any(line.startswith("The log will fill the disk of node 1: ") for line in lines)
 
 
 def test_status_for_programs(admin: str, nobody: str, capsys: pytest.CaptureFixture[str]) -> None:

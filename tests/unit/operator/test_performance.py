@@ -55,7 +55,7 @@ NO_SAMPLES = judged([], [figures(7, "auctions", "unknown", why_unknown="No repli
         (service(slowing(kind="added_later")), ("False", "AddedLater", "added_later(Auctions.bid)")),
         (service(NO_SAMPLES), ("Unknown", "NoSamples", "unknown")),
         (service(judged()), ("Unknown", "NoSamples", "unknown")),
-        (service(judged(performance=None)), ("Unknown", "NodesTooOld", "unknown")),
+        (service(judged(performance=None)), ("Unknown", "NoVerdicts", "unknown")),
         (service(slowing(), leader=None, log=None), ("Unknown", "NoLeader", "unknown")),
     ],
 )
@@ -124,4 +124,4 @@ def test_the_condition_of_a_cluster():
     # A leader that was replaced may not have noticed it.
     assert look(other=judged([CLOCK])) == ("True", "Ok", "ok")
     assert look(other=None) == ("Unknown", "NoStatus", "unknown")
-    assert look(other=judged(performance=None)) == ("Unknown", "NodesTooOld", "unknown")
+    assert look(other=judged(performance=None)) == ("Unknown", "NoVerdicts", "unknown")
