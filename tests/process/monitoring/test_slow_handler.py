@@ -26,6 +26,8 @@ SERVICES = {"auctions": (market.BID, market.SET_COST), "payments": (market.PAY,)
 PLACE = {"namespace": "trading", "sequencer_cluster": "main"}
 STEP_S = 2.0
 STEPS_MAX = 90
+RISE, RISE_MAX = 1.13, 40
+"""Factor of each step, and of all together."""
 PAUSE_S = 0.02
 
 
@@ -38,7 +40,7 @@ def send(directory, done):
 
         call("auditor", market.Audit(), market.Audited)
         for step in range(STEPS_MAX):
-            call("auctions", market.SetCost(market.FIRST_COST * (2 + step) // 2))
+            call("auctions", market.SetCost(round(market.FIRST_COST * min(RISE**step, RISE_MAX))))
             until_s = time.monotonic() + STEP_S
             while time.monotonic() < until_s:
                 if done.wait(PAUSE_S):
@@ -82,8 +84,8 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
 
         prometheus.wait_for_values('ALERTS{alertstate="firing"}')
         (alert,) = [alert for rule in prometheus.rules() for alert in rule["alerts"]]
-        # This also finds alerts that have ended.
-        ever = prometheus.query("last_over_time(ALERTS[10m])")
+        # This also finds alerts on services that have ended. Others may precede the first scrapes.
+        ever = prometheus.query('last_over_time(ALERTS{service!=""}[10m])')
         text, top, printed = dev.run("status").stdout, dev.ask("top", "--once"), dev.event("verdict")
         (verdict,) = dev.ask("status")["verdicts"]
         doctor = json.loads(dev.run("doctor", "--check", "services", "-o", "json").stdout)
@@ -92,7 +94,7 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
     for one in (verdict, printed["verdict"], *top["verdicts"]):
         assert (one["kind"], one["service"], one["handler"]) == named
     *_, sentence, advice, others = text.splitlines()
-    assert "`Auctions.bid`" in sentence and advice.startswith("  -> ")
+    assert "`Auctions.bid`" in sentence and advice.startswith("  -> "), text
     assert sorted(others.removeprefix("Keeping up: ").removesuffix(".").split(", ")) == [
         "auditor",
         "payments",
