@@ -71,7 +71,10 @@ def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int |
         )
     elif None in known.values():
         claim = Claim(
-            DISKS_AND_CLOCK, None, "NoVerdicts", "A member gives no verdicts; it needs release 0.3.0 or later."
+            DISKS_AND_CLOCK,
+            None,
+            "NoVerdicts",
+            "A member gives no verdicts; it needs release 0.3.0 or later.",
         )
     else:
         claim = Claim(DISKS_AND_CLOCK, True, "Ok", "No disk is filling up, and the log's clock is right.")
