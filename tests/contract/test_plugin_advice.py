@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 import typer
+from sequencer import performance
 from sequencer.cli.kubectl.advice import FINDINGS, PHRASES, Advice
 from sequencer.cli.kubectl.plugin import make_app
 from sequencer.cli.kubectl.shared_commands import CHECKS
 from sequencer.kubernetes import Kubectl, _resources
 from sequencer.kubernetes._ownership import Ownership
 from sequencer.monitoring import doctor
+from sequencer_operator.plan.performance import _for_plugin
 
 HOLD_EVERYWHERE = {
     *(
@@ -124,3 +126,17 @@ def test_the_plugin_accepts_the_commands_that_it_advises():
     assert len(found) > len(said)
     for name, *words in map(shlex.split, found):
         commands[name].make_context(name, words)
+
+
+def test_the_plugin_accepts_the_commands_in_the_advice_of_verdicts():
+    source = " ".join(path.read_text("utf-8") for path in Path(performance.__file__).parent.glob("_*.py"))
+    said = re.sub(r"\{.*?\}", "8", " ".join(set(re.findall(r"`sequencer [^`]+`", source))))
+    for shown in (advice().adapt(said), _for_plugin(said, "main", "trading")):
+        # A sweep runs on a cluster of its own.
+        assert re.findall(r"`sequencer ([^`]+)`", shown) == ["bench --sweep"]
+        for words in map(shlex.split, re.findall(r"`kubectl sequencer ([^`]+)`", shown)):
+            command = typer.main.get_command(make_app())
+            while hasattr(command, "commands"):
+                command = command.commands[words.pop(0)]
+            # `replay` also needs the user's state machines.
+            command.make_context(command.name, words + ["ledger:Ledger"] * (command.name == "replay"))

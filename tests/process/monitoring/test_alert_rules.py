@@ -168,8 +168,15 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
     ),
     (
         "SequencerServiceLagging",
-        {**verdict("lagging", 2, **CHECK), **NOT_READY, **FAR_BEHIND},
-        {**OF_RISK, **CHECK},
+        {
+            **verdict("lagging", 2, **CHECK),
+            # Two handlers cost the same.
+            member("verdict", kind="lagging", **CHECK): "2 stale " * (STEPS // 2),
+            member("verdict", kind="lagging", service="risk", handler="Risk.fill"): "stale 2 " * (STEPS // 2),
+            **NOT_READY,
+            **FAR_BEHIND,
+        },
+        OF_RISK,
         "Service trading/risk is seconds behind its inputs, because of the handler Risk.check.",
     ),
     (
@@ -179,9 +186,11 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
             **verdict("slowing_handler", **CHECK),
             member("verdict", kind="slowing_handler", **CHECK): "1 stale " * (STEPS // 2),
             member("verdict", kind="growing_backlog", **CHECK): "stale 1 " * (STEPS // 2),
+            **verdict("slowing_handler", service="risk", handler="Risk.fill"),
         },
-        {**OF_RISK, **CHECK},
-        "Service trading/risk is slowing down or near its limit, because of the handler Risk.check.",
+        OF_RISK,
+        "Service trading/risk is slowing down or near its limit, because of the handler Risk.check and the handler "
+        "Risk.fill.",
     ),
     (
         "SequencerStateGrowing",

@@ -119,6 +119,12 @@ def test_top_takes_the_lag_from_the_leader(capsys):
     assert (quiet.lag_s, quiet.backlog) == (9.0, 40) and quiet.lag_bytes > 0
 
 
+def test_top_does_not_ask_whether_a_deleted_service_keeps_up(capsys):
+    tree = judged([], [figures(7, "auctions")])
+    tree["services"][1] |= {"is_deleted": True, "connected": []}
+    assert "It is unknown" not in top(capsys, tree)[1]
+
+
 def test_doctor_reports_each_verdict_once():
     assert doctor(well()) == []
     assert doctor(slowing()) == [("warning", "slowing_handler")]
@@ -144,7 +150,7 @@ def test_without_evidence_everything_says_unknown(tree, monkeypatch, capsys):
 
 def test_each_verdict_is_one_series():
     tree = slowing()
-    tree["performance"]["verdicts"] += [disk(1) | {"is_critical": True}]
+    tree["performance"]["verdicts"] += [disk(1) | {"is_critical": True}, SLOWING]
     (replica,) = tree["performance"]["services"][0]["replicas"]
     replica["handlers"] *= 2
     found = metrics(tree)
@@ -154,7 +160,7 @@ def test_each_verdict_is_one_series():
     ]
     assert [value for _, value in found["sequencer_verdict_is_unknown"]] == [0, 0]
     # Two schemas of one method must not give two series with equal labels.
-    assert [value for _, value in found["sequencer_handler_busy_ratio"]] == [0.98, 0.49]
+    assert [value for _, value in found["sequencer_handler_busy_ratio"]] == [0.49, 0.98]
 
 
 def test_dev_reports_the_beginning_and_the_end_of_a_verdict():

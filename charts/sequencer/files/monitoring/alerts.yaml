@@ -187,20 +187,24 @@ groups:
             {{ . }}{{ end }}, and its inputs wait.
           runbook_url: docs/guides/alerts.md#sequencerservicestuck
 
+      # Kind and handler are no labels of the next two alerts. A change of a label would restart their minute, so a
+      # service with two handlers that cost the same would never get an alert.
       - alert: SequencerServiceLagging
-        expr: max by (namespace, sequencer_cluster, service, handler) (sequencer_verdict{kind="lagging"})
+        expr: max by (namespace, sequencer_cluster, service) (sequencer_verdict{kind="lagging"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: >-
             Service {{ $labels.namespace }}/{{ $labels.service }} is seconds behind its
-            inputs{{ with $labels.handler }}, because of the handler {{ . }}{{ end }}.
+            inputs{{ range $index, $cause := printf
+            `max by (handler) (sequencer_verdict{kind="lagging", namespace=%q, service=%q, handler!=""})`
+            $labels.namespace $labels.service | query | sortByLabel "handler"
+            }}{{ if $index }} and{{ else }}, because of{{ end }} the handler {{ $cause.Labels.handler }}{{ end }}.
           runbook_url: docs/guides/alerts.md#sequencerservicelagging
 
-      # The kind is no label, so that the alert continues when one of these verdicts replaces another.
       - alert: SequencerServiceSlow
         expr: |
-          max by (namespace, sequencer_cluster, service, handler) (
+          max by (namespace, sequencer_cluster, service) (
             sequencer_verdict{kind=~"growing_backlog|slowing_handler|busy"}
           )
         for: 1m
@@ -208,7 +212,10 @@ groups:
         annotations:
           summary: >-
             Service {{ $labels.namespace }}/{{ $labels.service }} is slowing down or near its
-            limit{{ with $labels.handler }}, because of the handler {{ . }}{{ end }}.
+            limit{{ range $index, $cause := printf
+            `max by (handler) (sequencer_verdict{kind=~"growing_backlog|slowing_handler|busy", namespace=%q, service=%q, handler!=""})`
+            $labels.namespace $labels.service | query | sortByLabel "handler"
+            }}{{ if $index }} and{{ else }}, because of{{ end }} the handler {{ $cause.Labels.handler }}{{ end }}.
           runbook_url: docs/guides/alerts.md#sequencerserviceslow
 
       - alert: SequencerStateGrowing

@@ -10,7 +10,6 @@ from sequencer.cli.output import make_line, make_table
 from sequencer.cli.verdict_text import unknown_lines, verdict_lines
 from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.report import ReplicaPart, Report, ServicePart
-from sequencer.performance.values import UNKNOWN
 
 _SERVICES = (
     *("service", "version", "epoch", "k", "outputs/s", "p50", "p99", "p99.9", "max", "timed"),
@@ -65,7 +64,7 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
     if log.looked_at_one_batch_of > 1:
         yield f"Latencies are sampled from one of {log.looked_at_one_batch_of} batches. Counts are exact.", ""
     yield from verdict_lines(report.verdicts)
-    yield from unknown_lines((one.name, one.why_unknown) for one in report.services if one.state == UNKNOWN)
+    yield from unknown_lines((one.name, one.why_unknown) for one in report.services if one.why_unknown)
     for health in report.health:
         yield from ((line, "red") for line in health.lines())
     for service in report.services:

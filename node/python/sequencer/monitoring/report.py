@@ -63,7 +63,7 @@ class ServicePart(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         version: Active version.
         state: `ok`, `unknown`, or the kind of its most serious verdict.
-        why_unknown: Which evidence is missing, as a sentence.
+        why_unknown: Which evidence is missing, as a sentence; empty also for a deleted service.
         lag_s: Age of the oldest input that it handles and has not processed; None if that is unknown.
         backlog: Number of such inputs; None if it is unknown.
         lag_bytes, lag_bytes_per_s: As in `ServiceLook`, so an upper bound; but 0 without a backlog.
@@ -250,7 +250,7 @@ def _replicas(cluster: ClusterStatus) -> dict[int, list[ReplicaPart]]:
 
 
 def _unjudged(number: int, name: str, at_node: ServiceStatus | None) -> ServiceFigures:
-    why = "It is deleted." if at_node and at_node.is_deleted else "No leader has given its verdicts."
+    why = "" if at_node and at_node.is_deleted else "No leader has given its verdicts."
     return ServiceFigures(id=number, name=name, state=UNKNOWN, why_unknown=why)
 
 

@@ -77,7 +77,9 @@ def _gauges(
     name: str, text: str, labels: Sequence[str], rows: Iterable[tuple[Sequence[object], float | None]]
 ) -> Metric:
     family = GaugeMetricFamily(f"sequencer_{name}", text, labels=labels)
-    for values, value in rows:
-        if value is not None:
-            family.add_metric(["" if one is None else str(one) for one in values], float(value))
+    # Prometheus takes only one of several series with equal labels, so this is the highest.
+    known = sorted(((values, value) for values, value in rows if value is not None), key=lambda row: row[1])
+    series = {tuple("" if one is None else str(one) for one in values): value for values, value in known}
+    for values, value in series.items():
+        family.add_metric(values, float(value))
     return family

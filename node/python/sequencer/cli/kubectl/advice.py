@@ -15,7 +15,7 @@ from sequencer.errors import FailedError
 from sequencer.kubernetes._ownership import Ownership
 
 _QUOTED = re.compile(
-    r"`sequencer (?!dev|node|new|lint|manifests|profile|stat\b|log verify|backup new-key)([^`]+)`"
+    r"`sequencer (?!dev|node|new|lint|manifests|profile|stat\b|log verify|backup new-key|bench --sweep)([^`]+)`"
 )
 _REMEDY = re.compile(r"^( *(?:-> )?)(.+): sequencer (service [^`\n]+)$", re.MULTILINE)
 """An indent, a case, and the command that repairs a service then. It ends its line, and has no quotes."""
