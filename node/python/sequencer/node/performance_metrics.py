@@ -51,25 +51,18 @@ def performance_metrics(status: NodeStatus) -> Iterator[Metric]:
         _OF_REPLICA,
         ((labels, one.behind_s) for labels, one in replicas),
     )
-    # One method may handle several schemas.
-    shares: dict[tuple[object, ...], float] = {}
-    rates: dict[tuple[object, ...], float] = {}
-    for labels, replica in replicas:
-        for handler in replica.handlers:
-            key = (*labels, handler.name)
-            shares[key] = shares.get(key, 0.0) + handler.share
-            rates[key] = rates.get(key, 0.0) + handler.per_s
+    handlers = [((*labels, one.name), one) for labels, replica in replicas for one in replica.handlers]
     yield _gauges(
         "handler_busy_ratio",
         "Part of the last ten seconds that the replica has spent in the handler, from 0 to 1.",
         _OF_HANDLER,
-        shares.items(),
+        ((labels, one.share) for labels, one in handlers),
     )
     yield _gauges(
         "handler_inputs_per_second",
         "Inputs of the handler in the last ten seconds.",
         _OF_HANDLER,
-        rates.items(),
+        ((labels, one.per_s) for labels, one in handlers),
     )
 
 
