@@ -7,6 +7,7 @@ runs: tests/process/analysis opens the page.
 import json
 import math
 import random
+import re
 
 import msgspec
 import pytest
@@ -179,6 +180,8 @@ def test_events_are_those_that_took_effect(analyze):
         (11, "election", "Node 1 leads term 2."),
     ]
     assert found.event_counts == {"election": 2, "upgrade": 1, "promotion": 2, "rollback": 2, "void": 1}
+    letters = re.findall(r">([A-Z]+)</text></g>", render_report(found))
+    assert letters == ["E", "U", "P", "B", "V", "P", "B", "E"]
 
 
 @pytest.mark.parametrize("has_record", [True, False])

@@ -11,14 +11,15 @@ import hashlib
 import math
 import os
 import secrets
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
-from sequencer._plots import Axis, Mark, Panel, Series, escape, inline, plot
+from sequencer._plots import Panel, escape, inline
 from sequencer.analysis._text import count_text, duration_text, period_text, time_text
-from sequencer.analysis._values import Analysis, Chain, EventKind, ServiceAnalysis
+from sequencer.analysis._timelines import LETTERS, plot_service, plot_traffic
+from sequencer.analysis._values import Analysis, Chain, EventKind
 from sequencer.errors import StorageError
 
 _START: Final = (
@@ -28,37 +29,6 @@ _START: Final = (
 _VERDICTS_MAX: Final = 50
 _ROWS_MAX: Final = 100
 _PLOTS_MAX: Final = 12
-_SHADES_MAX: Final = 40
-_COLUMNS: Final = 60
-_LETTERS: Final = {
-    EventKind.ELECTION: "E",
-    EventKind.UPGRADE: "U",
-    EventKind.PROMOTION: "P",
-    EventKind.ROLLBACK: "B",
-    EventKind.VOID: "V",
-    EventKind.RESTORE: "R",
-}
-_DAY_S: Final = 86_400
-_STEPS_S: Final = (
-    1,
-    2,
-    5,
-    10,
-    15,
-    30,
-    60,
-    120,
-    300,
-    600,
-    900,
-    1800,
-    3600,
-    7200,
-    10_800,
-    21_600,
-    43_200,
-    _DAY_S,
-)
 
 
 class _Html(str):
@@ -154,19 +124,14 @@ def _verdicts(analysis: Analysis) -> Iterator[_Html]:
 
 def _traffic(analysis: Analysis) -> Iterator[_Html]:
     yield _tag("h2", "Traffic")
-    letters = ", ".join(f"{_LETTERS[kind]} {kind}" for kind in EventKind if kind in analysis.event_counts)
+    letters = ", ".join(f"{LETTERS[kind]} {kind}" for kind in EventKind if kind in analysis.event_counts)
     yield _tag(
         "p.dim",
         f"Each point covers {duration_text(analysis.bin_ns)}; times are in UTC. ",
         letters and f"Dashed lines mark events: {letters}. ",
         "Shading marks verdicts." if analysis.verdicts else "",
     )
-    series = [
-        _rates("messages", analysis, {number: one.messages for number, one in analysis.timeline.items()}),
-        _rates("outputs", analysis, {number: one.outputs for number, one in analysis.timeline.items()}),
-    ]
-    rate = Axis("per second", _rate_text)
-    yield _figure(plot("Rates", series, x=_time_axis(analysis), y=rate, marks=_marks(analysis)))
+    yield _figure(plot_traffic(analysis))
 
 
 def _services(analysis: Analysis) -> Iterator[_Html]:
@@ -197,34 +162,11 @@ def _services(analysis: Analysis) -> Iterator[_Html]:
     yield from _more(len(services), _ROWS_MAX, "services")
     plotted = [one for one in services if one.timeline][:_PLOTS_MAX]
     for one in plotted:
-        yield _tag("article", _tag("h3", one.name), _tag("div.pair", *_service_plots(analysis, one)))
+        yield _tag(
+            "article", _tag("h3", one.name), _tag("div.pair", *map(_figure, plot_service(analysis, one)))
+        )
     if (count := sum(one.total.outputs > 0 for one in services)) > len(plotted):
         yield _tag("p.dim", f"{len(plotted)} of the {count:,} services with outputs have plots.")
-
-
-def _service_plots(analysis: Analysis, service: ServiceAnalysis) -> Iterator[_Html]:
-    time, marks = _time_axis(analysis), _marks(analysis, service)
-    measured = {number: one for number, one in service.timeline.items() if one.measured}
-
-    def line(name: str, field: str, color: int) -> Series:
-        # A logarithmic axis has no place for 0.
-        points = [
-            (_middle(analysis, number), max(getattr(measured[number], field), 1000))
-            if number in measured
-            else None
-            for number in _bins(analysis)
-        ]
-        return Series(name, points, color=color)
-
-    lines = [line("longest", "max_ns", 4), line("p99", "p99_ns", 3), line("median", "p50_ns", 2)]
-    if lines[0].points == lines[1].points:
-        del lines[0]
-    yield _figure(
-        plot("Round trips", lines, x=time, y=Axis("", duration_text, is_log=True), marks=marks, height_px=150)
-    )
-    outputs = _rates("outputs", analysis, {number: one.outputs for number, one in service.timeline.items()})
-    rate = Axis("per second", _rate_text)
-    yield _figure(plot("Rate", [outputs._replace(color=1)], x=time, y=rate, marks=marks, height_px=150))
 
 
 def _chains(analysis: Analysis) -> Iterator[_Html]:
@@ -272,8 +214,11 @@ def _events(analysis: Analysis) -> Iterator[_Html]:
     if analysis.events:
         yield _tag("h2", "Events")
         yield _table(
-            ("time", "kind", "event", ">position"),
-            ((time_text(one.time_ns), one.kind, one.text, str(one.position)) for one in analysis.events),
+            ("time", "~event", ">position"),
+            (
+                (time_text(one.time_ns), f"{LETTERS[one.kind]} · {one.text}", str(one.position))
+                for one in analysis.events
+            ),
         )
         for kind, count in analysis.event_counts.items():
             if count > (kept := sum(one.kind is kind for one in analysis.events)):
@@ -302,65 +247,6 @@ def _unknown(analysis: Analysis) -> Iterator[_Html]:
     )
 
 
-def _bins(analysis: Analysis) -> range:
-    return range((analysis.last_ns - analysis.first_ns) // analysis.bin_ns + 1)
-
-
-def _middle(analysis: Analysis, number: int) -> float:
-    return analysis.first_ns + (number + 0.5) * analysis.bin_ns
-
-
-def _rates(name: str, analysis: Analysis, counts: Mapping[int, int]) -> Series:
-    # The log ends within the last bin, so a rate for it would be too low, or mere chance.
-    bins = _bins(analysis)[:-1] or range(1)
-    return Series(
-        name, [(_middle(analysis, one), counts.get(one, 0) * 1e9 / analysis.bin_ns) for one in bins]
-    )
-
-
-def _rate_text(per_s: float) -> str:
-    unit, name = (1e6, " M") if per_s >= 1e6 else (1e3, " k") if per_s >= 1e3 else (1, "")
-    return f"{per_s / unit:.3g}{name}"
-
-
-def _time_axis(analysis: Analysis) -> Axis:
-    first, last = analysis.first_ns, max(analysis.last_ns, analysis.first_ns + 10**9)
-    rough_s = (last - first) / 4e9
-    step_s = next((one for one in _STEPS_S if one >= rough_s), math.ceil(rough_s / _DAY_S) * _DAY_S)
-    patterns = ((60, "%H:%M:%S"), (21_600, "%H:%M"), (_DAY_S, "%d. %H:%M"), (30 * _DAY_S, "%m-%d"))
-    pattern = next((pattern for below_s, pattern in patterns if step_s < below_s), "%y-%m-%d")
-    step_ns = step_s * 10**9
-    ticks = range(-(-first // step_ns) * step_ns, last + 1, step_ns)
-    return Axis(text=lambda time_ns: time_text(time_ns, pattern), ticks=ticks, limits=(first, last))
-
-
-def _marks(analysis: Analysis, service: ServiceAnalysis | None = None) -> list[Mark]:
-    """Return the events and verdicts of the cluster, with those of one service or of all."""
-    shades = [
-        Mark(period.from_ns, note=f"{one.service} {one.kind.replace('_', ' ')}", until=period.until_ns)
-        for one in analysis.verdicts
-        if service is None or one.service in ("", service.name)
-        for period in one.periods
-    ]
-    # Events that are too close to tell apart share one line, with one letter for each kind.
-    columns: dict[int, dict[EventKind, int]] = {}
-    for event in analysis.events:
-        if service is None or event.service in (None, service.id):
-            column = (
-                (event.time_ns - analysis.first_ns) * _COLUMNS // (analysis.last_ns - analysis.first_ns + 1)
-            )
-            columns.setdefault(column, {}).setdefault(event.kind, event.time_ns)
-    lines = [
-        Mark(
-            min(times.values()),
-            "".join(_LETTERS[kind] for kind in times),
-            "; ".join(f"{time_text(time_ns)} {kind}" for kind, time_ns in times.items()),
-        )
-        for times in columns.values()
-    ]
-    return [*shades[:_SHADES_MAX], *lines]
-
-
 def _tag(name: str, *children: str) -> _Html:
     """Return an element. Its classes follow its name after a dot."""
     name, _, classes = name.partition(".")
@@ -380,13 +266,13 @@ def _figure(panel: Panel) -> _Html:
 
 
 def _table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> _Html:
-    """Return a table. Columns with numbers have `>` in front of their names."""
+    """Return a table. In front of a column's name, `>` aligns it to the right, and `~` lets its lines wrap."""
 
     def row(tag: str, cells: Iterable[str]) -> _Html:
-        tags = (f"{tag}.number" if one.startswith(">") else tag for one in columns)
+        tags = (tag + {">": ".number", "~": ".wrap"}.get(one[0], "") for one in columns)
         return _tag("tr", *(_tag(name, cell) for name, cell in zip(tags, cells, strict=True)))
 
-    heading = row("th", (one.removeprefix(">") for one in columns))
+    heading = row("th", (one.lstrip(">~") for one in columns))
     return _tag("div.scroll", _tag("table", heading, *(row("td", one) for one in rows)))
 
 
