@@ -99,7 +99,8 @@ def test_a_service_is_not_up_if_its_view_cannot_be_read(bank, admin):
             raise UnavailableError("No answer.", retry_after_s=1.0)
 
     with replica(bank):
-        assert service_findings(admin) == ["services_up"]
+        # The stepped node takes no samples, so it is unknown whether the service keeps up.
+        assert service_findings(admin) == ["services_up", "not_judged"]
         bank.cluster.before_request = fail
         assert service_findings(admin) == ["no_view"]
 
