@@ -46,7 +46,8 @@ class Bank(StateMachine, name="bank"):
     def pay(self, pay: Pay, ctx: Context) -> None:
         if {is_faulty} and pay.cents == {poison}:
             raise ValueError("an unlucky amount")
-        sum(range(-pay.cents))  # A negative amount takes time.
+        for _ in range(-pay.cents):  # A negative amount takes time.
+            pass
         cost = pay.cents + bank_fees.FEE + {surcharge}
         self.balance -= cost
         self.paid += cost
