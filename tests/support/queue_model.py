@@ -114,12 +114,12 @@ class Model:
         services = [self.service | {"connected": connected}]
         tree = status_tree(term=self.term, positions=positions, services=services, disk=disk) | self.status
         status = decode_status(json.dumps(tree).encode())
-        self.node.answer = {
+        self.node.taken = {
             "samples": [one | {"age_s": self.now_s - at_s} for at_s, one in self.sent],
             "inputs": [(schema, *one) for schema, one in self.inputs.items()],
             "log_may_grow_bytes": self.log_may_grow_bytes,
         }
-        self.sent, self.node.commands = [], []
+        self.sent = []
         self.evidence.add(status)
         self.performance = self.evidence.performance(status)
         assert self.performance is not None, "the judge has raised an error"

@@ -139,6 +139,7 @@ class FakeNode:
         self.tree: dict[str, Any] | None = status_tree()
         self.answer: dict[str, Any] | Exception = {"outcome": "transfer_begun", "to": 2}
         self.commands: list[dict[str, Any]] = []
+        self.taken: dict[str, Any] = {"samples": [], "inputs": [], "log_may_grow_bytes": 0}
         self.stops: list[bool] = []
         self._end: str | None = None
         self._ended = threading.Event()
@@ -155,8 +156,10 @@ class FakeNode:
         return json.dumps(self.tree).encode()
 
     def command(self, command: bytes, timeout_s: float) -> bytes:
-        """Answer with `answer`."""
+        """Answer with `answer`, or with `taken` to the request for samples."""
         assert timeout_s > 0
+        if json.loads(command) == {"do": "take_samples"}:
+            return json.dumps(self.taken).encode()
         self.commands.append(json.loads(command))
         if isinstance(self.answer, Exception):
             raise self.answer

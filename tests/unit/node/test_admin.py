@@ -181,7 +181,11 @@ def test_what_is_not_there_is_refused_in_the_same_form(client: TestClient) -> No
 def test_the_status_is_passed_on(client: TestClient, cluster: SteppedCluster) -> None:
     tree = json.loads(cluster.node.status())
     members = [one | {"admin": None} for one in tree["members"]]
-    assert client.get("/v1/status").json() == tree | {"members": members, "process": None}
+    assert client.get("/v1/status").json() == tree | {
+        "members": members,
+        "process": None,
+        "performance": None,
+    }
 
 
 def test_the_saved_state_is_the_snapshot_of_the_core(client: TestClient, cluster: SteppedCluster) -> None:

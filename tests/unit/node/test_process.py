@@ -23,6 +23,7 @@ from sequencer.admin.endpoint import AdminClient
 from sequencer.cli.status import headlines
 from sequencer.errors import StartError, StorageError, UnavailableError
 from sequencer.node.config_file import parse_config
+from sequencer.node.evidence import Evidence
 from sequencer.node.health_log import SILENCE_S_MAX, Watch, changes
 from sequencer.node.logs import LineFormatter
 from sequencer.node.process import NodeEndedError, bind_admin, serve
@@ -138,6 +139,15 @@ def test_the_watch_tells_silence_from_an_answer(caplog: pytest.LogCaptureFixture
         "the event loop does not respond",
         "the event loop responds again",
     ]
+
+
+def test_a_fault_in_the_evidence_leaves_the_node_alive_and_without_verdicts() -> None:
+    node = FakeNode()
+    node.taken = {}
+    watch = Watch(node, evidence=Evidence(node, reserve_bytes=0))
+    watch.look()
+    assert watch.is_alive()
+    assert watch.read_status().performance is None
 
 
 def test_changes_are_told_once() -> None:

@@ -5,6 +5,8 @@
 //!
 //! Invariant: the meter has no effect on the state or the outputs.
 
+#![expect(clippy::disallowed_types, reason = "another thread reads the figures, and they never reach the state")]
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};

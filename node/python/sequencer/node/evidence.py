@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from sequencer.errors import UnavailableError
 from sequencer.node.native import NativeNode
 from sequencer.node.status import NodeStatus, ServiceStatus
 from sequencer.performance import Performance, PerformanceVerdict, judge
@@ -65,11 +66,16 @@ class Evidence:
         self.history: tuple[Look, ...] = ()
 
     def add(self, status: NodeStatus) -> None:
-        """Add a look, with the samples that have arrived. Log the verdicts that have begun or ended, now and then.
+        """Add a look, with the samples that have arrived. Log the verdicts that have begun or ended, now and then."""
+        try:
+            self._add(status)
+        except UnavailableError:
+            pass
+        except Exception:
+            # The caller also keeps the node's liveness check passing.
+            logger.exception("the evidence for verdicts cannot be collected")
 
-        Raises:
-            UnavailableError: The event loop did not respond.
-        """
+    def _add(self, status: NodeStatus) -> None:
         taken = _TAKEN.decode(self._node.command(_TAKE, 1.0))
         now_s, term = self._clock(), status.term if status.admits else 0
         before = self.history[-1].services if self.history and self.history[-1].term == term else {}

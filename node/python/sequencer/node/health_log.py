@@ -1,7 +1,6 @@
 """Polls the status of the event loop once a second, logs changes, and records the last response."""
 
 import asyncio
-import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterator
@@ -87,8 +86,7 @@ class Watch:
             logger.log(change.level, change.message, extra={"facts": change.facts})
         self.status = status
         if self.evidence is not None:
-            with contextlib.suppress(UnavailableError):
-                self.evidence.add(status)
+            self.evidence.add(status)
 
     def read_status(self) -> NodeStatus:
         """Request the present status, and add the verdicts.

@@ -1,7 +1,7 @@
 """Processing times of the handlers of one replica: the present ones, and whether they have risen."""
 
-from collections.abc import Iterator, Sequence
-from itertools import takewhile
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -17,11 +17,12 @@ _FRESH_S: Final = 120.0
 """A handler without inputs for this long has no present time."""
 _BASELINE_PERIODS: Final = 5
 _BASELINE_PERIODS_MIN: Final = 3
+"""Size of the first baseline, so that a verdict is possible soon."""
 _BASELINE_S: Final = 50.0
 """Old periods are long, because the history is thinned. Fewer of them are a baseline if they last this long."""
 _RATIO: Final = 1.5
-_RATIO_TO_END: Final = 1.3
-_RATIO_TO_HOST: Final = 1.25
+_RATIO_TO_END: Final = 1.12
+_RATIO_TO_HOST: Final = 1.35
 _EXTRA_S: Final = 0.0005
 _EXTRA_SHARE: Final = 0.1
 """A rise counts if it costs `_EXTRA_S` for each input, or this part of a core. Cold caches cost less."""
@@ -41,6 +42,13 @@ class Period(NamedTuple):
     def per_s(self) -> float:
         """Inputs per second."""
         return self.inputs / self.span_s
+
+
+class _Level(NamedTuple):
+    """Time of a handler: in seconds, and in runs of the fixed computation. The speed of a shared core varies."""
+
+    time_s: float
+    probes: float
 
 
 class Slowdown(NamedTuple):
@@ -133,22 +141,17 @@ def find_slowdown(name: str, periods: Sequence[Period]) -> Slowdown | None:
     """Compare the present time of a handler with its fastest earlier time; None if it has not risen enough."""
     if len(periods) < PERIODS + _BASELINE_PERIODS_MIN:
         return None
-    now_s, per_s = level_s(periods), median(one.per_s for one in periods[:PERIODS])
-    probe_s = median(one.probe_s for one in periods[:PERIODS])
-    baselines = []
+    per_s = median(one.per_s for one in periods[:PERIODS])
+    level = cache(lambda start: _level(periods[start : start + PERIODS]))
+    now_s, baselines = level(0).time_s, []
     for group in _baselines(periods[PERIODS:]):
-        before_s = median(one.mean_s for one in group)
-        if now_s < _RATIO_TO_END * before_s:
-            continue
-        # Cores become slower and faster with their clock, and with the load of other virtual machines.
-        is_own = now_s / probe_s >= _RATIO_TO_HOST * before_s / median(one.probe_s for one in group)
-        # A verdict that has begun lasts down to a lower ratio.
-        levels = (level_s(periods[start : start + PERIODS]) for start in range(len(periods) - PERIODS))
+        before = _Level(
+            median(one.mean_s for one in group), median(one.mean_s / one.probe_s for one in group)
+        )
         # At a higher rate the caches are warmer, so a small handler was faster then.
-        is_alike = now_s - before_s >= _EXTRA_S or median(one.per_s for one in group) <= 2 * per_s
-        peak_s = max(takewhile((_RATIO_TO_END * before_s).__le__, levels), default=0.0)
-        if peak_s >= _RATIO * before_s and is_own and is_alike and is_noticeable(peak_s - before_s, per_s):
-            baselines.append((before_s, group[len(group) // 2].at_s))
+        is_alike = now_s - before.time_s >= _EXTRA_S / 2 or median(one.per_s for one in group) <= 2 * per_s
+        if is_alike and _has_risen(map(level, range(len(periods) - PERIODS)), before, per_s):
+            baselines.append((before.time_s, group[len(group) // 2].at_s))
     if not baselines:
         return None
     before_s, then_s = min(baselines)
@@ -159,19 +162,31 @@ def find_slowdown(name: str, periods: Sequence[Period]) -> Slowdown | None:
     )
 
 
+def _level(periods: Sequence[Period]) -> _Level:
+    return _Level(level_s(periods), median(one.mean_s / one.probe_s for one in periods))
+
+
+def _has_risen(levels: Iterable[_Level], before: _Level, per_s: float) -> bool:
+    """Return whether one of the levels, which begin with the newest, was high, and none since then has been low."""
+    for now in levels:
+        if min(now.time_s / before.time_s, now.probes / before.probes) < _RATIO_TO_END:
+            return False
+        is_high = now.time_s >= _RATIO * before.time_s and now.probes >= _RATIO_TO_HOST * before.probes
+        if is_high and is_noticeable(now.time_s - before.time_s, per_s):
+            return True
+    return False
+
+
 def _baselines(periods: Sequence[Period]) -> Iterator[list[Period]]:
     """Return groups of consecutive periods that are long enough to say how fast a handler was."""
     group: list[Period] = []
+    size = _BASELINE_PERIODS_MIN
     for period in reversed(periods):
         group.append(period)
         has_inputs = sum(one.inputs for one in group) >= _BASELINE_PERIODS * _PERIOD_INPUTS
-        if len(group) == _BASELINE_PERIODS or (
-            has_inputs and sum(one.span_s for one in group) >= _BASELINE_S
-        ):
+        if len(group) == size or (has_inputs and sum(one.span_s for one in group) >= _BASELINE_S):
             yield group
-            group = []
-    if len(group) >= _BASELINE_PERIODS_MIN:
-        yield group
+            group, size = [], _BASELINE_PERIODS
 
 
 def _find(arrival: Arrival, name: str) -> HandlerSample | None:
