@@ -230,8 +230,10 @@ def growing(stage: Stage, minutes: float, _: int) -> Figures:
     began_s = time.monotonic()
     while not (verdicts := stage.look().verdicts) and time.monotonic() - began_s < 60 * minutes:
         stage.send(1.0, {Bid: 100})
-    is_named = [one.kind for one in verdicts] == [VerdictKind.GROWING_STATE]
-    return {"named_after_s": round(time.monotonic() - began_s), "ok": is_named}
+    after_s = round(time.monotonic() - began_s)
+    stage.send(15.0, {Bid: 100})
+    kinds = [one.kind for one in (*verdicts, *stage.look().verdicts)]
+    return {"named_after_s": after_s, "ok": kinds == [VerdictKind.GROWING_STATE] * 2}
 
 
 def meter_s() -> float:

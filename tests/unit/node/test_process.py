@@ -20,7 +20,6 @@ import msgspec
 import pytest
 from sequencer.admin import ClusterStatus, NodeReport
 from sequencer.admin.endpoint import AdminClient
-from sequencer.cli.status import headlines
 from sequencer.errors import StartError, StorageError, UnavailableError
 from sequencer.node.config_file import parse_config
 from sequencer.node.evidence import Evidence
@@ -177,17 +176,26 @@ def test_changes_are_told_once() -> None:
     ("field", "said"),
     [("held_back_ns", "is 8 h behind .* in 3 days"), ("ahead_ns", "is 8 h ahead .* in 3 days")],
 )
-def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, said):
-    right = decode_status(json.dumps(status_tree()).encode())
+def test_a_clock_that_is_off_is_logged_once_and_so_is_its_return(field, said, caplog):
+    node, now_s = FakeNode(), 0.0
+    evidence = Evidence(node, reserve_bytes=0, clock=lambda: now_s)
+    right = decode_status(node.status())
     near, off = (
         msgspec.structs.replace(right, clock=Clock(**{field: seconds * 10**9})) for seconds in (1, 8 * 3600)
     )
-    (warning,) = changes(right, off)
-    assert warning.level == logging.WARNING
-    assert re.search(said, warning.facts["why"])
-    assert warning.facts["why"] in headlines(ClusterStatus((NodeReport("http://node-1:7401", off),)))
-    assert [*changes(right, near), *changes(off, off)] == []
-    assert [one.message for one in changes(off, near)] == ["the log's clock agrees with this host's again"]
+    with caplog.at_level(logging.INFO):
+        for status in (right, near, off, off, near, near):
+            now_s += 10
+            evidence.add(status)
+    begins, ends = caplog.records
+    assert (begins.levelno, ends.message, ends.facts["kind"]) == (
+        logging.WARNING,
+        "a verdict ends",
+        "clock_off",
+    )
+    assert re.search(said, f"{begins.facts['text']} {begins.facts['advice']}")
+    (shown,) = ClusterStatus((NodeReport("http://node-1:7401", off),)).verdicts()
+    assert shown.text == begins.facts["text"]
 
 
 def test_a_log_record_is_one_line_of_pairs() -> None:

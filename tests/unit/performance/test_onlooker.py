@@ -1,9 +1,15 @@
 """What the thread of the samples reads from running state machines, and from the system."""
 
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 from msgspec import Struct
+from sequencer.performance._stalls import explain_stall
+from sequencer.performance._window import Window
+from sequencer.performance.samples import Arrival, Look, ServiceLook
 from sequencer.service._process_figures import memory_limit_bytes
+from sequencer.service._sampler import Sampler
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, on_timer, validates
 from sequencer.state_machine.onlooker import collection_sizes, handler_names
 
@@ -61,6 +67,37 @@ def test_sizes_are_read_without_running_code_of_the_application():
     kernel = Kernel([Book, Fees], service=1, version=1)
     kernel.machine(Fees).due = Loud([1, 2, 3])
     assert collection_sizes(kernel) == {"Book.bids": 2, "Fees.due": 3}
+
+
+def test_a_slow_query_is_named_by_its_outermost_function_and_its_innermost_line():
+    kernel = Kernel([Book], service=1, version=1)
+    replica = SimpleNamespace(
+        gauged=(kernel, kernel.gauge()), is_standby=False, answering_machines=[Book], lag_bytes=0
+    )
+    sampler = Sampler(replica, SimpleNamespace(version=1, replica=1))
+
+    def search():
+        with ThreadPoolExecutor(1) as pool:
+            return pool.submit(lambda: [sampler.take(), sampler.take()]).result()
+
+    def peek():
+        return search()
+
+    def turn():
+        return peek()
+
+    turn.__code__ = turn.__code__.replace(co_qualname="Host.turn")
+    first, second = turn()
+    assert (first.inside, second.inside) == ("", peek.__qualname__)
+    assert second.where == f"test_onlooker.py:{search.__code__.co_firstlineno + 2}"
+    assert "peek` has kept it" in explain_stall(window_of(second), 1).why
+
+
+def window_of(sample):
+    arrival = Arrival(at_s=0, time_ns=0, commit=0, sample=sample)
+    return Window(
+        [Look(at_s=0, node=1, services={1: ServiceLook(name="", epoch=1, arrivals={1: arrival})})], 1
+    )
 
 
 def test_the_memory_limit_is_the_lowest_of_the_control_groups_of_either_version(tmp_path):

@@ -276,6 +276,26 @@ def test_one_slow_replica_is_the_service_if_two_must_agree():
     assert only(model.run(20)).kind == Kind.LAGGING
 
 
+def test_a_service_that_has_lost_one_of_two_agreeing_replicas_stays_stuck_although_the_other_reports_progress():
+    model = busy_model()
+    model.service["agree"], model.replicas[2].is_connected = 2, False
+    model.run(5)
+    began_s = model.now_s
+    verdict = only(model.run(30, lambda: model.service.update(applied=model.end)))
+    assert all(verdicts for at_s, verdicts in model.seen if at_s >= began_s)
+    assert (
+        "replica 2 is not connected, and it needs 2 that agree; its oldest input has waited for 3"
+        in verdict.text
+    )
+
+
+def test_the_answers_of_another_replica_do_not_hide_the_lag_of_a_silent_one():
+    model = busy_model()
+    model.replicas[2].is_sampling = False
+    (service,) = model.run(20, lambda: model.service.update(last_cause=model.end)).services
+    assert [round(one.behind_s, -1) for one in service.replicas] == [0, 20]
+
+
 def test_a_replica_that_has_left_is_forgotten():
     model = busy_model()
     model.replicas[2].is_connected = False

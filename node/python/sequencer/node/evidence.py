@@ -197,7 +197,8 @@ def _look_at(
         epoch=service.epoch,
         agree=service.agree,
         is_switching=service.switch is not None or is_due,
-        answered=max(service.applied, service.last_cause + 1),
+        # Progress in the log comes from one replica.
+        answered=max(service.applied if service.agree == 1 else 0, service.last_cause + 1),
         inputs=sum(count for count, _ in counted),
         # A position behind the end of the log is that of an input which another leader has replaced.
         last_input=max((last for _, last in counted if last < status.positions.end), default=-1),

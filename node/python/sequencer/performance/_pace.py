@@ -16,6 +16,7 @@ from sequencer.performance._handlers import (
     periods_of,
     same_run,
 )
+from sequencer.performance._stalls import explain_stall
 from sequencer.performance._window import FRESH_S, Window
 from sequencer.performance._words import number_text, share_text, time_text
 from sequencer.performance.trend import find_trend
@@ -100,40 +101,10 @@ class Pace:
         replica, window = self.deciding.replica, self._window
         if self._stalled[replica] < _STUCK_S or window.may_have_ended(replica):
             return None
-        why, handler, advice = self._why_stuck(replica)
+        why, handler, advice = explain_stall(window, replica)
         waits = f"; its oldest input has waited for {time_text(self.deciding.behind_s)}"
         text = f"{self._name} is stuck: {why}{waits if self.deciding.behind_s else ''}."
         return self._verdict(VerdictKind.STUCK, text, advice, handler, is_critical=True)
-
-    def _why_stuck(self, replica: int) -> tuple[str, str, str]:
-        """Return a clause, the handler, and the advice."""
-        window, stalled = self._window, time_text(self._stalled[replica])
-        sample, age_s = window.arrivals[replica][-1].sample, window.age_s(replica)
-        if sample.is_halted and replica in window.now.connected:
-            advice = "`sequencer status` shows the error, and the commands that repair the service."
-            return f"it has halted at position {sample.position}", "", advice
-        if age_s > FRESH_S / 2 and replica not in window.now.connected:
-            return (
-                "no replica is connected",
-                "",
-                "Start a replica; the log of the last one says why it has ended.",
-            )
-        if age_s > FRESH_S / 2:
-            advice = (
-                "Its process is paused, lacks memory, or runs one long call of native code, such as a regular "
-                "expression. Look at the process, or restart it."
-            )
-            last = f", when `{sample.running}` was running" if sample.running else ""
-            return f"replica {replica} has been silent for {time_text(age_s)}{last}", sample.running, advice
-        where = f" at {sample.where}" if sample.where else ""
-        if not sample.running:
-            advice = f"The log of replica {replica} shows what it does. Check its disk and its connections."
-            return f"replica {replica} has processed nothing for {stalled}{where}", "", advice
-        advice = (
-            f"The log of replica {replica} has the stack, and `sequencer trace {sample.position}` shows the input. "
-            "If the handler never ends, correct it, kill the replicas, and start them with the same version."
-        )
-        return f"`{sample.running}` has been running for {stalled}{where}", sample.running, advice
 
     def _behind(self, slowdowns: list[Slowdown]) -> PerformanceVerdict | None:
         replica = self.deciding.replica
@@ -199,7 +170,7 @@ class Pace:
         advice = "Compare its host and its CPU limit with those of the other replicas."
         is_there = figures.age_s <= FRESH_S or replica in window.now.connected
         if self._stalled[replica] >= _REPLICA_STUCK_S and is_there:
-            why, handler, _ = self._why_stuck(replica)
+            why, handler, _ = explain_stall(window, replica)
             text, advice = (
                 f"{subject} is stuck, and the others are not: {why}.",
                 "Look at its log, and restart it.",

@@ -79,7 +79,8 @@ class Window:
         newest = self.arrivals[replica][-1]
         if self.age_s(replica) <= FRESH_S:
             return self.lag_at(newest)
-        position = max(newest.sample.position, self.now.answered)
+        # Answers in the log are those of this replica only if too few others work.
+        position = max(newest.sample.position, self.now.answered if len(self.fresh) < self.now.agree else 0)
         return self._lag(self.times[-1], self.times[-1] - self._waiting_since_s(position, self._commits[-1]))
 
     def stalled_s(self, replica: int) -> float:

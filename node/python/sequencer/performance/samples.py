@@ -36,7 +36,8 @@ class ReplicaSample(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
         handlers: The handlers with the most time.
         running: Handler that is running; empty for none.
         running_time_ns: Log time of that handler's input.
-        where: Line of the application that runs, if the replica has made no progress since the last sample.
+        inside: Function of the application that runs, if the replica has made no progress since the last sample.
+        where: Its innermost line then.
         is_halted: Whether it cannot process the input at `position`.
         waited_s: Time for which the thread of the handlers has waited for a core.
         probes: Number of runs of a fixed computation, which shows how fast the host is.
@@ -54,6 +55,7 @@ class ReplicaSample(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     handlers: Annotated[tuple[HandlerSample, ...], Meta(max_length=HANDLERS_MAX)] = ()
     running: _Text = ""
     running_time_ns: _Count = 0
+    inside: _Text = ""
     where: _Text = ""
     is_halted: bool = False
     waited_s: _Seconds = 0.0
@@ -84,7 +86,7 @@ class ServiceLook(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fals
     Attributes:
         agree: Number of replicas that it needs for an answer.
         is_switching: Whether nobody answers, because the state passes to another version.
-        answered: Outputs or progress in the log show that the inputs before this position are processed.
+        answered: The log shows that enough replicas have processed the inputs before this position.
         inputs: Number of inputs that this node has admitted, of the schemas that the service handles.
         last_input: Position of the newest one; -1 for none.
         connected: Replicas of the active version that are connected.

@@ -33,8 +33,8 @@ _LOG = logging.getLogger(__name__)
 _EVERY_S: Final = 1.0
 _STACK_AFTER: Final = 3
 """Number of samples without progress after which the stack is logged."""
-_STANDARD_LIBRARY: Final = Path(sysconfig.get_path("stdlib"))
-_NOT_APPLICATION: Final = (str(Path(sequencer.__file__).parent), "<")
+_STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
+_NOT_APPLICATION: Final = (f"{Path(sequencer.__file__).parent}/", "<")
 
 
 class _Known(NamedTuple):
@@ -105,28 +105,31 @@ class Sampler:
         )
         self._still = self._still + 1 if sample.progress == self._progress else 0
         self._progress = sample.progress
-        return msgspec.structs.replace(sample, where=self._where(sample)) if self._still else sample
+        return self._with_stack(sample) if self._still else sample
 
-    def _where(self, sample: ReplicaSample) -> str:
-        """Return the innermost line of the application in the handlers' thread; log the stack if that stays there."""
+    def _with_stack(self, sample: ReplicaSample) -> ReplicaSample:
+        """Add where the handlers' thread is in the application; log its stack if it stays there."""
         frame = sys._current_frames().get(self._thread)
-        where = ""
-        for one, line in traceback.walk_stack(frame) if frame else ():
-            path = one.f_code.co_filename
-            if one.f_code.co_name == "turn" and path.startswith(_NOT_APPLICATION):
-                # Further out is the program that runs the replica.
-                break
-            if not path.startswith(_NOT_APPLICATION) and Path(path).parent != _STANDARD_LIBRARY:
-                where = f"{Path(path).name}:{line}"[-TEXT_MAX:]
-                break
-        if (
-            self._still == _STACK_AFTER
-            and (where or sample.running or self._replica.lag_bytes)
-            and not sample.is_halted
-        ):
+        stack = [(one.f_code, line) for one, line in traceback.walk_stack(frame)] if frame else []
+        # Outside of a turn is the program that runs the replica.
+        turn = next((index for index, (code, _) in enumerate(stack) if code.co_qualname == "Host.turn"), 0)
+        own = [(code, line) for code, line in stack[:turn] if _is_application(code.co_filename)]
+        has_work = own or sample.running or self._replica.lag_bytes
+        if self._still == _STACK_AFTER and has_work and not sample.is_halted:
             facts = {"position": sample.position, "stack": "".join(traceback.format_stack(frame, limit=12))}
             _LOG.warning("the replica makes no progress", extra={"facts": facts})
-        return where
+        if not own:
+            return sample
+        (innermost, line), (outermost, _) = own[0], own[-1]
+        where = f"{Path(innermost.co_filename).name}:{line}"
+        return msgspec.structs.replace(
+            sample, inside=outermost.co_qualname[-TEXT_MAX:], where=where[-TEXT_MAX:]
+        )
+
+
+def _is_application(path: str) -> bool:
+    is_standard = path.startswith(_STANDARD_LIBRARY) and "-packages" not in path
+    return not is_standard and not path.startswith(_NOT_APPLICATION)
 
 
 def _probe() -> float:
