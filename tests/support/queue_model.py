@@ -57,6 +57,8 @@ class Model:
         self.commit = None
         self.rates = {BID: 0.0, CANCEL: 0.0, FOREIGN: 0.0}
         self.costs = {BID: 0.001, CANCEL: 0.000_01}
+        self.computing = 1.0
+        """Part of the handlers' time that is CPU time."""
         self.inputs = {}
         self.term = 1
         self.service = {"id": 7, "name": "auctions", "epoch": 1, "version": 1, "k": 0}
@@ -154,7 +156,7 @@ class Model:
             done = min(count, int(replica.spent_s / cost_s))
             replica.spent_s -= done * cost_s
             replica.totals[schema][0] += done
-            replica.totals[schema][1] += done * cost_s
+            replica.totals[schema][1] += done * cost_s * self.computing
             head[1], head[2] = at + done * FRAME_BYTES, count - done
             if done < count:
                 replica.position = head[1]

@@ -132,6 +132,12 @@ def test_doctor_reports_each_verdict_once():
     down = slowing(kind="stuck", is_critical=True)
     down["services"][0]["connected"] = []
     assert doctor(down) == [("failed", "service_down")]
+    admins = (AdminProbe(address="here", status=msgspec.convert(down, NodeStatus)),)
+    seen = Observations(now=datetime.now(UTC), release="0.3.0", supported_version=4, admins=admins)
+    (finding,) = (one for one in judge(seen, [Check.SERVICES]).findings if not one.verdict.holds)
+    (verdict,) = seen.status.verdicts()
+    assert finding.text.endswith(verdict.text)
+    assert finding.advice == verdict.advice
 
 
 @pytest.mark.parametrize("tree", [RELEASED, FRESH], ids=["released leader", "new leader"])

@@ -160,6 +160,14 @@ def test_lag_without_a_core_does_not_blame_a_handler():
     assert "waits for a core 95 % of the time" in verdict.text
 
 
+def test_a_handler_that_waits_instead_of_computing_is_named():
+    model = Model()
+    model.rates[BID], model.costs[BID], model.computing = 2, 0.9, 0.001
+    assert only(model.run(20)).text.endswith(
+        "; `Auctions.bid` runs most of the time, but waits instead of computing."
+    )
+
+
 def test_a_service_that_needs_nearly_a_whole_core_is_busy_after_a_minute():
     model = busy_model(rate=900, noise=0.01)
     assert model.kinds() == set()

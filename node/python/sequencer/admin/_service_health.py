@@ -183,8 +183,12 @@ def _find_trouble(
     if working < service.agree:
         why = f"{working} replicas of version {runner} are connected and have caught up; it needs {service.agree}."
         if silent := ", ".join(str(one.replica) for one in active if one.replica in hanging):
-            why = f"these replicas are connected, but have not reported for {_HANGS_S:.0f} s, so they hang: {silent}."
-        return _Trouble("down", why, {"Start one": _run(service, runner, free)})
+            why = (
+                f"these replicas are connected, but have not reported for {_HANGS_S:.0f} s, so they hang or are busy "
+                f"with one batch of inputs: {silent}. The verdict in `sequencer status` says which."
+            )
+        case = "Unless it names a handler, start one" if silent else "Start one"
+        return _Trouble("down", why, {case: _run(service, runner, free)})
     return _Trouble("up", "", {})
 
 

@@ -1,5 +1,6 @@
 """Verdicts on the pace of one service: stuck, lagging, growing backlog, slowing handler, busy, and slow replica."""
 
+from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
@@ -244,7 +245,8 @@ class Pace:
 
     def _cause(self, figures: ReplicaFigures, slowdowns: list[Slowdown]) -> tuple[str, str, str]:
         """Return why a replica is behind, as a clause; the handler; and the advice."""
-        first, *_, last = same_run(self._window.recent(figures.replica, _PRESENT_S)) * 2
+        recent = same_run(self._window.recent(figures.replica, _PRESENT_S))
+        first, last = recent[0], recent[-1]
         waited = (last.sample.waited_s - first.sample.waited_s) / max(1.0, last.at_s - first.at_s)
         starved = f"replica {figures.replica} waits for a core {share_text(waited)} of the time"
         core = f"Give replica {figures.replica} a core of its own, or raise its CPU limit."
@@ -262,6 +264,10 @@ class Pace:
             return _cost_text(top) + also, top.name, advice
         if waited >= _STARVED:
             return starved, "", core
+        name, count = Counter(one.sample.running for one in recent).most_common(1)[0]
+        if name and count > len(recent) / 2:
+            advice = f"Look for calls in `{name}` that wait, such as those of libraries with threads, and for swapping."
+            return f"`{name}` runs most of the time, but waits instead of computing", name, advice
         advice = f"Look at the log of replica {figures.replica}: queries, snapshots or reading the log take its time."
         return f"its handlers use only {share_text(figures.busy)} of a core", "", advice
 

@@ -57,7 +57,7 @@ class HandlerFigures(Struct, frozen=True, kw_only=True):
     schema: Annotated[int | None, Meta(description="Schema of its input; null for a timer.")] = None
     per_s: Annotated[float, Meta(description="Inputs per second, in the last ten seconds.")]
     mean_s: Annotated[float | None, Meta(description="CPU time for one of them; null without inputs.")]
-    share: Annotated[float, Meta(description="Part of that time that the replica has spent in it, 0 to 1.")]
+    share: Annotated[float, Meta(description="Its CPU time as a part of that time, 0 to 1.")]
     count: Annotated[int, Meta(description="Inputs since the replica's start.")]
     total_s: Annotated[float, Meta(description="Time for these inputs, estimated from samples.")]
 
@@ -71,7 +71,7 @@ class ReplicaFigures(Struct, frozen=True, kw_only=True):
         float, Meta(description="Least age of the oldest input that it has not processed; 0 for none.")
     ]
     backlog: Annotated[int, Meta(description="Estimated number of such inputs.")]
-    busy: Annotated[float, Meta(description="Part of the last ten seconds spent in handlers, 0 to 1.")]
+    busy: Annotated[float, Meta(description="Sum of the shares of its handlers, 0 to 1.")]
     memory_bytes: Annotated[int, Meta(description="Memory of its process, without files; 0 if unknown.")]
     handlers: Annotated[tuple[HandlerFigures, ...], Meta(description="Highest share first.")] = ()
 

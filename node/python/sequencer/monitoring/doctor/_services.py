@@ -33,10 +33,10 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
         elif one.state != "up" or one.remedies:
             text, *remedies = one.lines() or [f"Service {one.name}: {one.why}"]
             if one.state == "down":
-                # Only the verdict knows in which handler the replicas hang.
-                text = " ".join(
-                    [text, *(it.text for it in verdicts if it.service == one.name and it.handler)]
-                )
+                own = [it for it in verdicts if it.service == one.name]
+                text = " ".join([text, *(it.text for it in own)])
+                # Another replica would run the same code.
+                remedies = [it.advice for it in own if it.handler] or remedies
             verdict, code = (
                 (Verdict.WARNING, "replica_trouble")
                 if one.state == "up"
