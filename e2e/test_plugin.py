@@ -21,7 +21,7 @@ from e2e.cluster import ClusterError, Provider
 from e2e.cluster.cache import REPOSITORY
 from e2e.installation import Installation
 from e2e.namespaces import Namespace
-from e2e.operated_cluster import new_cluster
+from e2e.operated_cluster import OperatedCluster, new_cluster
 from e2e.plugin import new_administrator, run_guide, run_plugin
 
 
@@ -65,7 +65,8 @@ def test_a_cluster_is_operated_with_the_plugin(
     assert {past["result"] for past in status["history"]} == {"Succeeded"}
 
     load_banks(provider, 1)
-    (bank := Bank(cluster)).apply(1)
+    # The guide has replaced members, so read their addresses again.
+    (bank := Bank(OperatedCluster(namespace, "main"))).apply(1)
     bank.resource.wait_for_condition("KeepingUp", "True")
     say(line := bank.slow_down())
     assert re.findall(r"\((.*?)\)", line) == ["Bank.pay"]
