@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from msgspec import Struct
 from sequencer.performance._stalls import explain_stall
 from sequencer.performance._window import Window
-from sequencer.performance.samples import Arrival, Look, ServiceLook
+from sequencer.performance.samples import Arrival, Look, ReplicaSample, ServiceLook
 from sequencer.service._process_figures import memory_limit_bytes
 from sequencer.service._sampler import Sampler
 from sequencer.state_machine import Context, Kernel, StateMachine, handles, message, on_timer, validates
@@ -91,6 +91,13 @@ def test_a_slow_query_is_named_by_its_outermost_function_and_its_innermost_line(
     assert (first.inside, second.inside) == ("", peek.__qualname__)
     assert second.where == f"test_onlooker.py:{search.__code__.co_firstlineno + 2}"
     assert "peek` has kept it" in explain_stall(window_of(second), 1).why
+
+
+def test_a_stall_names_the_one_state_machine_that_runs():
+    sample = ReplicaSample(
+        version=1, replica=1, run=1, position=0, running="Book.bid + Fees.charge", inside="Fees.charge"
+    )
+    assert explain_stall(window_of(sample), 1).why.startswith("`Fees.charge` has been running")
 
 
 def window_of(sample):

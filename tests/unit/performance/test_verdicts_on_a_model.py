@@ -151,6 +151,30 @@ def test_an_overload_is_a_growing_backlog_and_then_lag_and_names_the_slowed_hand
     assert only(model.run(20)).kind == Kind.SLOWING_HANDLER
 
 
+@pytest.mark.parametrize("event", ["election", "restart"])
+def test_a_service_that_is_far_behind_is_never_ok(event):
+    model = Model(replicas=1)
+    model.rates[BID], model.costs[BID] = 4, 0.4
+    model.run(40)
+    model.term += event == "election"
+    model.replicas[1].run += event == "restart"
+    states = [state(model.run(1)) for _ in range(8)]
+    assert ("ok" in states, states[-1]) == (False, Kind.LAGGING)
+
+
+def test_a_dead_replica_keeps_its_lag_and_has_no_rates():
+    model = Model(replicas=1)
+    model.publish(BID, 100)
+    model.costs[BID] = 0.9
+    model.run(2)
+    model.term += 1
+    model.inputs.clear()
+    model.run(20)
+    model.replicas[1].is_connected = False
+    (replica,) = model.run(20).services[0].replicas
+    assert (round(replica.behind_s), replica.busy, replica.handlers[0].per_s) == (42, 0, 0)
+
+
 def test_lag_without_a_core_does_not_blame_a_handler():
     model = busy_model(rate=100)
     for replica in model.replicas.values():

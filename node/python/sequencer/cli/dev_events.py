@@ -89,7 +89,7 @@ class EventPrinter:
             for line, color in verdict_lines([event.verdict]):
                 print_text(line, color=color or None)
         else:
-            print_text(f"No longer so: {event.verdict.text}")
+            print_text(f"No longer reported: {event.verdict.text}")
 
     def _print_start(self, event: ClusterStarted) -> None:
         directory, cluster, pids = event.directory, event.cluster, event.pids

@@ -45,7 +45,10 @@ def _judge_service(service: int, window: Window) -> tuple[ServiceFigures, list[P
     pace = Pace(window) if look.arrivals else None
     replicas = () if pace is None else tuple(pace.replicas.values())
     verdicts = [] if pace is None else list(pace.verdicts())
-    if (why := _why_unknown(window, verdicts)) or pace is None:
+    why = _why_unknown(window, verdicts)
+    if not why and pace is not None and not any(one.is_critical for one in verdicts) and pace.may_lag:
+        why = f"{look.name} has not been seen at the end of the log yet."
+    if why or pace is None:
         return ServiceFigures(
             id=service, name=look.name, state=UNKNOWN, why_unknown=why, replicas=replicas
         ), []

@@ -66,6 +66,12 @@ class Pace:
             for replica in window.fresh
         }
 
+    @property
+    def may_lag(self) -> bool:
+        """Whether the service is far behind, or by an unknown time: the window has not seen the inputs that wait."""
+        sample = self._window.arrivals[self.deciding.replica][-1].sample
+        return sample.position < self._window.first_commit or self.deciding.behind_s >= _LAGGING[0][0]
+
     def verdicts(self) -> Iterator[PerformanceVerdict]:
         """Return the gravest verdict on the whole service, and those that it does not explain."""
         if (stuck := self._stuck()) is not None:
@@ -84,7 +90,7 @@ class Pace:
 
     def _figures(self, replica: int) -> ReplicaFigures:
         window = self._window
-        handlers = handler_figures(window.recent(replica, _PRESENT_S))
+        handlers = handler_figures(window.recent(replica, _PRESENT_S if replica in window.fresh else 0.0))
         behind_s, backlog = window.lag(replica)
         return ReplicaFigures(
             replica=replica,

@@ -41,7 +41,9 @@ def explain_stall(window: Window, replica: int) -> Stall:
             f"The log of replica {replica} has the stack, and `sequencer trace {sample.position}` shows the input. "
             "If the handler never ends, correct it, kill the replicas, and start them with the same version."
         )
-        return Stall(f"`{sample.running}` has been running for {stalled}{where}", sample.running, advice)
+        # The stack tells which of several state machines has the input.
+        method = sample.inside if sample.inside in sample.running.split(" + ") else sample.running
+        return Stall(f"`{method}` has been running for {stalled}{where}", sample.running, advice)
     if sample.inside:
         advice = (
             "Inputs wait while a replica answers a query, checks an invariant or saves its state. "

@@ -30,6 +30,7 @@ class Window:
         times: Time of each look, oldest first.
         looks: The service at these times.
         now: The last of them.
+        first_commit: Commit position at the first of them.
         arrivals: Samples of each present replica, oldest first.
     """
 
@@ -45,6 +46,7 @@ class Window:
         self.times = [one.at_s for one in part]
         self.looks = [one.services[service] for one in part]
         self._commits = [one.commit for one in part]
+        self.first_commit = part[0].commit
         self._last_inputs = [one.last_input for one in self.looks]
         self.arrivals = {
             replica: list({it.at_s: it for one in self.looks if (it := one.arrivals.get(replica))}.values())
@@ -81,7 +83,10 @@ class Window:
             return self.lag_at(newest)
         # Answers in the log are those of this replica only if too few others work.
         position = max(newest.sample.position, self.now.answered if len(self.fresh) < self.now.agree else 0)
-        return self._lag(self.times[-1], self.times[-1] - self._waiting_since_s(position, self._commits[-1]))
+        behind_s = self.times[-1] - self._waiting_since_s(position, self._commits[-1])
+        if newest.sample.running and position == newest.sample.position:
+            behind_s = max(behind_s, self.lag_at(newest).behind_s + self.age_s(replica))
+        return self._lag(self.times[-1], behind_s)
 
     def stalled_s(self, replica: int) -> float:
         """Return for how long a replica has had work and has finished none."""
