@@ -1,9 +1,12 @@
 """Verdicts of an analysis. Logs with planned times go in, through files and the native scan. No node runs."""
 
+import re
+
 import pytest
 from sequencer._bodies import progress_body, promote_body
 from sequencer._switch_records import Converted, SwitchKind, SwitchMethod, SwitchRecord, encode
 from sequencer.analysis import analyze_log
+from sequencer.cli.app import run
 from sequencer.replay import RecordedLog
 from sequencer.types import FrameKind, service_id
 from support.logs.timed import TimedLog, ns
@@ -74,10 +77,24 @@ def test_a_stall_begins_with_the_input_and_not_with_the_silence(judge):
     (verdict,) = judge(log)
     assert periods([verdict]) == [("stuck", "ledger", (100, 142), (150, 156))]
     assert verdict.text == (
-        "ledger sent nothing for 42 s while an input waited, from 2026-01-01 00:01:40 to 00:02:22 UTC. That is the "
-        "worst of 2 such periods."
+        "ledger sent nothing for 42 s while an input or a timer waited, from 2026-01-01 00:01:40 to 00:02:22 UTC. "
+        "That is the worst of 2 such periods."
     )
-    assert f"`sequencer trace {waiting.at}`" in verdict.advice
+    assert verdict.periods[0].position == waiting.at
+
+
+def test_the_advised_trace_shows_both_ends_of_a_long_wait(judge, tmp_path, capsys):
+    log = TimedLog("ledger")
+    log.ticks(0, 100)
+    first = log.message(10)
+    late = log.output(50, "ledger", first)
+    serve(log, "ledger", range(20, 40), 1, free_s=50)
+    verdicts = judge(log)
+    assert [one.kind for one in verdicts] == ["stuck", "lagging"]
+    for one in verdicts:
+        (command,) = re.findall(r"`sequencer (trace .*?)`", one.advice)
+        assert run([*command.split(), f"--log={tmp_path}"]) == 0
+        assert {str(first.at), str(late.at)} <= set(re.findall(r"\d+", capsys.readouterr().out))
 
 
 @pytest.mark.parametrize("end", ["election", "promotion"])

@@ -19,17 +19,19 @@ def test_a_replica_that_was_away_is_named_with_the_input_that_waited(tmp_path):
         return analyze_log(ClusterLog(cluster.connection, cluster.environment))
 
     with bank.replica(Till, 1, tick_s=0.1) as host:
-        for cents in (1, 2):
-            bank.run(host, seconds=6)
-            bank.deposit(cents)
+        for seconds in (6, 6, *[0.1] * 8):
+            bank.run(host, seconds=seconds)
+            bank.deposit(1)
         bank.run(host)
         cluster.run(10)
         waiting = bank.deposit(3)
         cluster.run(20)
-        assert analyze().verdicts == []
+        during = analyze()
+        assert (during.verdicts, [one.position for one in during.unanswered]) == ([], [waiting])
         bank.run(host)
     found = analyze()
     (verdict,) = found.verdicts
+    assert found.unanswered == []
     assert (verdict.kind, verdict.service, verdict.periods[0].position) == ("stuck", "till", waiting)
     answer = cluster.log.frames(kind=FrameKind.OUTPUT)[-1]
     assert [hop.position for hop in found.chains[0].hops] == [waiting, answer.at]

@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-/// Newest frames that are kept exactly: 10 MiB.
-const RECENT_MAX: usize = 1 << 18;
+/// Newest frames that are kept exactly: 12 MiB.
+pub(crate) const RECENT_MAX: usize = 1 << 18;
 /// Entries of a level. It reaches 1,024 steps of the next level into the past.
 const LEVEL_MAX: usize = 1 << 14;
 const FIRST_STEP_NS: u64 = 100_000;
@@ -23,12 +23,15 @@ pub(crate) struct Link {
     pub(crate) root_ns: u64,
     /// Number of causes in front of the frame.
     pub(crate) depth: u8,
+    pub(crate) schema: u16,
+    /// Number of a message or output among those of its schema, from 1; 0 for other frames, and for old ones.
+    pub(crate) number: u64,
 }
 
 impl Link {
     /// Returns a frame that starts a chain.
     pub(crate) fn first(at: u64, time_ns: u64) -> Self {
-        Self { at, time_ns, root: at, root_ns: time_ns, depth: 0 }
+        Self { at, time_ns, root: at, root_ns: time_ns, depth: 0, schema: 0, number: 0 }
     }
 }
 
@@ -60,6 +63,17 @@ impl Causes {
             }
             level.push_back((link.at, link.time_ns));
         }
+    }
+
+    /// Returns whether a position lies before the frames that are kept exactly.
+    pub(crate) fn is_old(&self, at: u64) -> bool {
+        self.recent.front().is_none_or(|oldest| at < oldest.at)
+    }
+
+    /// Returns the next message or output with the schema of another one, if it is among the newest frames.
+    pub(crate) fn next_of_schema(&self, link: Link) -> Option<Link> {
+        let mut later = self.recent.range(self.recent.partition_point(|one| one.at <= link.at)..);
+        later.find(|one| (one.schema, one.number) == (link.schema, link.number + 1)).copied()
     }
 
     /// Returns the frame at a position; `None` before the first frame, and where no frame is known to begin. An old frame has lost its own causes.

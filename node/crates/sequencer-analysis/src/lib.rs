@@ -3,6 +3,7 @@
 //! Invariant: memory does not depend on the length of the log. Each structure has its bound beside it. This crate reads no file and writes no sentence; the
 //! Python package `sequencer.analysis` does both.
 
+mod answers;
 mod causes;
 mod chains;
 mod scan;

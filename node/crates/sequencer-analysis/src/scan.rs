@@ -9,7 +9,8 @@ use sequencer_wire::{Frame, FrameKind, Frames, Position, Record, SwitchMethod, T
 use serde::Serialize;
 
 use crate::SECOND_NS;
-use crate::causes::{Causes, Link};
+use crate::answers::{Answers, Unanswered};
+use crate::causes::{Causes, Link, RECENT_MAX};
 use crate::chains::Chains;
 use crate::timeline::{BINS_MAX, Counts, FIRST_WIDTH_NS, RoundTrips, Timeline};
 use crate::waits::{Period, Periods, STALL_NS, Waits};
@@ -28,7 +29,11 @@ struct Service {
     total: RoundTrips<2>,
     timeline: Option<Timeline<RoundTrips<1>>>,
     last_output_ns: Option<u64>,
+    last_progress_ns: Option<u64>,
     waits: Waits,
+    #[serde(skip)]
+    answers: Answers,
+    unanswered: Vec<Unanswered>,
 }
 
 /// Result of a scan. `sequencer/analysis/_measured.py` describes its fields.
@@ -83,7 +88,15 @@ impl Scan {
     #[must_use]
     pub fn finish(mut self) -> Measured {
         self.end_window(self.measured.last_ns);
+        self.find_unanswered();
+        let Measured { services, schemas, last_ns, .. } = &mut self.measured;
+        services.values_mut().for_each(|one| one.unanswered = one.answers.unanswered(schemas, *last_ns));
         self.measured
+    }
+
+    fn find_unanswered(&mut self) {
+        let Measured { services, schemas, .. } = &mut self.measured;
+        services.values_mut().for_each(|one| one.answers.find_next(&self.causes, schemas));
     }
 
     fn add_frame(&mut self, frame: &Frame<'_>) -> bool {
@@ -95,15 +108,17 @@ impl Scan {
         match fields.kind {
             FrameKind::Message if fields.schema_id == 0 && frame.payload.starts_with(HEARTBEAT) => {}
             FrameKind::Message | FrameKind::SequencedQuery | FrameKind::Output => {
-                *self.measured.schemas.entry(fields.schema_id).or_default() += 1;
                 let cause =
                     if fields.cause == Position::START { None } else { self.causes.find(fields.cause.0) };
                 if let Some(cause) = cause {
                     link = self.measured.chains.extend(cause, at, now_ns, fields.source_id);
                 }
+                let count = self.measured.schemas.entry(fields.schema_id).or_default();
+                *count += 1;
+                (link.schema, link.number) = (fields.schema_id, *count);
                 if fields.kind == FrameKind::Output {
                     self.measured.traffic.bin(bin).outputs += 1;
-                    self.add_output(frame, bin, cause.map(|cause| cause.time_ns));
+                    self.add_output(frame, bin, cause);
                 } else {
                     self.measured.traffic.bin(bin).messages += 1;
                 }
@@ -111,12 +126,19 @@ impl Scan {
             FrameKind::Progress | FrameKind::OutputEnd => {
                 if let Some(service) = self.service(fields.source_id) {
                     service.waits.hear(now_ns);
+                    if fields.kind == FrameKind::Progress {
+                        service.last_progress_ns = Some(now_ns);
+                        service.answers.pass(fields.cause.0);
+                    }
                 }
             }
             FrameKind::Tick => {}
             _ => is_notable = self.add_event(frame),
         }
         self.causes.add(link);
+        if self.measured.frames.is_multiple_of(RECENT_MAX as u64 / 2) {
+            self.find_unanswered();
+        }
         is_notable
     }
 
@@ -137,7 +159,7 @@ impl Scan {
                 until_ns: now_ns,
                 peak_ns: pause_ns,
                 position: at,
-                points: Vec::new(),
+                ..Period::default()
             };
             self.measured.jumps.add(jump);
         }
@@ -156,8 +178,9 @@ impl Scan {
         now_ns
     }
 
-    fn add_output(&mut self, frame: &Frame<'_>, bin: u64, cause_ns: Option<u64>) {
+    fn add_output(&mut self, frame: &Frame<'_>, bin: u64, link: Option<Link>) {
         let (now_ns, cause) = (self.measured.last_ns, frame.fields.cause.0);
+        let (cause_ns, is_old) = (link.map(|link| link.time_ns), self.causes.is_old(cause));
         // A cause in front of the scanned log has waited at least since the first frame.
         let waits_since_ns = cause_ns.or((1..self.begin).contains(&cause).then_some(self.measured.first_ns));
         let has_room = self.timelines < TIMELINES_MAX;
@@ -172,7 +195,12 @@ impl Scan {
             timeline.bin(bin).add(round_trip_ns);
         }
         service.last_output_ns = Some(now_ns);
-        service.waits.answer(now_ns, cause, waits_since_ns.unwrap_or(now_ns));
+        match link {
+            Some(_) if is_old => service.answers.restart(),
+            Some(link) => service.answers.add(link),
+            None => {}
+        }
+        service.waits.answer(now_ns, frame.at.0, cause, waits_since_ns.unwrap_or(now_ns));
         self.timelines += usize::from(gets_timeline);
     }
 
@@ -187,10 +215,14 @@ impl Scan {
             }
             (FrameKind::Promote | FrameKind::Rollback, _)
             | (_, Some(Record::Converted(_) | Record::Void(_))) => false,
-            (FrameKind::ServiceRegistration, _) => {
+            (FrameKind::ServiceRegistration, record) => {
                 // The service may have asked for no more ticks.
                 self.is_ticking = false;
-                self.service(fields.source_id);
+                if let (Some(service), Some(Record::ServiceDeleted(_))) =
+                    (self.service(fields.source_id), record)
+                {
+                    service.answers = Answers::default();
+                }
                 return true;
             }
             (_, Some(Record::ClusterReplaced)) => {

@@ -33,6 +33,8 @@ pub(crate) struct Period {
     pub(crate) peak_ns: u64,
     /// Position of the frame with that wait.
     pub(crate) position: u64,
+    /// Position of the output that has ended that wait.
+    pub(crate) output: Option<u64>,
     /// Times, each with the shortest wait of the outputs up to the next one.
     pub(crate) points: Vec<(u64, u64)>,
 }
@@ -67,7 +69,7 @@ struct Runs<const WAIT_MS: u64, const DURATION_S: u64> {
 }
 
 impl<const WAIT_MS: u64, const DURATION_S: u64> Runs<WAIT_MS, DURATION_S> {
-    fn add(&mut self, now_ns: u64, wait_ns: u64, cause: u64) {
+    fn add(&mut self, now_ns: u64, wait_ns: u64, cause: u64, output: u64) {
         if wait_ns < WAIT_MS * 1_000_000 {
             return self.end();
         }
@@ -82,7 +84,7 @@ impl<const WAIT_MS: u64, const DURATION_S: u64> Runs<WAIT_MS, DURATION_S> {
         run.until_ns = now_ns;
         self.outputs += 1;
         if wait_ns > run.peak_ns {
-            (run.peak_ns, run.position) = (wait_ns, cause);
+            (run.peak_ns, run.position, run.output) = (wait_ns, cause, Some(output));
         }
         match run.points.last_mut() {
             Some((time_ns, least_ns)) if now_ns - *time_ns < self.step_ns => {
@@ -143,19 +145,26 @@ impl Waits {
     }
 
     /// Notes an output, whose cause was in the log at `cause_ns`.
-    pub(crate) fn answer(&mut self, now_ns: u64, cause: u64, cause_ns: u64) {
+    pub(crate) fn answer(&mut self, now_ns: u64, output: u64, cause: u64, cause_ns: u64) {
         self.hear(now_ns);
         // Outputs are in the order of their causes, so no later one proves more about these silences.
         while let Some((from_ns, until_ns)) = self.silences.pop_front() {
             let from_ns = from_ns.max(cause_ns);
             let peak_ns = until_ns.saturating_sub(from_ns);
             if peak_ns >= STALL_NS {
-                self.stalls.add(Period { from_ns, until_ns, peak_ns, position: cause, points: Vec::new() });
+                self.stalls.add(Period {
+                    from_ns,
+                    until_ns,
+                    peak_ns,
+                    position: cause,
+                    output: Some(output),
+                    points: Vec::new(),
+                });
             }
         }
         let wait_ns = if self.is_holding { 0 } else { now_ns - cause_ns.max(self.window_ns) };
-        self.lags.add(now_ns, wait_ns, cause);
-        self.backlogs.add(now_ns, wait_ns, cause);
+        self.lags.add(now_ns, wait_ns, cause, output);
+        self.backlogs.add(now_ns, wait_ns, cause, output);
     }
 
     /// Ends the window at one time, and begins the next at another.

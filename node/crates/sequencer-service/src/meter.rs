@@ -5,7 +5,10 @@
 //!
 //! Invariant: the meter has no effect on the state or the outputs.
 
-#![expect(clippy::disallowed_types, reason = "another thread reads the figures, and they never reach the state")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "another thread reads the figures, and they never reach the state"
+)]
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;

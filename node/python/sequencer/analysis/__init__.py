@@ -18,6 +18,7 @@ from sequencer.analysis._values import (
     SchemaCount,
     ServiceAnalysis,
     Traffic,
+    UnansweredInputs,
     Unknown,
 )
 
@@ -33,6 +34,7 @@ __all__ = [
     "SchemaCount",
     "ServiceAnalysis",
     "Traffic",
+    "UnansweredInputs",
     "Unknown",
     "analyze_log",
     "render_report",

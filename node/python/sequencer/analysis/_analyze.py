@@ -13,7 +13,7 @@ from sequencer.analysis._events import Events
 from sequencer.analysis._measured import Measured
 from sequencer.analysis._text import count_text
 from sequencer.analysis._values import Analysis, Chain, SchemaCount, ServiceAnalysis, Traffic
-from sequencer.analysis._verdicts import UNKNOWN, judge
+from sequencer.analysis._verdicts import UNKNOWN, find_unanswered, judge
 from sequencer.errors import CorruptionError, SequencerError
 from sequencer.replay import LogHistory
 from sequencer.state_machine.message_types import MessageTypes
@@ -82,6 +82,7 @@ def analyze_log(
             name=events.service_name(number),
             total=one.total,
             last_output_ns=one.last_output_ns,
+            last_progress_ns=one.last_progress_ns,
             timeline=dict(one.timeline or ()),
         )
         for number, one in measured.services.items()
@@ -122,6 +123,7 @@ def analyze_log(
         event_counts=dict(events.counts),
         chains=sorted(chains, key=lambda one: -one.total_ns),
         verdicts=judge(measured, events.service_name),
+        unanswered=find_unanswered(measured, events.service_name, lambda one: schema_name(one, types)),
         unknown=list(UNKNOWN),
         notes=[*notes, *_omissions(total, services)],
     )

@@ -33,13 +33,25 @@ class Waits(Struct, frozen=True):
     backlogs: Periods
 
 
+class Missed(Struct, frozen=True):
+    """Inputs of one schema without an answer; see `UnansweredInputs`."""
+
+    schema: int
+    answered: int
+    count: int
+    position: int
+    time_ns: int
+
+
 class Service(Struct, frozen=True):
     """Figures of one service; see `ServiceAnalysis`."""
 
     total: RoundTrips
     timeline: list[tuple[int, RoundTrips]] | None
     last_output_ns: int | None
+    last_progress_ns: int | None
     waits: Waits
+    unanswered: list[Missed]
 
 
 class ChainEnds(Struct, frozen=True):

@@ -19,7 +19,7 @@ from typing import Final
 from sequencer._plots import Panel, escape, inline
 from sequencer.analysis._text import count_text, duration_text, period_text, time_text
 from sequencer.analysis._timelines import LETTERS, plot_service, plot_traffic
-from sequencer.analysis._values import Analysis, Chain, EventKind
+from sequencer.analysis._values import Analysis, Chain, EventKind, ServiceAnalysis
 from sequencer.errors import StorageError
 
 _START: Final = (
@@ -106,20 +106,26 @@ def _header(analysis: Analysis) -> Iterator[_Html]:
 
 def _verdicts(analysis: Analysis) -> Iterator[_Html]:
     yield _tag("h2", "Verdicts")
-    if not analysis.verdicts:
-        text = "The log shows no stuck or lagging service, no growing backlog, and no jump of its clock."
-        yield _tag(
-            "div.verdict fine",
-            _tag("p", text),
-            _tag("p.dim", "The last section lists what a log cannot tell."),
-        )
+    for missed in analysis.unanswered[:_VERDICTS_MAX]:
+        yield _box("div.verdict", "unanswered", missed.text, missed.advice)
+    yield from _more(len(analysis.unanswered), _VERDICTS_MAX, "services with unanswered inputs")
     for one in analysis.verdicts[:_VERDICTS_MAX]:
-        yield _tag(
-            "div.verdict critical" if one.is_critical else "div.verdict",
-            _tag("p", _tag("b", one.kind.replace("_", " ")), " ", one.text),
-            _tag("p.dim", *_with_code(one.advice)),
-        )
+        element = "div.verdict critical" if one.is_critical else "div.verdict"
+        yield _box(element, one.kind.replace("_", " "), one.text, one.advice)
     yield from _more(len(analysis.verdicts), _VERDICTS_MAX, "verdicts")
+    if analysis.verdicts or analysis.unanswered:
+        return
+    advice = "The last section lists what a log cannot tell."
+    if any(one.total.measured for one in analysis.services):
+        text = "No output proves a stuck or lagging service or a growing backlog, and the log's clock has no jump."
+        yield _box("div.verdict fine", "none", text, advice)
+    else:
+        text = "No output has its cause in this range, so the log tells nothing about the speed of a service."
+        yield _box("div.verdict", "unknown", text, advice)
+
+
+def _box(element: str, label: str, text: str, advice: str) -> _Html:
+    return _tag(element, _tag("p", _tag("b", label), " ", text), _tag("p.dim", *_with_code(advice)))
 
 
 def _traffic(analysis: Analysis) -> Iterator[_Html]:
@@ -143,9 +149,10 @@ def _services(analysis: Analysis) -> Iterator[_Html]:
         "A round trip lasts from a cause to its output in the log. It includes the wait for the service.",
     )
     ranks = {one.service: rank for rank, one in reversed(list(enumerate(analysis.verdicts)))}
+    ranks |= {one.service: -1 for one in analysis.unanswered}
     services = sorted(analysis.services, key=lambda one: ranks.get(one.name, math.inf))
     yield _table(
-        ("service", ">outputs", ">median", ">p99", ">p99.9", ">longest", ">last output"),
+        ("service", ">outputs", ">median", ">p99", ">p99.9", ">longest", ">last output or progress"),
         (
             (
                 one.name,
@@ -154,7 +161,7 @@ def _services(analysis: Analysis) -> Iterator[_Html]:
                     duration_text(value) if one.total.measured else "-"
                     for value in (one.total.p50_ns, one.total.p99_ns, one.total.p999_ns, one.total.max_ns)
                 ),
-                "none" if one.last_output_ns is None else time_text(one.last_output_ns),
+                _heard_text(one),
             )
             for one in services[:_ROWS_MAX]
         ),
@@ -169,11 +176,19 @@ def _services(analysis: Analysis) -> Iterator[_Html]:
         yield _tag("p.dim", f"{len(plotted)} of the {count:,} services with outputs have plots.")
 
 
+def _heard_text(service: ServiceAnalysis) -> str:
+    heard_ns = max(service.last_output_ns or 0, service.last_progress_ns or 0)
+    return time_text(heard_ns) if heard_ns else "none"
+
+
 def _chains(analysis: Analysis) -> Iterator[_Html]:
     if analysis.chains:
         yield _tag("h2", "Slowest chains of causes")
-        text = "Each frame has caused the next. Chains that waited together count as one. "
-        yield _tag("p.dim", text, *_with_code("`sequencer trace POSITION` shows all effects of a frame."))
+        text = (
+            "Each frame has caused the next, or has made a timer due: the output of a timer follows whichever frame "
+            "came at its time, even one that the service does not handle. Chains that waited together count as one. "
+        )
+        yield _tag("p.dim", text, *_with_code("`sequencer trace POSITION` shows the causes of a frame."))
         yield from (_chain(analysis, one, is_open=index < 3) for index, one in enumerate(analysis.chains))
 
 

@@ -40,6 +40,7 @@ class ServiceAnalysis(Struct, frozen=True, kw_only=True):
     Attributes:
         name: Its name, or `service ID` if that is unknown.
         total: Figures of the whole range. Percentiles are too high by at most 1 %.
+        last_progress_ns: Time of its last `progress` frame.
         timeline: Figures by the number of the bin, for bins with outputs. Percentiles are too high by at most 7 %. Only
             the first 64 services with outputs have one.
     """
@@ -48,6 +49,7 @@ class ServiceAnalysis(Struct, frozen=True, kw_only=True):
     name: str
     total: RoundTrips
     last_output_ns: int | None
+    last_progress_ns: int | None
     timeline: dict[int, RoundTrips]
 
 
@@ -113,7 +115,7 @@ class ChainHop(Struct, frozen=True, kw_only=True):
 
 
 class Chain(Struct, frozen=True, kw_only=True):
-    """Frames of which each has caused the next.
+    """Frames of which each has caused the next, or has made the timer due that emitted it.
 
     Attributes:
         total_ns: Time from the first hop to the last.
@@ -130,13 +132,16 @@ class Period(Struct, frozen=True, kw_only=True):
 
     Attributes:
         peak_ns: Longest wait in it, or the size of a jump.
-        position: The frame that has waited so long, or the frame after a jump.
+        position: The frame that has waited so long, or the frame after a jump. For a timer, it is the frame at which
+            the timer was due, which the service need not handle.
+        output: Position of the output that has ended that wait; None for a jump.
     """
 
     from_ns: int
     until_ns: int
     peak_ns: int
     position: int
+    output: int | None
 
 
 class LogVerdict(PerformanceVerdict, frozen=True, kw_only=True):
@@ -147,6 +152,25 @@ class LogVerdict(PerformanceVerdict, frozen=True, kw_only=True):
     """
 
     periods: list[Period]
+
+
+class UnansweredInputs(Struct, frozen=True, kw_only=True):
+    """Inputs without an answer at the end of the range, of schemas that the service had always answered.
+
+    That is no verdict, because a service need not answer.
+
+    Attributes:
+        schemas: Number of these inputs, by the name of their schema.
+        position: The oldest one. It is at least 5 s older than the last frame.
+        time_ns: Its time.
+    """
+
+    service: str
+    schemas: dict[str, int]
+    position: int
+    time_ns: int
+    text: str
+    advice: str
 
 
 class Unknown(Struct, frozen=True, kw_only=True):
@@ -178,6 +202,7 @@ class Analysis(Struct, frozen=True, kw_only=True):
         event_counts: Number of all events of each kind.
         chains: Up to ten, the slowest first. Chains of one incident count as one.
         verdicts: Most serious first; one for each service and kind.
+        unanswered: The oldest first; at most one for each service.
         notes: Sentences about parts of the log that the figures leave out.
     """
 
@@ -196,5 +221,6 @@ class Analysis(Struct, frozen=True, kw_only=True):
     event_counts: dict[EventKind, int]
     chains: list[Chain]
     verdicts: list[LogVerdict]
+    unanswered: list[UnansweredInputs]
     unknown: list[Unknown]
     notes: list[str]

@@ -3,9 +3,12 @@
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from msgspec import convert
+from msgspec.structs import replace
+
 from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Waits
-from sequencer.analysis._text import count_text, duration_text, period_text
-from sequencer.analysis._values import LogVerdict, Period, Unknown
+from sequencer.analysis._text import count_text, duration_text, period_text, time_text
+from sequencer.analysis._values import LogVerdict, Period, UnansweredInputs, Unknown
 from sequencer.performance import VerdictKind
 from sequencer.performance.trend import find_trend
 
@@ -15,12 +18,15 @@ _GROWTH_POINTS: Final = 8
 _GROWTH_AGREEMENT: Final = 0.8
 """A backlog grows if the shortest round trips rise for this long, by this much, and this steadily."""
 
+_SCHEMAS_MAX: Final = 3
+"""Schemas that a sentence names."""
+
 _HANDLERS: Final = "If it happens again, `sequencer top` names the handler that takes the most time."
 
 UNKNOWN: Final = (
     Unknown(
         kind=VerdictKind.STUCK,
-        text="Whether a service is stuck at the end of the log: an input without an answer proves nothing.",
+        text="Whether a service is stuck at the end of the log: only a later output proves a wait.",
         advice="`sequencer status` judges the running services by the reports of their replicas.",
     ),
     Unknown(
@@ -74,6 +80,42 @@ def judge(measured: Measured, name_of: Callable[[int], str]) -> list[LogVerdict]
     return sorted(verdicts, key=lambda one: (order.index(VerdictKind(one.kind)), -one.periods[0].peak_ns))
 
 
+def find_unanswered(
+    measured: Measured, name_of: Callable[[int], str], schema_name: Callable[[int], str]
+) -> list[UnansweredInputs]:
+    """Return the inputs that lack their usual answers at the end of the log, the oldest first."""
+    found = []
+    for number, service in measured.services.items():
+        if not service.unanswered:
+            continue
+        missed = sorted(service.unanswered, key=lambda one: one.position)
+        name, oldest = name_of(number), missed[0]
+        names = ", ".join(schema_name(one.schema) for one in missed[:_SCHEMAS_MAX])
+        heard_ns = max(service.last_output_ns or 0, service.last_progress_ns or 0)
+        text = (
+            f"{name} has not answered {count_text(sum(one.count for one in missed), 'input')} "
+            f"({names}{', …' if len(missed) > _SCHEMAS_MAX else ''}) since {time_text(oldest.time_ns)} UTC, "
+            f"{duration_text(measured.last_ns - oldest.time_ns)} before the end. It had answered each of the "
+            f"{sum(one.answered for one in missed):,} such inputs before them. Its last output or progress was "
+            f"{duration_text(measured.last_ns - heard_ns)} before the end."
+        )
+        advice = (
+            "It may be stuck, stopped or behind, or these inputs may need no answer. Look at `sequencer status` and "
+            f"the logs of its replicas; `sequencer trace {oldest.position}` shows the oldest input."
+        )
+        found.append(
+            UnansweredInputs(
+                service=name,
+                schemas={schema_name(one.schema): one.count for one in missed},
+                position=oldest.position,
+                time_ns=oldest.time_ns,
+                text=text,
+                advice=advice,
+            )
+        )
+    return sorted(found, key=lambda one: one.position)
+
+
 def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
     if waits.stalls.worst:
         stall = waits.stalls.worst[0]
@@ -81,9 +123,10 @@ def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
             VerdictKind.STUCK,
             name,
             waits.stalls,
-            f"{name} sent nothing for {duration_text(stall.peak_ns)} while an input waited, {_when(stall)}",
+            f"{name} sent nothing for {duration_text(stall.peak_ns)} while an input or a timer waited, {_when(stall)}",
             "Look for a restart, a halt or a slow handler in the logs of its replicas. If all services waited at that "
-            f"time, look at the disks of the nodes. `sequencer trace {stall.position}` shows the input.",
+            f"time, look at the disks of the nodes. `sequencer trace {stall.output}` shows the late output and its "
+            "cause.",
         )
     if waits.lags.worst:
         lag = waits.lags.worst[0]
@@ -92,8 +135,8 @@ def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
             name,
             waits.lags,
             f"{name} was up to {duration_text(lag.peak_ns)} behind, {_when(lag)}",
-            f"Compare that time with the rate of messages and the last promotion; `sequencer trace {lag.position}` "
-            f"shows the input that waited longest. {_HANDLERS}",
+            f"Compare that time with the rate of messages and the last promotion; `sequencer trace {lag.output}` "
+            f"shows the slowest output and its cause. {_HANDLERS}",
         )
     if rises := [rise for one in waits.backlogs.worst if (rise := _rise(one))]:
         (_, first_ns), *_, (_, last_ns) = rises[0].points
@@ -122,9 +165,7 @@ def _rise(period: SampledPeriod) -> SampledPeriod | None:
         or trend.slope * (until_ns - from_ns) < _GROWTH_NS
     ):
         return None
-    return SampledPeriod(
-        from_ns=from_ns, until_ns=until_ns, peak_ns=period.peak_ns, position=period.position, points=points
-    )
+    return replace(period, from_ns=from_ns, until_ns=until_ns, points=points)
 
 
 def _when(period: Period) -> str:
@@ -139,8 +180,5 @@ def _verdict(kind: VerdictKind, service: str, periods: Periods, text: str, advic
         service=service,
         text=f"{text}.{again}",
         advice=advice,
-        periods=[
-            Period(from_ns=one.from_ns, until_ns=one.until_ns, peak_ns=one.peak_ns, position=one.position)
-            for one in periods.worst
-        ],
+        periods=convert(periods.worst, list[Period], from_attributes=True),
     )

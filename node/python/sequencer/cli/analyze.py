@@ -101,11 +101,16 @@ def _print_summary(analysis: "Analysis", file: Path) -> None:
             for one in measured
         ]
         print_table(make_table(columns, rows, right=columns[1:]))
+    for missed in analysis.unanswered[:_LINES_MAX]:
+        print_text(missed.text, color="yellow")
+        print_text(f"  {missed.advice}")
     for one in analysis.verdicts[:_LINES_MAX]:
         print_text(one.text, color="red" if one.is_critical else "yellow")
         print_text(f"  {one.advice}")
     verdicts = count_text(len(analysis.verdicts), "verdict") if analysis.verdicts else "no verdict"
+    if analysis.unanswered:
+        verdicts += f", and unanswered inputs of {count_text(len(analysis.unanswered), 'service')}"
     print_text(
-        "Unknown from a log: handlers, single replicas, state, disks, unanswered inputs. See `sequencer status`.",
+        "Unknown from a log: handlers, single replicas, state, disks, a stall at its end. See `sequencer status`.",
         f"Wrote {file}, with {verdicts}.",
     )
