@@ -95,6 +95,8 @@ def test_a_bad_fit_has_a_reason_and_no_parameters(rate, why):
         ({"replica": 0.95}, "service_limits"),
         ({"generator": 0.6}, "generator_limits"),
         ({"node": 0.9}, "node_limits"),
+        ({"node": 0.9, "generator": 0.6}, "node_limits"),
+        ({"replica": 0.1, "generator": 0.15}, "no_limit"),
         ({"sweep": 1.9, "host": 1.9}, "host_limits"),
         ({"host": 1.9}, "busy_host"),
     ],

@@ -10,6 +10,8 @@ from sequencer.capacity._values import SweepFinding, SweepPoint, SweepResult
 
 _SATURATED: Final = 0.8
 """Part of a core, or of all cores, from which it counts as the limit."""
+_GENERATOR_BUSY: Final = 0.5
+"""The generator and the replica partly take turns, so the generator slows a sweep before its core is full."""
 _NEAR_BEST: Final = 0.9
 _STEP_S_MIN: Final = 0.05
 """The kernel counts CPU time in ticks of 10 ms."""
@@ -152,13 +154,13 @@ def _limit(result: SweepResult, best: SweepPoint) -> Iterator[SweepFinding]:
         )
         return
     used += f"; a whole one would take about {number(best.per_s / cores.replica)} messages/s."
-    if cores.generator >= cores.replica:
-        text = f"The load generator is a limit: it used {cores.generator:.0%} of a core. {used}"
-        yield SweepFinding("generator_limits", text)
-    elif cores.node >= _SATURATED:
+    if cores.node >= _SATURATED:
         yield SweepFinding(
             "node_limits", f"The log is the limit: a node used {cores.node:.0%} of a core. {used}"
         )
+    elif cores.generator >= max(cores.replica, _GENERATOR_BUSY):
+        text = f"The load generator is a limit: it used {cores.generator:.0%} of a core. {used}"
+        yield SweepFinding("generator_limits", text)
     elif cores.host >= _SATURATED * result.cores:
         yield SweepFinding("host_limits", f"This host is the limit: all of its cores were busy. {used}")
     else:
