@@ -220,6 +220,16 @@ def test_a_restore_is_marked_once_and_is_neither_a_stall_nor_a_jump(tmp_path, ca
         assert "no store is named" in capsys.readouterr().err
 
 
+def test_a_timer_behind_a_late_output_is_not_blamed_for_its_wait(analyze):
+    log = TimedLog("book", "clock")
+    log.ticks(0, 100)
+    first, _ = (log.output(60 + one, "book", log.message(10 + 5 * one)) for one in range(2))
+    log.output(60.5, "clock", first)
+    found = analyze(log)
+    assert [one.slowest.position for one in found.chains] == [first.at]
+    assert "(50 s at book)" in render_report(found)
+
+
 def test_damage_is_an_error_whose_advice_works(tmp_path, capsys):
     writer = files.LogWriter(tmp_path / "log")
     writer.new_term(1)
@@ -261,7 +271,7 @@ def test_payloads_can_be_left_out_and_names_do_not_control_the_terminal(tmp_path
         assert run(["analyze", "--log=.", f"--types={__name__}:Order", option]) == 0
         assert ("secret" in (tmp_path / "report.html").read_text()) == is_shown
         out = capsys.readouterr().out
-        assert "a\\u001b[2J\\nb sent nothing for 9 s" in out
+        assert "a\\u001b[2J\\nb sent nothing for at least 9 s" in out
         assert "\x1b" not in out
 
 

@@ -77,8 +77,8 @@ def test_a_stall_begins_with_the_input_and_not_with_the_silence(judge):
     (verdict,) = judge(log)
     assert periods([verdict]) == [("stuck", "ledger", (100, 142), (150, 156))]
     assert verdict.text == (
-        "ledger sent nothing for 42 s while an input or a timer waited, from 2026-01-01 00:01:40 to 00:02:22 UTC. "
-        "That is the worst of 2 such periods."
+        "ledger sent nothing for at least 42 s while an input or a timer waited, from 2026-01-01 00:01:40 to 00:02:22 "
+        "UTC. That is the worst of 2 such periods."
     )
     assert verdict.periods[0].position == waiting.at
 
@@ -139,9 +139,30 @@ def test_an_overloaded_service_has_a_growing_backlog_and_then_lags(judge):
     serve(log, "ledger", [100 + one / 10 for one in range(1000)], 0.11)
     lagging, growing = judge(log)
     assert periods([lagging]) == [("lagging", "ledger", (121, 210))]
-    assert lagging.text.startswith("ledger was up to 10.1 s behind, from 2026-01-01 00:02:00 to 00:03:30")
+    assert lagging.text.endswith("00:02:00 to 00:03:30 UTC, and was at least 10.1 s behind at its worst.")
     assert (growing.kind, growing.is_critical) == ("growing_backlog", False)
-    assert ns(100) <= growing.periods[0].from_ns < ns(101) < ns(205) < growing.periods[0].until_ns
+    assert ns(100) <= growing.periods[0].from_ns < ns(101) < ns(195) < growing.periods[0].until_ns <= ns(200)
+
+
+def test_a_burst_that_drains_is_no_growing_backlog(judge):
+    log = TimedLog("ledger")
+    log.ticks(0, 100)
+    serve(log, "ledger", [10 + one / 100 for one in range(600)], 0.1)
+    assert [one.kind for one in judge(log)] == ["lagging"]
+
+
+def test_a_wait_across_windows_is_not_stated_as_its_part(judge):
+    log = TimedLog("ledger")
+    log.ticks(0, 600)
+    for time_s in (200, 350, 500):
+        log.election(time_s)
+    # The service returns at 510, and catches up: each input has waited less than the one before.
+    serve(log, "ledger", range(10, 500), 0.1, free_s=510)
+    verdicts = judge(log)
+    assert [one.kind for one in verdicts] == ["stuck", "lagging"]
+    for one in verdicts:
+        assert "at least" in one.text
+        assert one.text.endswith("the longest whole round trip of ledger was 8 min.")
 
 
 @pytest.mark.parametrize(

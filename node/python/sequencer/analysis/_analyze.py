@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from sequencer._native import LogScan
-from sequencer.analysis._chains import read_chain, schema_name
+from sequencer.analysis._chains import is_same_wait, read_chain, schema_name
 from sequencer.analysis._events import Events
 from sequencer.analysis._measured import Measured
 from sequencer.analysis._text import count_text
@@ -101,7 +101,8 @@ def analyze_log(
                 f"The chains end early, because the one from {ends.root} cannot be read again. {error}"
             )
             break
-        chains += [chain] if chain else []
+        if chain and not any(is_same_wait(chain, one) for one in chains):
+            chains.append(chain)
         if len(chains) == _CHAINS_MAX:
             break
     return Analysis(

@@ -47,6 +47,15 @@ def read_chain(
     return Chain(total_ns=total_ns, hops=hops, has_earlier_causes=cause_of(frames[0]) is not None)
 
 
+def is_same_wait(one: Chain, other: Chain) -> bool:
+    """Return whether two chains lost most of their time at the same source, at the same time.
+
+    The scan merges only chains that end at the same source. But the timers of any service can follow a late output.
+    """
+    first, second = sorted((one.slowest, other.slowest), key=lambda hop: hop.time_ns)
+    return first.source == second.source and second.time_ns - second.after_cause_ns <= first.time_ns
+
+
 def schema_name(schema: int, types: MessageTypes) -> str:
     """Return the name of a schema's class, or else words with its id."""
     if schema in types.classes:

@@ -197,11 +197,12 @@ def _chain(analysis: Analysis, chain: Chain, *, is_open: bool) -> _Html:
     kinds = dict.fromkeys(
         one.kind for one in analysis.events if first.position < one.position < last.position
     )
-    slowest = max(chain.hops, key=lambda hop: hop.after_cause_ns)
+    slowest = chain.slowest
     summary = _tag(
         "summary",
         _tag("b", duration_text(chain.total_ns)),
         f" {' → '.join(hop.source for hop in chain.hops)} ",
+        f"({duration_text(slowest.after_cause_ns)} at {slowest.source}) " if len(chain.hops) > 2 else "",
         _tag("span.dim", time_text(first.time_ns), f", across: {', '.join(kinds)}" if kinds else ""),
     )
     hops = (

@@ -126,12 +126,17 @@ class Chain(Struct, frozen=True, kw_only=True):
     hops: list[ChainHop]
     has_earlier_causes: bool
 
+    @property
+    def slowest(self) -> ChainHop:
+        """The hop that came latest after its cause."""
+        return max(reversed(self.hops), key=lambda hop: hop.after_cause_ns)
+
 
 class Period(Struct, frozen=True, kw_only=True):
     """Time in which a verdict held.
 
     Attributes:
-        peak_ns: Longest wait in it, or the size of a jump.
+        peak_ns: Longest wait in it, counted from the start of its window at the earliest; or the size of a jump.
         position: The frame that has waited so long, or the frame after a jump. For a timer, it is the frame at which
             the timer was due, which the service need not handle.
         output: Position of the output that has ended that wait; None for a jump.

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec import convert
 from msgspec.structs import replace
 
-from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Waits
+from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Service
 from sequencer.analysis._text import count_text, duration_text, period_text, time_text
 from sequencer.analysis._values import LogVerdict, Period, UnansweredInputs, Unknown
 from sequencer.performance import VerdictKind
@@ -16,7 +16,7 @@ _GROWTH_FOR_NS: Final = 30 * 10**9
 _GROWTH_NS: Final = 500 * 10**6
 _GROWTH_POINTS: Final = 8
 _GROWTH_AGREEMENT: Final = 0.8
-"""A backlog grows if the shortest round trips rise for this long, by this much, and this steadily."""
+"""A backlog grows if the shortest waits rise for this long, by this much, and this steadily."""
 
 _SCHEMAS_MAX: Final = 3
 """Schemas that a sentence names."""
@@ -62,7 +62,7 @@ def judge(measured: Measured, name_of: Callable[[int], str]) -> list[LogVerdict]
     verdicts = [
         verdict
         for number, one in measured.services.items()
-        for verdict in _judge_service(name_of(number), one.waits)
+        for verdict in _judge_service(name_of(number), one)
     ]
     if measured.jumps.worst:
         jump = measured.jumps.worst[0]
@@ -116,17 +116,20 @@ def find_unanswered(
     return sorted(found, key=lambda one: one.position)
 
 
-def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
+def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
+    waits = service.waits
     if waits.stalls.worst:
         stall = waits.stalls.worst[0]
         yield _verdict(
             VerdictKind.STUCK,
             name,
             waits.stalls,
-            f"{name} sent nothing for {duration_text(stall.peak_ns)} while an input or a timer waited, {_when(stall)}",
+            f"{name} sent nothing for at least {duration_text(stall.peak_ns)} while an input or a timer waited, "
+            f"{_when(stall)}",
             "Look for a restart, a halt or a slow handler in the logs of its replicas. If all services waited at that "
             f"time, look at the disks of the nodes. `sequencer trace {stall.output}` shows the late output and its "
             "cause.",
+            service.total.max_ns,
         )
     if waits.lags.worst:
         lag = waits.lags.worst[0]
@@ -134,9 +137,10 @@ def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
             VerdictKind.LAGGING,
             name,
             waits.lags,
-            f"{name} was up to {duration_text(lag.peak_ns)} behind, {_when(lag)}",
+            f"{name} lagged {_when(lag)}, and was at least {duration_text(lag.peak_ns)} behind at its worst",
             f"Compare that time with the rate of messages and the last promotion; `sequencer trace {lag.output}` "
-            f"shows the slowest output and its cause. {_HANDLERS}",
+            f"shows a late output and its cause. {_HANDLERS}",
+            service.total.max_ns,
         )
     if rises := [rise for one in waits.backlogs.worst if (rise := _rise(one))]:
         (_, first_ns), *_, (_, last_ns) = rises[0].points
@@ -144,18 +148,23 @@ def _judge_service(name: str, waits: Waits) -> Iterator[LogVerdict]:
             VerdictKind.GROWING_BACKLOG,
             name,
             Periods(len(rises), rises),
-            f"The backlog of {name} grew steadily {_when(rises[0])}: its shortest round trips rose from "
+            f"The backlog of {name} grew steadily {_when(rises[0])}: the shortest waits of new inputs rose from "
             f"{duration_text(first_ns)} to {duration_text(last_ns)}",
             f"Inputs arrived faster than it processed them. Check whether their rate rose at that time. {_HANDLERS}",
         )
 
 
 def _rise(period: SampledPeriod) -> SampledPeriod | None:
-    """Return the part of a period from its lowest point to its highest, if the waits rise steadily in it."""
-    waits = [wait_ns for _, wait_ns in period.points]
+    """Return the part of a period from its lowest point to its highest, if the waits rise steadily in it.
+
+    The times are those at which the inputs arrived. By those of outputs, the waits also rise while a backlog drains.
+    """
+    # Inputs from before the window all count from its start. The last of them has nearly its whole wait.
+    arrivals = sorted({time_ns - wait_ns: wait_ns for time_ns, wait_ns in period.points}.items())
+    waits = [wait_ns for _, wait_ns in arrivals]
     top = waits.index(max(waits))
     # Of equally low points, the last one begins the rise.
-    points = period.points[min(range(top, -1, -1), key=waits.__getitem__) : top + 1]
+    points = arrivals[min(range(top, -1, -1), key=waits.__getitem__) : top + 1]
     from_ns, until_ns = points[0][0], points[-1][0]
     trend = find_trend([(time_ns - from_ns, wait_ns) for time_ns, wait_ns in points])
     if (
@@ -172,8 +181,15 @@ def _when(period: Period) -> str:
     return period_text(period.from_ns, period.until_ns)
 
 
-def _verdict(kind: VerdictKind, service: str, periods: Periods, text: str, advice: str) -> LogVerdict:
+def _verdict(
+    kind: VerdictKind, service: str, periods: Periods, text: str, advice: str, longest_ns: int = 0
+) -> LogVerdict:
     again = f" That is the worst of {count_text(periods.count, 'such period')}." if periods.count > 1 else ""
+    if longest_ns > 1.1 * periods.worst[0].peak_ns:
+        again += (
+            " Elections, switches and pauses of the log divide a wait into periods; the longest whole round trip of "
+            f"{service} was {duration_text(longest_ns)}."
+        )
     return LogVerdict(
         kind=kind,
         is_critical=kind in (VerdictKind.STUCK, VerdictKind.LAGGING),
