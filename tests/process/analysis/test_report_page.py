@@ -49,7 +49,12 @@ def test_the_report_fetches_nothing_and_text_stays_text(tmp_path):
             await expect(page.locator("script, img, iframe, link, a")).to_have_count(0)
             text = await page.locator("body").inner_text()
             shown = SERVICE.replace("\u202e", "\\u202e")
-            for part in (PAYLOAD, f"{shown} sent nothing for 10 s", "<iframe src=f.html>\\u0007", IMAGE):
+            for part in (
+                PAYLOAD,
+                f"{shown} sent nothing for at least 10 s",
+                "<iframe src=f.html>\\u0007",
+                IMAGE,
+            ):
                 assert part in text
             await expect(page.get_by_role("img", name="Round trips")).to_be_visible()
             # The policy admits the style sheet, by which nothing is wider than the window.
