@@ -90,3 +90,10 @@ def test_wrong_rates_are_refused(changed, text):
 def test_four_points_are_too_few():
     with pytest.raises(ConfigError, match="at least 5"):
         fit_scalability({n: [1.0] for n in COUNTS[:4]})
+
+
+@pytest.mark.parametrize("rates", [(9000, 40, 7000, 3, 900), (1e9, 1000, 100, 10, 1)])
+def test_wild_rates_give_a_bad_fit_with_finite_numbers(rates):
+    fit = fit_scalability({n: [rate] for n, rate in zip(COUNTS, rates, strict=False)})
+    assert not fit.is_good
+    assert msgspec.json.decode(msgspec.json.encode(fit), type=type(fit)) == fit

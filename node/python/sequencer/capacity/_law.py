@@ -162,4 +162,7 @@ def _solve(n: Any, rates: Any) -> Any:  # noqa: ANN401  # arrays
     columns = (_terms(n) * rates / n).T
     # The columns differ by many orders of magnitude.
     norms = np.linalg.norm(columns, axis=0)
-    return nnls(columns / norms, np.ones_like(n), maxiter=100)[0] / norms
+    found = nnls(columns / norms, np.ones_like(n), maxiter=100)[0] / norms
+    # Wild rates can leave only c, which would make λ infinite.
+    found[0] = max(found[0], 1e-12 * np.min(n / rates))
+    return found
