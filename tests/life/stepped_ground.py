@@ -21,7 +21,7 @@ from sequencer.admin import Admin
 from sequencer.archiving._process import ArchiverProcess, ArchiverSettings
 from sequencer.errors import SequencerError
 from sequencer.hosting import exports, saved_state
-from sequencer.service import _export_delivery, _identity, open_replica
+from sequencer.service import _export_delivery, _identity, _unread_parts, open_replica
 from sequencer.types import FrameKind
 from support.stepped.cluster import ADMIN_ADDRESS, SteppedCluster
 
@@ -155,6 +155,8 @@ class SteppedGround:
         if self.setting.has_small_limits:
             self._stack.enter_context(mock.patch.object(exports, "SMALL_BYTES_MAX", 1000))
             self._stack.enter_context(mock.patch.object(_export_delivery, "PART_BYTES_MAX", 512))
+            # Each turn of a replica takes one slice of the log, as if its handlers were slow.
+            self._stack.enter_context(mock.patch.multiple(_unread_parts, TURN_S=0.0, _SLICE_BYTES_MAX=400))
         return self
 
     def __exit__(self, *_):

@@ -1101,13 +1101,21 @@ class Client:
         """
 
     def follow(
-        self, engine: object, *, run: Run, events: list[_Event], limit_s: float, idle: str = "wait"
+        self,
+        engine: object,
+        *,
+        run: Run,
+        events: list[_Event],
+        limit_s: float,
+        bytes_max: int,
+        idle: str = "wait",
     ) -> None:
         """Let an engine apply ordinary frames, send its outputs, and poll again; see `sequencer.service._steady_runs`.
 
         Args:
             run: Receives the result. While it is ahead, the next call must continue it.
             events: Events so far. The call removes those that it processes, and appends new ones.
+            bytes_max: A larger part is left among the events.
         """
 
     def send_pending(self, engine: object) -> int:

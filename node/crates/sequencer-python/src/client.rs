@@ -376,16 +376,17 @@ impl Client {
         self.poll_for(py, timeout_s.map(seconds).transpose()?, idle)
     }
 
-    #[pyo3(signature = (engine, *, run, events, limit_s, idle = "wait"))]
+    #[pyo3(signature = (engine, *, run, events, limit_s, bytes_max, idle = "wait"))]
     fn follow<'py>(
         &self,
         engine: &Bound<'py, PyAny>,
         mut run: PyRefMut<'py, Run>,
         events: &Bound<'py, PyList>,
         limit_s: f64,
+        bytes_max: usize,
         idle: &str,
     ) -> PyResult<()> {
-        ReplicaLoop::new(self, engine, events, &mut run)?.run(seconds(limit_s)?, idle)
+        ReplicaLoop::new(self, engine, events, &mut run, bytes_max)?.run(seconds(limit_s)?, idle)
     }
 
     fn fileno(&self) -> Result<i32, Error> {

@@ -72,6 +72,8 @@ pub(crate) struct ReplicaLoop<'a, 'py> {
     /// Events that the loop has not processed.
     events: &'a Bound<'py, PyList>,
     run: &'a mut Run,
+    /// Size of the largest part that the loop applies. The replica cuts a larger one, which might take long.
+    bytes_max: usize,
     position: u64,
     /// Whether the service is registered, its epoch, and whether this version is active.
     role: (bool, u32, bool),
@@ -83,9 +85,10 @@ impl<'a, 'py> ReplicaLoop<'a, 'py> {
         engine: &'a Bound<'py, PyAny>,
         events: &'a Bound<'py, PyList>,
         run: &'a mut Run,
+        bytes_max: usize,
     ) -> PyResult<Self> {
         let ((position, _), _, role, ..) = figures(engine)?;
-        Ok(Self { client, engine, events, run, position, role })
+        Ok(Self { client, engine, events, run, bytes_max, position, role })
     }
 
     /// Applies and sends for at most `span`, and then waits for a while until the applied frames are confirmed.
@@ -172,7 +175,10 @@ impl<'a, 'py> ReplicaLoop<'a, 'py> {
         }
         let bytes = frames.as_bytes();
         let is_next = index == 0 && at == self.position && !self.run.is_ending;
-        if !is_next || bytes.is_empty() || ordinary_prefix(bytes).len() < bytes.len() {
+        if !is_next
+            || !(1..=self.bytes_max).contains(&bytes.len())
+            || ordinary_prefix(bytes).len() < bytes.len()
+        {
             return Ok(false);
         }
         self.apply(frames, commit);

@@ -50,6 +50,7 @@ from sequencer.service._starting_point import StartingPoint
 from sequencer.service._status_reports import StatusReports
 from sequencer.service._steady_runs import SteadyRuns
 from sequencer.service._switches import Switches
+from sequencer.service._unread_parts import Ended, Part
 from sequencer.service.machine_loader import Machines, handled_schemas
 from sequencer.types import Position, Term
 
@@ -233,12 +234,15 @@ class Host(ReplicaView):
         if sent is not None:
             self.outputs += sent
             self._send_outputs()
+        reader.unread.begin_turn()
         for event in reader.subscription.check(events):
             if event[0] not in ("frames", "uncommitted"):
                 self._duties_due_s = -math.inf
             self._on_event(event)
-        if reader.reads_store:
+            self._read_slices()
+        if reader.reads_store and not reader.unread:
             self._read_stored()
+        self._read_slices()
         now_s = self._clock()
         may_omit = bool(events) and now_s < self._duties_due_s
         if may_omit and self._is_steady:
@@ -265,7 +269,7 @@ class Host(ReplicaView):
         """Whether nothing but the kernel needs ordinary frames."""
         kernel = self.kernel
         is_watched = self._canary_reads_always or self.switches.is_pending or kernel.reported
-        return self._is_steady and not is_watched and kernel.awaited is None
+        return self._is_steady and not is_watched and kernel.awaited is None and not self.reader.unread
 
     @property
     def _may_run_natively(self) -> bool:
@@ -360,7 +364,7 @@ class Host(ReplicaView):
     def _on_event(self, event: "NativeEvent") -> None:
         match event:
             case ("frames", at, _, commit, frames):
-                self._on_frames(at, commit, frames)
+                self.reader.unread.add(Part(at, commit, frames))
             case ("outputs_wanted", term):
                 self.term = term
                 self.sending.on_wanted(self._clock())
@@ -389,12 +393,8 @@ class Host(ReplicaView):
                 self._connection_errors.note(address, kind, message)
                 if (lasting := self._connection_errors.lasting()) is not None:
                     raise lasting
-            case ("subscription_ended", "trimmed", position):
-                self._follower.on_trimmed(position)
-            case ("subscription_ended", reason, position) if reason == OTHER_HISTORY:
-                self._follower.on_other_history(position)
             case ("subscription_ended", reason, position):
-                raise ended_error(self.settings, self.reader.position, reason, position)
+                self.reader.unread.add(Ended(reason, position))
             case _:
                 pass
 
@@ -409,9 +409,24 @@ class Host(ReplicaView):
         piece = self.reader.read_stored()
         if piece is not None and piece.frames:
             # The nodes have more of the log.
-            self._on_frames(piece.at, Position(max(self.commit, piece.end + 1)), piece.frames)
+            self.reader.unread.add(Part(piece.at, Position(max(self.commit, piece.end + 1)), piece.frames))
         elif piece is not None:
             self._follower.pass_over(piece.end)
+
+    def _read_slices(self) -> None:
+        """Process the log that has arrived, until the turn is over."""
+        unread, clock = self.reader.unread, self.environment.clock.monotonic
+        while unread and unread.is_due(began_s := clock()):
+            match unread.take():
+                case Part(at, commit, frames):
+                    self._on_frames(at, commit, frames)
+                    unread.note(len(frames), clock() - began_s)
+                case Ended("trimmed", position):
+                    self._follower.on_trimmed(position)
+                case Ended(reason, position) if reason == OTHER_HISTORY:
+                    self._follower.on_other_history(position)
+                case Ended(reason, position):
+                    raise ended_error(self.settings, self.reader.position, reason, position)
 
     def _on_frames(self, at: Position, commit: Position, frames: bytes) -> None:
         self.reader.advance(at, commit, len(frames))
@@ -520,7 +535,11 @@ class Host(ReplicaView):
 
     def _wait_s(self) -> float:
         mode, now_s = self.mode, self._clock()
-        if self.reader.reads_store or (self.reader.is_confirmed and self.queries.is_due(mode)):
+        if (
+            self.reader.unread
+            or self.reader.reads_store
+            or (self.reader.is_confirmed and self.queries.is_due(mode))
+        ):
             return 0.0
         if self._duties_due_s == -math.inf:
             # The last turn has left its duties to this one.

@@ -14,6 +14,7 @@ from sequencer.errors import CorruptionError, SubscriptionEndedError
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._missing_log import lost_beginning_error
 from sequencer.service._settings import ServiceSettings
+from sequencer.service._unread_parts import UnreadParts
 from sequencer.types import Position
 
 
@@ -28,6 +29,7 @@ class LogReader:
         commit: Newest known commit position of the log.
         subscription: The subscription at the nodes; all events pass through its `check`.
         subscriptions: Number of times that reading has begun at a position, or has ended.
+        unread: Parts behind `position` that have passed the `check`.
         has_node: Whether a connection for reading is open, beside the one to the leader.
     """
 
@@ -50,6 +52,7 @@ class LogReader:
         self._is_at_commit = False
         self.subscription = ContinuousSubscription(native, at=read_at)
         self.subscriptions = 0
+        self.unread = UnreadParts()
         self.has_node = False
 
     @property
@@ -64,7 +67,7 @@ class LogReader:
 
     @property
     def has_read_all(self) -> bool:
-        """Whether the last part reached the commit position."""
+        """Whether the last part reached the commit position of its time."""
         return self._is_at_commit and self.subscription.is_confirmed
 
     @property
@@ -85,6 +88,7 @@ class LogReader:
 
     def _forget(self) -> None:
         self._archived.close()
+        self.unread.clear()
         self._trimmed_to = None
         self._is_at_commit = False
         self.subscriptions += 1
@@ -95,7 +99,7 @@ class LogReader:
         Raises:
             CorruptionError: It does not follow the previous part.
         """
-        self.commit, self._is_at_commit = commit, at + size >= commit
+        self.commit, self._is_at_commit = Position(max(commit, self.unread.commit)), at + size >= commit
         if size == 0:
             return
         if at != self.position:

@@ -1,8 +1,9 @@
 """Lets native code read, apply and send for an active replica, and tells the rest of the replica what has happened.
 
 A **run** begins with ordinary frames: messages, outputs, sequenced queries and ticks. It ends before any other frame or
-event, after a stop or a change of the epoch, and after `SAMPLE_EVERY_S` at the latest. If the leader lets the replica
-run ahead, a run also applies uncommitted frames, and lasts until the committed log has confirmed or replaced them.
+event, before a part that may take long, after a stop or a change of the epoch, and after `SAMPLE_EVERY_S` at the
+latest. If the leader lets the replica run ahead, a run also applies uncommitted frames, and lasts until the committed
+log has confirmed or replaced them.
 
 Invariant: a run has the effect of one long part of the committed log. Whoever follows the applied frames gets only its
 last part, which is enough because the earlier ones have no frame that they look for.
@@ -97,7 +98,12 @@ class SteadyRuns:
         limit_s = max(0.0, min(limit_s, self._began_s + SAMPLE_EVERY_S - self._clock()))
         kernel.with_engine(
             lambda engine: self._native.follow(
-                engine, run=run, events=self._events, limit_s=limit_s, idle=self._idle
+                engine,
+                run=run,
+                events=self._events,
+                limit_s=limit_s,
+                bytes_max=self._reader.unread.slice_bytes,
+                idle=self._idle,
             )
         )
         if run.is_ahead and not run.is_lost and self._clock() - self._began_s < _AHEAD_S_MAX:
@@ -122,6 +128,7 @@ class SteadyRuns:
         if run.part is not None:
             at, commit, frames = run.part
             self._size = at + len(frames) - self._reader.position
+            self._reader.unread.note(self._size, run.apply_s)
             self._reader.pass_to(at, commit, frames)
             self._follower.finish(frames, at, run.stop)
         if run.error is not None:
