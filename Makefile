@@ -189,7 +189,7 @@ bench: setup  ## Measure this project beside others, and write docs/reference/be
 	$(UV) sync --locked --inexact --group bench --python "$(PYTHON)" --quiet
 	$(BIN)/python -m bench $(BENCH)
 
-soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, 5,000 lives of a service, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, half an hour of chaos, canaries and upgrades on Kubernetes, a whole release, soak-kind.
+soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first seeds, 5,000 lives of a service, SOAK_FUZZ_SECONDS=600 of fuzzing, ten exchanges, failing gateways, a backup of 2 GiB, an hour without false verdicts, half an hour of chaos, canaries and upgrades on Kubernetes, a whole release, soak-kind.
 	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --seeds $(SOAK_SEEDS)
 	$(CARGO) run $(SIMULATOR_AS_SHIPPED) -- run --world streams --seeds $(SOAK_SEEDS)
 	cd node && for first in $(SOAK_MUTATIONS_FROM); do \
@@ -204,6 +204,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/exchange/test_gateway.py
 	$(BIN)/pytest -m soak tests/process/docs/test_disasters.py
 	$(BIN)/python -m bench backup transfer --mib 2048
+	$(BIN)/python -m bench verdicts healthy slowing stuck growing
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
 	"$(MAKE)" released-builds
 	$(BIN)/pytest -n 2 --dist loadfile -m soak tests/released

@@ -186,6 +186,10 @@ class Model:
             probes_s=replica.probes_s,
             memory_bytes=int(replica.memory_bytes),
             memory_limit_bytes=4 * GIB,
-            entries={"Auctions.bids": int(replica.entries)},
+            entries={
+                "Auctions.ids": 2 * int(replica.entries),
+                "Auctions.bids": int(replica.entries),
+                "Auctions.fees": 9,
+            },
         )
         self.send(msgspec.json.encode(sample).decode())

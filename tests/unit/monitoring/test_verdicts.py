@@ -125,6 +125,12 @@ def test_top_does_not_ask_whether_a_deleted_service_keeps_up(capsys):
     assert "It is unknown" not in top(capsys, tree)[1]
 
 
+def test_top_calls_a_deleted_service_deleted(capsys):
+    tree = well()
+    tree["services"][0] |= {"is_deleted": True, "connected": []}
+    assert [one.state for one in top(capsys, tree)[0].services] == ["deleted", "ok"]
+
+
 def test_doctor_reports_each_verdict_once():
     assert doctor(well()) == []
     assert doctor(slowing()) == [("warning", "slowing_handler")]

@@ -348,7 +348,11 @@ def test_a_growing_state_is_named_with_its_attribute_until_it_stops_growing():
     model = Model()
     text = only(model.run(200, grow(model, 2**20))).text
     assert "grows by 3.5 GiB per hour, so it will reach its limit of 4.0 GiB in about 64 min" in text
-    assert "`Auctions.bids` has 19," in text
+    assert ("`Auctions.bids` has 19," in text, "Auctions.ids" in text, "Auctions.fees" in text) == (
+        True,
+        True,
+        False,
+    )
     assert model.run(60).verdicts == ()
 
 

@@ -62,7 +62,7 @@ class ServicePart(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         version: Active version.
-        state: `ok`, `unknown`, or the kind of its most serious verdict.
+        state: `ok`, `unknown`, `deleted`, or the kind of its most serious verdict.
         why_unknown: Which evidence is missing, as a sentence; empty also for a deleted service.
         lag_s: Age of the oldest input that it handles and has not processed; None if that is unknown.
         backlog: Number of such inputs; None if it is unknown.
@@ -251,7 +251,8 @@ def _replicas(cluster: ClusterStatus) -> dict[int, list[ReplicaPart]]:
 
 def _unjudged(number: int, name: str, at_node: ServiceStatus | None) -> ServiceFigures:
     why = "" if at_node and at_node.is_deleted else "No leader has given its verdicts."
-    return ServiceFigures(id=number, name=name, state=UNKNOWN, why_unknown=why)
+    is_gone = at_node is not None and at_node.is_deleted
+    return ServiceFigures(id=number, name=name, state="deleted" if is_gone else UNKNOWN, why_unknown=why)
 
 
 def _lag(figures: ServiceFigures, look: ServiceLook | None) -> tuple[int | None, float | None, float | None]:

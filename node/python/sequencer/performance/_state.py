@@ -32,8 +32,10 @@ def judge_state(window: Window) -> PerformanceVerdict | None:
     first = next(one for one in arrivals if one.at_s >= arrivals[-1].at_s - growth.span_s - 1e-3).sample
     gains = {name: count - first.entries.get(name, 0) for name, count in last.entries.items()}
     advice = "Remove the entries that the service no longer needs, or give its replicas more memory."
-    if gains and gains[name := max(gains, key=gains.__getitem__)] > last.entries[name] // 100:
-        text += f"; `{name}` has {last.entries[name]:,} entries, {gains[name]:,} more than {ago} ago"
+    # The sizes of the entries are not known, so the one that gains most need not be the cause.
+    if gaining := [name for name, gain in gains.items() if gain > last.entries[name] // 100]:
+        listed = (f"`{name}` has {last.entries[name]:,} entries, {gains[name]:,} more" for name in gaining)
+        text += f"; {', and '.join(listed)} than {ago} ago"
     else:
         advice = (
             f"No attribute gains entries, so look inside their values, and at caches in modules. {advice}"
