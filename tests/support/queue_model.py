@@ -60,6 +60,7 @@ class Model:
         self.computing = 1.0
         """Part of the handlers' time that is CPU time."""
         self.inputs = {}
+        self.late_bids = 0
         self.term = 1
         self.service = {"id": 7, "name": "auctions", "epoch": 1, "version": 1, "k": 0}
         self.status = {}
@@ -116,6 +117,8 @@ class Model:
         services = [self.service | {"connected": connected}]
         tree = status_tree(term=self.term, positions=positions, services=services, disk=disk) | self.status
         status = decode_status(json.dumps(tree).encode())
+        # The node takes the samples a moment after its status.
+        self.publish(BID, self.late_bids)
         self.node.taken = {
             "samples": [one | {"age_s": self.now_s - at_s} for at_s, one in self.sent],
             "inputs": [(schema, *one) for schema, one in self.inputs.items()],

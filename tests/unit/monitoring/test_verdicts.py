@@ -131,6 +131,18 @@ def test_top_calls_a_deleted_service_deleted(capsys):
     assert [one.state for one in top(capsys, tree)[0].services] == ["deleted", "ok"]
 
 
+def test_doctor_keeps_the_advice_for_a_disk_that_other_files_fill():
+    tree = well()
+    tree["performance"]["verdicts"] = [
+        {"kind": "disk_filling", "text": "Other files.", "advice": "Find them."}
+    ]
+    admins = (AdminProbe(address="here", status=msgspec.convert(tree, NodeStatus)),)
+    seen = Observations(now=datetime.now(UTC), release="0.3.0", supported_version=4, admins=admins)
+    assert [one.advice for one in judge(seen, [Check.DISKS]).findings if one.code == "disk_filling"] == [
+        "Find them."
+    ]
+
+
 def test_doctor_reports_each_verdict_once():
     assert doctor(well()) == []
     assert doctor(slowing()) == [("warning", "slowing_handler")]

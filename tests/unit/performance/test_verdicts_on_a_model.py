@@ -220,6 +220,17 @@ def test_a_stuck_service_is_named_within_five_seconds_of_one_input(how, seed):
     assert only(model.run(60)).kind == Kind.STUCK
 
 
+def test_an_input_between_the_status_and_the_samples_does_not_end_a_verdict():
+    model = busy_model()
+    model.rates[CANCEL] = 0
+    model.inputs.pop(CANCEL)
+    for replica in model.replicas.values():
+        replica.is_connected = False
+    model.run(5)
+    model.late_bids = 1
+    assert only(model.run(1)).kind == Kind.STUCK
+
+
 def test_a_service_without_replicas_and_without_inputs_is_unknown():
     model = Model()
     model.rates[FOREIGN] = 100

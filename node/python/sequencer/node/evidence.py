@@ -200,8 +200,7 @@ def _look_at(
         # Progress in the log comes from one replica.
         answered=max(service.applied if service.agree == 1 else 0, service.last_cause + 1),
         inputs=sum(count for count, _ in counted),
-        # A position behind the end of the log is that of an input which another leader has replaced.
-        last_input=max((last for _, last in counted if last < status.positions.end), default=-1),
+        last_input=max((last for _, last in counted), default=-1),
         connected=tuple(sorted(connected)),
         arrivals={one.sample.replica: one for one in kept},
     )

@@ -52,7 +52,9 @@ def _judge_service(service: int, window: Window) -> tuple[ServiceFigures, list[P
         return ServiceFigures(
             id=service, name=look.name, state=UNKNOWN, why_unknown=why, replicas=replicas
         ), []
-    if (state := judge_state(window)) is not None:
+    # A replica that stands still may be encoding its state.
+    is_stuck = any(one.kind == VerdictKind.STUCK for one in verdicts)
+    if not is_stuck and (state := judge_state(window)) is not None:
         verdicts.append(state)
     return ServiceFigures(
         id=service,

@@ -204,6 +204,7 @@ class Host(ReplicaView):
         while not is_stopping():
             self.turn()
         if self.kernel.stopped is None:
+            _LOG.info("saving the state before the stop")
             self.save()
         if self.canary is not None:
             self.canary.write(self._clock())

@@ -38,6 +38,7 @@ impl ModelNode {
             | Ask::ReadLocally
             | Ask::Halted { .. }
             | Ask::Steady { .. }
+            | Ask::Sample { .. }
             | Ask::Report { .. } => {
                 panic!("a node of the first release refuses {ask:?}")
             }

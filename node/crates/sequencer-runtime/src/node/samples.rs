@@ -40,9 +40,11 @@ impl Samples {
             let age_s = now.monotonic_ns.saturating_sub(arrived_ns) as f64 / 1e9;
             json!({"service": service, "data": data, "age_s": age_s, "time_ns": log.0, "commit": log.1})
         };
+        // Another leader has replaced an input behind the end of the log.
+        let end = core.status().end.position;
         json!({
             "samples": std::mem::take(&mut self.0).into_iter().map(describe).collect::<Value>(),
-            "inputs": core.arrivals().collect::<Vec<_>>(),
+            "inputs": core.arrivals().filter(|(.., last)| *last < end).collect::<Vec<_>>(),
             "log_may_grow_bytes": retention::may_grow_bytes(limits, core),
         })
     }

@@ -41,15 +41,18 @@ def judge_disks(seen: Observations) -> Iterator[Finding]:
             yield Finding(verdict, code, text.format(where), _space_advice(seen, newest))
             rest = [one for one in rest if one not in found]
     filling = {
-        one.node: found.text
+        one.node: found
         for one in rest
         for found in node_verdicts(one)
         if found.kind == VerdictKind.DISK_FILLING
     }
     if filling:
-        yield Finding(
-            Verdict.WARNING, "disk_filling", " ".join(filling.values()), _space_advice(seen, newest)
+        # A verdict whose cause is the log leaves its steps to this command.
+        steps = (
+            _space_advice(seen, newest) if "doctor" in one.advice else one.advice for one in filling.values()
         )
+        text = " ".join(one.text for one in filling.values())
+        yield Finding(Verdict.WARNING, "disk_filling", text, "\n".join(dict.fromkeys(steps)))
     if rest := [one for one in rest if one.node not in filling]:
         text = f"At least {_least_free(rest)} are free on {nodes_text(one.node for one in rest)}."
         yield Finding(Verdict.OK, "disk_space", text)
