@@ -250,6 +250,20 @@ def test_an_empty_range_gives_an_empty_report(tmp_path, capsys):
     assert printed(capsys, "--log=.")["frames"] == 1
 
 
+def test_a_service_whose_causes_lie_before_the_range_has_its_row(tmp_path, capsys):
+    log = TimedLog("ledger")
+    late = log.output(2, "ledger", log.message(1))
+    log.write(tmp_path)
+    assert run(["analyze", "--log=.", f"--from={late.at}"]) == 0
+    assert ["1", "-", "-", "-"] in [line.split()[-4:] for line in capsys.readouterr().out.splitlines()]
+
+
+def test_without_a_cluster_the_error_names_the_ways_to_one(capsys):
+    assert run(["analyze"]) != 0
+    error = capsys.readouterr().err
+    assert "--node" in error and "node-1" not in error
+
+
 def test_only_a_report_is_replaced(tmp_path, capsys):
     TimedLog().write(tmp_path)
     (tmp_path / "index.html").write_text("<!doctype html>mine")

@@ -61,7 +61,7 @@ def test_a_plateau_has_parameters_and_no_peak():
     assert found["capacity"].startswith(
         "worker took up to 143,000 messages/s, with 1,024 in flight. 512 in flight"
     )
-    assert "about 286,000 messages/s" in found["no_limit"]
+    assert found["no_limit"].endswith("used 50% of a core. More messages in flight may raise the rate.")
     assert (result.points[0].p50_us, result.points[0].p99_us) == (1000, 9000)
 
 
@@ -102,7 +102,21 @@ def test_a_bad_fit_has_a_reason_and_no_parameters(rate, why):
     ],
 )
 def test_the_limit_is_named(used, kind):
-    assert kind in swept(plateau, replace(CORES, **used))[1]
+    assert "messages/s" not in swept(plateau, replace(CORES, **used))[1][kind], "no rate is extrapolated"
+
+
+def test_a_range_that_ends_early_and_a_fast_handler_are_qualified():
+    fast = HandlerCost(name="Sink.take", count=9, mean_us=3.3, share=1)
+    result, found = swept(plateau, window=2048, handlers=(fast,))
+    assert found["short_range"].startswith("The steps end at 1,024 in flight, below the window of 2,048")
+    assert "includes much measuring" in found["handlers"]
+    assert "short_range" not in {one.kind for one in find_all(replace(result, window=2047))}
+
+
+def test_a_busy_host_explains_a_bad_fit_and_is_in_the_picture():
+    result, found = swept(lambda n, _: plateau(n) * (3 if n == 8 else 1), replace(CORES, sweep=0.2, host=2))
+    assert "other programs may be the reason" in found["bad_fit"]
+    assert "other programs used 90%" in draw_curve(result)
 
 
 def test_doubts_about_the_messages_are_stated():

@@ -1,7 +1,7 @@
 """Draws the result of a sweep."""
 
 from sequencer._plots import Axis, Mark, Series, bars, picture, plot
-from sequencer.capacity._findings import duration, number
+from sequencer.capacity._findings import duration, foreign_load, number
 from sequencer.capacity._values import SweepResult
 
 _HANDLERS_MAX = 6
@@ -19,9 +19,11 @@ def draw_curve(result: SweepResult) -> str:
         fit = [Series("", band, "band", color=1), Series(name, fitted, color=1)]
     else:
         fit = [Series("the law, which does not fit", fitted, color=4)]
+    others = foreign_load(result)
     panels = [
         plot(
-            f"Rate of {result.service}",
+            f"Rate of {result.service}"
+            + (f", while other programs used {others:.0%} of the cores" if others else ""),
             [*fit, Series("mean and range of the rounds", measured, "dots", color=0)],
             x=x,
             y=Axis(f"messages/s; {result.nodes} nodes, durability {result.durability}, {result.cores} cores"),

@@ -12,6 +12,7 @@ _SATURATED: Final = 0.8
 """Part of a core, or of all cores, from which it counts as the limit."""
 _GENERATOR_BUSY: Final = 0.5
 """The generator and the replica partly take turns, so the generator slows a sweep before its core is full."""
+_FAST_US: Final = 20
 _NEAR_BEST: Final = 0.9
 _STEP_S_MIN: Final = 0.05
 """The kernel counts CPU time in ticks of 10 ms."""
@@ -51,6 +52,12 @@ def mix(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{name} {count / total:.0%}" for name, count in counts.items()) or "none"
 
 
+def foreign_load(result: SweepResult) -> float:
+    """Return the part of the cores that other programs used; 0 if it is too small to distort the rates."""
+    others = median(one.cores.host - one.cores.sweep for one in result.points) / result.cores
+    return min(others, 1) if others > 0.2 else 0
+
+
 def _interval(estimate: Estimate) -> str:
     return f"{number(estimate.value)} ({number(estimate.low)} to {number(estimate.high)})"
 
@@ -71,8 +78,14 @@ def _doubts(result: SweepResult) -> Iterator[SweepFinding]:
     if (shortest_s := min(one.seconds for one in result.points)) < _STEP_S_MIN:
         text = f"A step lasted only {duration(shortest_s * 1e6)}, so the figures are rough. Supply more messages."
         yield SweepFinding("short_steps", text)
-    if (others := median(one.cores.host - one.cores.sweep for one in result.points) / result.cores) > 0.2:
-        text = f"Other programs used {min(others, 1):.0%} of the cores meanwhile. Repeat the sweep on a quiet host."
+    if (last := result.points[-1].in_flight) * 2 <= result.window:
+        text = (
+            f"The steps end at {last:,} in flight, below the window of {result.window:,}: more would only have waited, "
+            "or needed more messages. More --seconds or more messages extend the range."
+        )
+        yield SweepFinding("short_range", text)
+    if others := foreign_load(result):
+        text = f"Other programs used {others:.0%} of the cores meanwhile. Repeat the sweep on a quiet host."
         yield SweepFinding("busy_host", text)
     if result.drift < -ERROR_MAX:
         text = (
@@ -111,6 +124,8 @@ def _law(result: SweepResult) -> Iterator[SweepFinding]:
 
 
 def _why_bad(result: SweepResult, worst: int) -> str:
+    if foreign_load(result):
+        return "The other programs may be the reason."
     points = result.points
     # A round that is slow as a whole does not bend the curve.
     levels = [geometric_mean(rates) for rates in zip(*(one.rounds_per_s for one in points), strict=True)]
@@ -140,6 +155,8 @@ def _handlers(result: SweepResult) -> SweepFinding:
         )
     top = result.handlers[0]
     text = f"{top.name} costs most: {duration(top.mean_us)} for each message, {top.share:.0%} of all handlers' time."
+    if top.mean_us < _FAST_US:
+        text += " Such a short time includes much measuring, and may be far lower under full load."
     return SweepFinding("handlers", text)
 
 
@@ -153,7 +170,8 @@ def _limit(result: SweepResult, best: SweepPoint) -> Iterator[SweepFinding]:
             "service_limits", f"The service is the limit. {used}, and cannot use a second one."
         )
         return
-    used += f"; a whole one would take about {number(best.per_s / cores.replica)} messages/s."
+    # The rate of a whole core does not follow from this: larger batches make a message up to ten times cheaper.
+    used += "."
     if cores.node >= _SATURATED:
         yield SweepFinding(
             "node_limits", f"The log is the limit: a node used {cores.node:.0%} of a core. {used}"
@@ -164,7 +182,7 @@ def _limit(result: SweepResult, best: SweepPoint) -> Iterator[SweepFinding]:
     elif cores.host >= _SATURATED * result.cores:
         yield SweepFinding("host_limits", f"This host is the limit: all of its cores were busy. {used}")
     else:
-        advice = " A larger --window may come closer." if best is result.points[-1] else ""
+        advice = " More messages in flight may raise the rate." if best is result.points[-1] else ""
         yield SweepFinding(
             "no_limit", f"No core was full, because the processes waited for each other. {used}{advice}"
         )

@@ -106,6 +106,7 @@ def sweep_service(
         unanswered=unanswered / inputs.total(),
         passes=passes,
         drift=drift_of(rounds),
+        window=sweep.window,
     )
     return msgspec.structs.replace(result, findings=find_all(result))
 

@@ -100,7 +100,7 @@ class HandlerCost(Struct, frozen=True, kw_only=True):
     Attributes:
         name: Class and method, such as `Ledger.transfer`.
         count: Number of its inputs.
-        mean_us: CPU time for one input.
+        mean_us: CPU time for one input, over all steps and with the cost of measuring.
         share: Its part of the time of all handlers, from 0 to 1.
     """
 
@@ -128,6 +128,7 @@ FindingKind = Literal[
     "unanswered",
     "repeated",
     "short_steps",
+    "short_range",
 ]
 
 
@@ -148,10 +149,12 @@ class SweepResult(Struct, frozen=True, kw_only=True):
         handlers: Highest share first; empty if the replica has reported none.
         inputs: Number of messages in all rounds, by class. A message without a class is named like `schema 101`.
         outputs: The same for the outputs of the service.
-        unanswered: Part of the messages that had no output, from 0 to 1.
+        unanswered: Part of the messages that had no output, from 0 to 1. The output of a timer counts for the message
+            at which it was due.
         passes: Largest number of times that one round has sent the same message.
         drift: Relative change of the rate from the start of a round to its end: the least one of all rounds. It is 0
             if they disagree about the direction, or are fewer than three.
+        window: That of the `Sweep`; the points may end below it.
         findings: The verdict. The last one states the capacity.
     """
 
@@ -168,4 +171,5 @@ class SweepResult(Struct, frozen=True, kw_only=True):
     unanswered: float
     passes: int
     drift: float
+    window: int = 0
     findings: tuple[SweepFinding, ...] = ()

@@ -90,15 +90,18 @@ def _print_summary(analysis: "Analysis", file: Path) -> None:
     print_text(
         f"Read {count_text(analysis.frames, 'frame')} up to position {analysis.end}{when}.", *analysis.notes
     )
-    if measured := [one for one in analysis.services if one.total.measured][:_LINES_MAX]:
+    if active := [one for one in analysis.services if one.total.outputs][:_LINES_MAX]:
         columns = ("service", "outputs", "round trip p50", "p99", "longest")
         rows = [
             (
                 one.name,
                 f"{one.total.outputs:,}",
-                *map(duration_text, (one.total.p50_ns, one.total.p99_ns, one.total.max_ns)),
+                *(
+                    duration_text(value) if one.total.measured else "-"
+                    for value in (one.total.p50_ns, one.total.p99_ns, one.total.max_ns)
+                ),
             )
-            for one in measured
+            for one in active
         ]
         print_table(make_table(columns, rows, right=columns[1:]))
     for missed in analysis.unanswered[:_LINES_MAX]:

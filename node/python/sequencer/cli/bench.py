@@ -50,7 +50,7 @@ def bench(
         typer.Option(
             "--window",
             metavar="COUNT",
-            help="Limit for messages in flight.",
+            help="Limit for messages in flight; at least 16 with --sweep.",
             show_default="1000; 1024 with --sweep",
             min=1,
         ),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from sequencer.cli.connection import ConnectionOptions
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, StorageError
 from sequencer.monitoring.frame_filter import HEARTBEAT, FrameFilter, Kind
 
 if TYPE_CHECKING:
@@ -93,14 +93,18 @@ def disk_of(log: Path | None, options: ConnectionOptions) -> Path | None:
     A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
     """
     # These packages load slowly, and `subscribe` does not need them.
-    from sequencer.local.cluster import data_path
     from sequencer.replay.log_directory import LogDirectory, most_committed
     from sequencer.replay.log_records import cluster_of
 
     if log is None:
         if not (directory := options.selection.settings.directory):
             return None
-        log = most_committed([data_path(Path(directory), 1), *sorted(Path(directory).glob("node-*/"))])
+        if not (nodes := sorted(Path(directory).glob("node-*/"))):
+            raise StorageError(
+                f"{directory} contains no log. Start a cluster with `sequencer dev`, select one with --node, or name "
+                "the data directory of a node as --help describes."
+            )
+        log = most_committed(nodes)
     if options.cluster is not None:
         found = cluster_of(LogDirectory(log).segments)
         if found != options.cluster.lower():
