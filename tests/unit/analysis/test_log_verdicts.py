@@ -81,6 +81,7 @@ def test_a_stall_begins_with_the_input_and_not_with_the_silence(judge):
         "UTC. That is the worst of 2 such periods."
     )
     assert verdict.periods[0].position == waiting.at
+    assert "busy with a backlog" in verdict.advice
 
 
 def test_the_advised_trace_shows_both_ends_of_a_long_wait(judge, tmp_path, capsys):

@@ -126,9 +126,9 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             waits.stalls,
             f"{name} sent nothing for at least {duration_text(stall.peak_ns)} while an input or a timer waited, "
             f"{_when(stall)}",
-            "Look for a restart, a halt or a slow handler in the logs of its replicas. If all services waited at that "
-            f"time, look at the disks of the nodes. `sequencer trace {stall.output}` shows the late output and its "
-            "cause.",
+            "Look for a restart, a halt or a slow handler in the logs of its replicas. It may also have been busy "
+            "with a backlog: a replica sends its outputs only after each batch of inputs. If all services waited, look "
+            f"at the disks of the nodes. `sequencer trace {stall.output}` shows the late output and its cause.",
             service.total.max_ns,
         )
     if waits.lags.worst:
