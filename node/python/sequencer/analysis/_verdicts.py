@@ -127,7 +127,8 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             f"{name} sent nothing for at least {duration_text(stall.peak_ns)} while an input or a timer waited, "
             f"{_when(stall)}",
             "Look for a restart, a halt or a slow handler in the logs of its replicas. It may also have been busy "
-            "with a backlog: a replica sends its outputs only after each batch of inputs. If all services waited, look "
+            "with a backlog, if its handlers became slow all at once or it runs release 0.2.0 or older. "
+            "If all services waited, look "
             f"at the disks of the nodes. `sequencer trace {stall.output}` shows the late output and its cause.",
             service.total.max_ns,
         )
