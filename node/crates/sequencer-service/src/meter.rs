@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
-const TIMED_EVERY_NS: u64 = 300_000;
+const TIMED_EVERY_NS: u64 = 1_000_000;
 const STRIDE_MAX: u64 = 1024;
 /// Inputs of a handler that are timed after each reading, so that rare inputs get no old time.
 const TIMED_AFTER_READING: u32 = 8;
@@ -108,6 +108,8 @@ pub(crate) struct Call(usize, Option<u64>);
 pub(crate) struct Meter {
     gauge: Arc<Gauge>,
     clock: fn() -> u64,
+    /// Time of reading the clock, which each measurement includes.
+    clock_ns: u64,
     /// In the order of their keys.
     handlers: Vec<Handler>,
     newest: usize,
@@ -118,7 +120,9 @@ impl Meter {
     pub(crate) fn new(clock: fn() -> u64, position: u64) -> Self {
         let (position, running, time_ns) = (position.into(), IDLE.into(), 0.into());
         let gauge = Arc::new(Gauge { position, running, time_ns, totals: Mutex::default() });
-        Self { gauge, clock, handlers: Vec::new(), newest: 0, random: 1 }
+        let readings = [(); 9].map(|()| clock());
+        let clock_ns = readings.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).min().unwrap_or(0);
+        Self { gauge, clock, clock_ns, handlers: Vec::new(), newest: 0, random: 1 }
     }
 
     pub(crate) fn gauge(&self) -> Arc<Gauge> {
@@ -147,7 +151,7 @@ impl Meter {
     #[inline]
     pub(crate) fn end(&mut self, Call(index, began_ns): Call) {
         match began_ns {
-            Some(began_ns) => self.note_time(index, (self.clock)().saturating_sub(began_ns)),
+            Some(began_ns) => self.note_time(index, (self.clock)().saturating_sub(began_ns + self.clock_ns)),
             None => self.handlers[index].untimed -= 1,
         }
         // Only this thread writes, so it needs no atomic addition, which is slow.
@@ -193,7 +197,7 @@ mod tests {
 
     fn clock() -> u64 {
         READINGS.set(READINGS.get() + 1);
-        NOW_NS.get()
+        NOW_NS.replace(NOW_NS.get() + 1400)
     }
 
     fn run(meter: &mut Meter, work: Work, took_ns: u64) {
@@ -205,18 +209,18 @@ mod tests {
     #[test]
     fn few_samples_give_the_sum_although_every_tenth_input_takes_nearly_all_the_time() {
         let mut meter = Meter::new(clock, 0);
-        for index in 0..1_000_000 {
+        for index in 0..4_000_000 {
             run(&mut meter, Work::Schema(7), if index % 10 == 0 { 20_000 } else { 500 });
             run(&mut meter, Work::Timer(7), 1000);
         }
         let totals = meter.gauge.read().totals;
-        let [(Work::Schema(7), 1_000_000, uneven_ns), (Work::Timer(7), 1_000_000, 1_000_000_000)] =
+        let [(Work::Schema(7), 4_000_000, uneven_ns), (Work::Timer(7), 4_000_000, 4_000_000_000)] =
             totals[..]
         else {
             panic!("wrong totals: {totals:?}")
         };
-        assert!(uneven_ns.abs_diff(2_450_000_000) < 245_000_000, "{uneven_ns}");
-        assert!(READINGS.get() < 30_000, "{} readings of the clock for 2 M inputs", READINGS.get());
+        assert!(uneven_ns.abs_diff(9_800_000_000) < 980_000_000, "{uneven_ns}");
+        assert!(READINGS.get() < 40_000, "{} readings of the clock for 8 M inputs", READINGS.get());
     }
 
     #[test]
