@@ -116,7 +116,7 @@ def test_an_endless_source_is_read_only_as_far_as_needed_and_within_a_limit(monk
         ("--sweep a --generate sweep_loads:texts", "Message 2 is a str"),
         (
             "--sweep a --generate sweep_loads:answers",
-            "Message 1 is a Done, but the service handles only Job, Note",
+            "Message 1 has the type Done, but the service handles only Job, Note",
         ),
     ],
 )

@@ -26,7 +26,9 @@ def draw_curve(result: SweepResult) -> str:
             + (f", while other programs used {others:.0%} of the cores" if others else ""),
             [*fit, Series("mean and range of the rounds", measured, "dots", color=0)],
             x=x,
-            y=Axis(f"messages/s; {result.nodes} nodes, durability {result.durability}, {result.cores} cores"),
+            y=Axis(
+                f"messages/s; nodes: {result.nodes}, durability {result.durability}, {result.cores} cores"
+            ),
             marks=[] if law.peak is None else [Mark(law.peak.value, "peak")],
             height_px=240,
         ),

@@ -81,7 +81,7 @@ def _encoded(source: Iterable[object], machines: Machines) -> Iterator[Encoded]:
                 raise ConfigError(text, path="messages")
             encodings[kind] = encoding_of(type(message))
             if encodings[kind][0] not in handled:
-                text = f"Message {number} is a {kind.__qualname__}, but the service handles only {_names(machines)}."
+                text = f"Message {number} has the type {kind.__qualname__}, but the service handles {_names(machines)}."
                 raise ConfigError(f"{text} A sweep sends no queries.", path="messages")
         schema, version, encode = encodings[kind]
         yield schema, version, encode(message)  # type: ignore[arg-type]  # its class was checked
@@ -106,5 +106,5 @@ def _recorded(recording: Recording, machines: Machines, name: str) -> Iterator[E
 
 
 def _names(machines: Machines) -> str:
-    names = (name or f"schema {schema}" for schema, (name, _) in handled_messages(machines).items())
-    return ", ".join(names) or "no message"
+    names = [name or f"schema {schema}" for schema, (name, _) in handled_messages(machines).items()]
+    return f"only {', '.join(names)}" if names else "no message"
