@@ -197,3 +197,13 @@ def test_nobody_runs_ahead_if_it_is_turned_off(pair):
 
 def test_a_replica_that_lets_its_log_be_trimmed_does_not_run_ahead(pair):
     assert pair(hold_bytes=0).runners() == []
+
+
+def test_the_runner_gets_its_share_of_queries_so_that_its_exports_have_samples_for_a_canary(pair):
+    bank = pair()
+    bank.sender.run(lambda: bank.client.poll(0.1))
+    for _ in range(4):
+        bank.client.query_service(SERVICE, b"", timeout_s=3, schema_id=999, schema_version=1, latest=True)
+        bank.cluster.run(0.5)
+    assert bank.runners()
+    assert [sum(host.queries.outcomes.values()) for host in bank.hosts.values()] == [2, 2]

@@ -499,7 +499,7 @@ enum Choice {
     None,
 }
 
-/// Chooses the next suitable replica in turn. One that runs ahead comes last, because it answers only after its frames are committed.
+/// Chooses the next suitable replica in turn. One that runs ahead gets its share too: a canary compares the queries of whichever replica exports the state.
 fn choose(
     offers: &[Offer],
     turn: usize,
@@ -520,13 +520,10 @@ fn choose(
         {
             continue;
         }
-        let is_free = *asked < REPLICA_QUERIES_MAX && out.is_read(*place);
-        choice = match choice {
-            _ if is_free && !offers[index].runs_ahead => return Choice::Offer(index),
-            _ if is_free => Choice::Offer(index),
-            Choice::Offer(_) => choice,
-            Choice::AllBusy | Choice::None => Choice::AllBusy,
-        };
+        if *asked < REPLICA_QUERIES_MAX && out.is_read(*place) {
+            return Choice::Offer(index);
+        }
+        choice = Choice::AllBusy;
     }
     choice
 }
