@@ -6,6 +6,7 @@ fill. No client ever receives a line of an earlier epoch after any client has re
 """
 
 import contextlib
+import errno
 import socket
 import threading
 import time
@@ -231,3 +232,29 @@ def test_much_data_passes_in_both_directions_although_the_client_reads_slowly(cl
             data = one.recv(1 << 14)
             assert data, "the connection has ended"
             found += data.count(b"x")
+
+
+def test_without_a_relay_only_the_active_gateway_listens_at_a_port_that_is_active_only(cluster):
+    ports = dict(zip(("east", "west"), free_ports(2), strict=True))
+
+    def start(name, port):
+        config = cluster.directory / f"only-{name}.toml"
+        config.write_text(f"port = {port}\nactive_only = true\n", encoding="utf-8")
+        return GatewayProcess(cluster, "support.machines.relay:Crier", "only", name, "--config", str(config))
+
+    def refuses(name):
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", ports[name])) == errno.ECONNREFUSED
+
+    with start("east", ports["east"]) as east, Listener(ports["east"]) as at_east:
+        epoch = at_east.wait_for_epoch(1)
+        with start("west", ports["west"]) as west, Listener(ports["west"]) as at_west:
+            west.wait_for_text(IN_LINE)
+            assert refuses("west")
+            with start("north", ports["west"]) as north:
+                north.wait_for_text("Address already in use")
+            east.hand_over()
+            epoch = at_west.wait_for_epoch(epoch + 1)
+            wait_for(lambda: refuses("east") or None, "a closed port")
+            west.hand_over()
+            at_east.wait_for_epoch(epoch + 1)

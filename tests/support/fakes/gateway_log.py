@@ -68,7 +68,7 @@ class MemoryLink:
             loop.call_soon(self.release)
         return future
 
-    def listen(self, host: str, port: int) -> socket.socket:
+    def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:
         """Open a port for clients."""
         listening = socket.create_server((host, port))
         listening.setblocking(False)

@@ -17,6 +17,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     port: int
     tls: str = ""
+    active_only: bool = False
 
 
 class Crier(Gateway):
@@ -28,16 +29,15 @@ class Crier(Gateway):
     def __init__(self, config: msgspec.Struct | None = None) -> None:
         super().__init__(config)
         assert isinstance(config, Config)
-        self._port = config.port
+        self._port, self._active_only = config.port, config.active_only
         self._tls = Tls(config.tls, is_server=True).context if config.tls else None
         self._number = 0
         self._clients: set[asyncio.StreamWriter] = set()
 
     async def on_start(self) -> None:
         """Listen for clients."""
-        self._server = await asyncio.start_server(
-            self._serve, sock=self.link.listen("127.0.0.1", self._port), ssl=self._tls
-        )
+        port = self.link.listen("127.0.0.1", self._port, active_only=self._active_only)
+        self._server = await asyncio.start_server(self._serve, sock=port, ssl=self._tls)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._clients.add(writer)

@@ -4,7 +4,7 @@ import asyncio
 import socket
 
 import pytest
-from sequencer.gateway._listening import ChosenConnections, open_port
+from sequencer.gateway._listening import ChosenConnections, Port, open_port
 from sequencer.gateway._pipe import Pipe
 
 WAIT_S = 10.0
@@ -13,9 +13,8 @@ WAIT_S = 10.0
 @pytest.mark.parametrize("is_chosen", [False, True])
 def test_a_server_sends_small_messages_at_once(is_chosen: bool) -> None:
     async def story() -> None:
-        listening = open_port("127.0.0.1", 0)
+        listening = _chosen() if is_chosen else open_port("127.0.0.1", 0)
         address = listening.getsockname()
-        chosen = ChosenConnections(listening, lambda: None) if is_chosen else None
         served: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
         def serve(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -23,25 +22,53 @@ def test_a_server_sends_small_messages_at_once(is_chosen: bool) -> None:
             served.set_result(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY))
             writer.close()
 
-        server = await asyncio.start_server(serve, sock=chosen or listening)
+        server = await asyncio.start_server(serve, sock=listening)
         assert server.sockets[0].getsockname() == address
         _, writer = await asyncio.open_connection(*address)
-        if chosen is not None:
-            connection, peer = await asyncio.to_thread(_accept, listening)
-            connection.setblocking(False)
-            chosen.pass_on(connection, peer)
         async with asyncio.timeout(WAIT_S):
             assert await served
         writer.close()
         server.close()
-        assert listening.fileno() < 0, "the port is closed with the server"
+        open_port(*address).close()
 
     asyncio.run(story())
 
 
-def _accept(listening: socket.socket) -> tuple[socket.socket, object]:
-    listening.setblocking(True)
-    return listening.accept()
+def _chosen():
+    chosen = ChosenConnections(Port("127.0.0.1", 0, lambda *client: chosen.pass_on(*client)))
+    return chosen
+
+
+def test_a_server_gets_all_of_many_connections_that_have_waited():
+    async def story():
+        with _chosen() as chosen:
+            chosen.setblocking(False)
+            for number in range(2000):
+                chosen.pass_on(None, number)
+            assert [chosen.accept()[1] for _ in range(2000)] == list(range(2000))
+            with pytest.raises(BlockingIOError):
+                chosen.accept()
+
+    asyncio.run(story())
+
+
+def test_a_port_that_refuses_connections_stays_reserved_and_keeps_those_that_it_has():
+    async def story():
+        taken = asyncio.Queue()
+        port = Port("127.0.0.1", 0, lambda connection, _: taken.put_nowait(connection))
+        for _ in range(2):
+            port.listen(is_wanted=True)
+            with socket.create_connection(port.address) as client, await taken.get() as served:
+                port.listen(is_wanted=False)
+                with pytest.raises(ConnectionRefusedError):
+                    socket.create_connection(port.address)
+                with pytest.raises(OSError, match="in use"):
+                    open_port(*port.address)
+                served.send(b"still here")
+                assert client.recv(100) == b"still here"
+        port.close()
+
+    asyncio.run(story())
 
 
 def test_bytes_that_wait_for_a_slow_client_are_dropped_when_the_role_has_ended() -> None:

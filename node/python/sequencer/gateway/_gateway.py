@@ -83,12 +83,16 @@ class Link(Protocol):
             MisuseError: The class is not a message.
         """
 
-    def listen(self, host: str, port: int) -> socket.socket:
+    def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:
         """Open a port for clients, and return a listening socket for a server of `asyncio`.
 
         Call it in `on_start`. With `GatewaySettings.relay_host`, clients may connect to any gateway of the group: the
         server gets only the clients of the active gateway, and a warm gateway relays its clients to that one. They are
         disconnected when the role changes. Without that setting, the server gets all clients.
+
+        Args:
+            active_only: Without a relay, let the kernel refuse connections while this gateway is not active, so that
+                clients try their next address. During an election in the cluster, new connections wait instead.
 
         Raises:
             OSError: The port is in use, or the host has no such address.

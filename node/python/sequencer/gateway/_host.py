@@ -172,9 +172,9 @@ class GatewayHost:
         """Publish a message under the role."""
         return self.member.publish(message, cause=cause)
 
-    def listen(self, host: str, port: int) -> socket.socket:
+    def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:
         """Open a port for clients."""
-        return self.relay.listen(host, port)
+        return self.relay.listen(host, port, active_only=active_only)
 
     async def read_log(self, begin: Position, end: Position) -> AsyncGenerator[LogMessage, None]:
         """Read a part of the log again."""

@@ -1,11 +1,17 @@
-"""Listening socket for a server library, which gets only the connections that this gateway serves itself."""
+"""Ports of a gateway, and a listening socket for a server library that gets only the connections chosen for it."""
 
+import asyncio
+import contextlib
+import errno
 import socket
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
 _BACKLOG: Final = 1024
+_NO_ROOM: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_NO_ROOM_S: Final = 0.2
+"""Time until the next attempt to accept a connection, if the process has no descriptor left."""
 
 
 def open_port(host: str, port: int) -> socket.socket:
@@ -17,18 +23,87 @@ def open_port(host: str, port: int) -> socket.socket:
     found = socket.getaddrinfo(
         host or None, port, type=socket.SOCK_STREAM, proto=socket.IPPROTO_TCP, flags=socket.AI_PASSIVE
     )
-    family, kind, protocol, _, address = found[0]
+    family, _, _, _, address = found[0]
+    return _bind(family, address, listens=True)
+
+
+def _bind(family: int, address: tuple[Any, ...], *, listens: bool) -> socket.socket:
     # `asyncio` sends small messages at once only if the socket names the protocol. `socket.create_server` does not.
-    listening = socket.socket(family, kind, protocol)
+    bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listening.bind(address)
-        listening.listen(_BACKLOG)
-        listening.setblocking(False)
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        bound.bind(address)
+        if listens:
+            bound.listen(_BACKLOG)
+        else:
+            # With this option, Linux would let another process listen on the port.
+            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+        bound.setblocking(False)
     except BaseException:
-        listening.close()
+        bound.close()
         raise
-    return listening
+    return bound
+
+
+class Port:
+    """Accepts connections at a port, or lets the kernel refuse them while the port stays reserved.
+
+    Args:
+        take: Called with each connection, which is non-blocking, and the address of its peer.
+
+    Attributes:
+        address: Address that clients connect to.
+
+    Raises:
+        OSError: The port is in use, or the host has no such address.
+    """
+
+    def __init__(self, host: str, port: int, take: Callable[[socket.socket, Any], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._socket = open_port(host, port)
+        self._take = take
+        self._listens = True
+        self.address: tuple[Any, ...] = self._socket.getsockname()
+        self._watch()
+
+    def listen(self, *, is_wanted: bool) -> None:
+        """Begin to accept connections, or to refuse them. Established connections stay.
+
+        Raises:
+            OSError: Another process has taken the port.
+        """
+        if is_wanted == self._listens or self._socket.fileno() < 0:
+            return
+        self.close()
+        self._socket = _bind(self._socket.family, self.address, listens=is_wanted)
+        self._listens = is_wanted
+        self._watch()
+
+    def close(self) -> None:
+        """Release the port."""
+        if self._socket.fileno() >= 0:
+            self._loop.remove_reader(self._socket)
+            with contextlib.suppress(OSError):
+                # A forked copy of the process, which writes a snapshot, would keep the socket listening.
+                self._socket.shutdown(socket.SHUT_RDWR)
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            self._socket.close()
+
+    def _watch(self) -> None:
+        if self._listens and self._socket.fileno() >= 0:
+            self._loop.add_reader(self._socket, self._accept)
+
+    def _accept(self) -> None:
+        try:
+            connection, address = self._socket.accept()
+        except OSError as error:
+            if error.errno in _NO_ROOM:
+                # The connection stays ready, so the event loop would do nothing else.
+                self._loop.remove_reader(self._socket)
+                self._loop.call_later(_NO_ROOM_S, self._watch)
+            return
+        connection.setblocking(False)
+        self._take(connection, address)
 
 
 class ChosenConnections(socket.socket):
@@ -37,22 +112,23 @@ class ChosenConnections(socket.socket):
     It is one end of a socket pair, and readable while connections wait.
 
     Args:
-        listening: Socket that clients connect to. It is closed with this one.
+        port: Port that clients connect to. It is closed with this socket.
         on_close: Called before that.
     """
 
-    def __init__(self, listening: socket.socket, on_close: Callable[[], None]) -> None:
+    def __init__(self, port: Port, on_close: Callable[[], None] = lambda: None) -> None:
         self._signal, own = socket.socketpair()
         super().__init__(own.family, own.type, own.proto, fileno=own.detach())
-        self._signal.setblocking(False)
-        self._listening = listening
+        self.port = port
         self._on_close = on_close
         self._waiting: deque[tuple[socket.socket, Any]] = deque()
 
     def pass_on(self, connection: socket.socket, address: object) -> None:
         """Let the server accept a connection."""
+        # One byte stands for all waiting connections: the pair has room for only a few hundred writes.
+        if not self._waiting:
+            self._signal.send(b"\0")
         self._waiting.append((connection, address))
-        self._signal.send(b"\0")
 
     def accept(self) -> tuple[socket.socket, Any]:
         """Return the next connection.
@@ -60,7 +136,8 @@ class ChosenConnections(socket.socket):
         Raises:
             BlockingIOError: None is waiting.
         """
-        self.recv(1)
+        if len(self._waiting) <= 1:
+            self.recv(1)
         return self._waiting.popleft()
 
     def listen(self, backlog: int = 0, /) -> None:
@@ -68,14 +145,14 @@ class ChosenConnections(socket.socket):
 
     def getsockname(self) -> Any:  # noqa: ANN401  # as the base class
         """Return the address that clients connect to."""
-        return self._listening.getsockname()
+        return self.port.address
 
     def close(self) -> None:
         """Close the port, and the connections that the server has not accepted."""
         if self.fileno() < 0:
             return
         self._on_close()
-        self._listening.close()
+        self.port.close()
         self._signal.close()
         while self._waiting:
             self._waiting.popleft()[0].close()

@@ -11,6 +11,7 @@ from sequencer.client.messages import encode_message
 from sequencer.errors import NotActiveError
 from sequencer.gateway._decoding import Decoder
 from sequencer.gateway._gateway import Gateway, LogMessage
+from sequencer.gateway._listening import ChosenConnections, Port
 from sequencer.gateway._states import GatewayState
 from sequencer.state_machine.inputs import AT, END
 from sequencer.types import Position
@@ -31,10 +32,21 @@ class MemoryLink:
     def __init__(self, group: "MemoryGateways[Any]", gateway: Gateway) -> None:
         self._group, self._gateway, self._decoder = group, gateway, Decoder(gateway.messages)
         self._tasks: set[asyncio.Task[None]] = set()
-        self.state, self.position = GatewayState.STARTING, Position(0)
+        self._active_only: list[Port] = []
+        self._state, self.position = GatewayState.STARTING, Position(0)
         self.role_epoch = self.port = self.read = 0
         self.routes: list[tuple[Position, str, int]] = []
         gateway.link = self
+
+    @property
+    def state(self) -> GatewayState:
+        return self._state
+
+    @state.setter
+    def state(self, state: GatewayState) -> None:
+        self._state = state
+        for port in self._active_only:
+            port.listen(is_wanted=self.may_speak)
 
     @property
     def may_speak(self) -> bool:
@@ -56,9 +68,15 @@ class MemoryLink:
         encode_message(message)
         return self._group._submit(message, cause or 0)
 
-    def listen(self, host: str, port: int) -> socket.socket:
+    def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:
         # All gateways of a test have the same configuration, so each gets a free port instead.
-        listener = socket.create_server(("127.0.0.1", 0))
+        listener: socket.socket
+        if active_only:
+            door = listener = ChosenConnections(Port("127.0.0.1", 0, lambda *client: door.pass_on(*client)))
+            door.port.listen(is_wanted=self.may_speak)
+            self._active_only.append(door.port)
+        else:
+            listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.port or listener.getsockname()[1]
         return listener
 

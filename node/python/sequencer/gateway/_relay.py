@@ -9,22 +9,25 @@
    previous gateway could arrive after the next one has spoken.
 4. While no gateway is known to be active, new connections wait, for one timeout at most. The server of this gateway
    gets connections only while it is active, so no client stays with a gateway that never was.
+5. Without a relay, a port that is `active_only` listens from the grant of the role until the gateway leaves, another
+   one has the role, or two timeouts have passed without a lease. So it stays open during an election in the cluster.
 """
 
 import asyncio
 import contextlib
-import errno
 import logging
 import socket
 import struct
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, Final, NamedTuple
 
-from sequencer.gateway._listening import ChosenConnections, open_port
+from sequencer.gateway._listening import ChosenConnections, Port, open_port
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member
 from sequencer.gateway._pipe import Pipe
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings
+from sequencer.gateway._states import GatewayState
 from sequencer.node.config_check import split_address
 
 _LOG = logging.getLogger(__name__)
@@ -41,9 +44,6 @@ _AGAIN_S_MAX: Final = 0.1
 """Longest time between two attempts to reach a gateway."""
 _WAITING_MAX: Final = 1024
 _PEER_WAIT_S: Final = 5.0
-_NO_ROOM: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-_NO_ROOM_S: Final = 0.2
-"""Time until the next attempt to accept a connection, if the process has no descriptor left."""
 
 
 class _Client(NamedTuple):
@@ -82,7 +82,7 @@ class Relay:
         self._spawn = spawn
         self._clock = clock
         self._doors: dict[int, ChosenConnections] = {}
-        self._peers: socket.socket | None = None
+        self._peers: Port | None = None
         self._peer_connections: set[socket.socket] = set()
         self._pipes: set[Pipe] = set()
         self._waiting: list[_Client] = []
@@ -90,11 +90,12 @@ class Relay:
         self._changed = asyncio.Event()
         self._until_s = float("-inf")
         self._useful_s = float("-inf")
+        self._listens_until_s = float("-inf")
 
     @property
     def is_open(self) -> bool:
         """Whether the gateway accepts clients while it is warm."""
-        return bool(self._doors)
+        return bool(self._doors and self._settings.relay_host)
 
     @property
     def relayed(self) -> int:
@@ -109,16 +110,16 @@ class Relay:
         """
         return self.is_open and self._clock() - self._useful_s < 2 * self._settings.timeout_s
 
-    def listen(self, host: str, port: int) -> socket.socket:
+    def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:
         """Open a port for clients; see `Link.listen`."""
-        listening = open_port(host, port)
-        if not self._settings.relay_host:
-            return listening
-        if self._peers is None:
+        if not self._settings.relay_host and not active_only:
+            return open_port(host, port)
+        if self._settings.relay_host and self._peers is None:
             self._open_for_peers()
-        door = len(self._doors)
-        self._doors[door] = ChosenConnections(listening, lambda: self._close(door, listening))
-        self._watch(listening, lambda connection, address: self._welcome(door, connection, address))
+        door = max(self._doors, default=-1) + 1
+        opened = Port(host, port, partial(self._welcome, door))
+        self._doors[door] = ChosenConnections(opened, partial(self._close, door))
+        self._follow_role()
         return self._doors[door]
 
     def look(self) -> None:
@@ -126,12 +127,14 @@ class Relay:
         if not self._doors:
             return
         grant, own = self._role.grant, self._member.role_epoch
-        found = None if grant is None or own or not self._role.relay else (grant.role_epoch, self._role.relay)
+        relays = self.is_open and not own and self._role.relay
+        found = (grant.role_epoch, self._role.relay) if grant is not None and relays else None
         if found != self._found:
             self._found, self._until_s = found, float("-inf")
             self._changed.set()
         if own or self._lease_holds():
             self._useful_s = self._clock()
+        self._follow_role()
         if self._pipes and not self._lease_holds():
             for pipe in tuple(self._pipes):
                 pipe.end(is_reset=True)
@@ -144,7 +147,6 @@ class Relay:
         for pipe in tuple(self._pipes):
             pipe.end()
         if self._peers is not None:
-            asyncio.get_running_loop().remove_reader(self._peers)
             self._peers.close()
             self._peers = None
         for one in tuple(self._peer_connections):
@@ -152,37 +154,27 @@ class Relay:
 
     # Clients.
 
-    def _close(self, door: int, listening: socket.socket) -> None:
-        asyncio.get_running_loop().remove_reader(listening)
+    def _follow_role(self) -> None:
+        """Without a relay, listen only while this gateway is active or may be so in a moment."""
+        if self._settings.relay_host:
+            return
+        member, now_s = self._member, self._clock()
+        if member.state is GatewayState.LEAVING or member.other_acts:
+            self._listens_until_s = float("-inf")
+        elif member.state is GatewayState.GRANTED or member.may_speak:
+            self._listens_until_s = now_s + 2 * self._settings.timeout_s
+        for door in self._doors.values():
+            door.port.listen(is_wanted=now_s < self._listens_until_s)
+
+    def _close(self, door: int) -> None:
         del self._doors[door]
         for client in self._waiting:
             if client.door == door:
                 client.socket.close()
         self._waiting = [one for one in self._waiting if one.door != door]
 
-    def _watch(self, listening: socket.socket, take: Callable[[socket.socket, object], None]) -> None:
-        """Accept connections until the socket is closed."""
-        loop = asyncio.get_running_loop()
-
-        def accept() -> None:
-            try:
-                connection, address = listening.accept()
-            except OSError as error:
-                if error.errno in _NO_ROOM:
-                    # The connection stays ready, so the event loop would do nothing else.
-                    loop.remove_reader(listening)
-                    loop.call_later(_NO_ROOM_S, again)
-                return
-            connection.setblocking(False)
-            take(connection, address)
-
-        def again() -> None:
-            if listening.fileno() >= 0:
-                loop.add_reader(listening, accept)
-
-        again()
-
     def _welcome(self, door: int, connection: socket.socket, address: object) -> None:
+        self._follow_role()
         self._place(_Client(self._clock(), door, connection, address))
 
     def _place(self, client: _Client) -> None:
@@ -196,6 +188,7 @@ class Relay:
             chosen is not None
             and self._clock() - client.began_s < self._settings.timeout_s
             and len(self._waiting) < _WAITING_MAX
+            and (self.is_open or self._clock() < self._listens_until_s)
         ):
             self._waiting.append(client)
         else:
@@ -282,10 +275,9 @@ class Relay:
     # Other gateways that relay to this one.
 
     def _open_for_peers(self) -> None:
-        self._peers = open_port(self._settings.relay_host, 0)
-        host, port = self._peers.getsockname()[:2]
+        self._peers = Port(self._settings.relay_host, 0, self._accept_peer)
+        host, port = self._peers.address[:2]
         self._member.relay = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        self._watch(self._peers, self._accept_peer)
         self._spawn(self._keep_asking())
 
     def _accept_peer(self, connection: socket.socket, address: object) -> None:
