@@ -130,6 +130,16 @@ def test_a_cause_that_is_too_far_back_is_counted_and_not_guessed() -> None:
     assert (service.unmatched, service.round_trip.count) == (1, 1)
 
 
+def test_a_cause_from_before_the_start_is_no_problem() -> None:
+    watched = Watched()
+    earlier = watched.log.message()
+    watched.log.take()
+    watched.log.output(ECHO, 1, earlier)
+    watched.log.output(ECHO, 2, watched.log.message())
+    service = watched.service(1.0)
+    assert (service.outputs, service.unmatched, service.round_trip.count) == (2, 0, 1)
+
+
 def test_lag_is_what_a_service_has_yet_to_apply() -> None:
     watched = Watched()
     cause = watched.log.message()

@@ -22,6 +22,7 @@ class FrameTimes:
     """Timestamps of at least the last `frames_max` frames, rounded up to whole chunks.
 
     Attributes:
+        first: Position of the first frame that was ever added; None without frames.
         last_ns: Newest timestamp; 0 without frames.
     """
 
@@ -29,6 +30,7 @@ class FrameTimes:
         self._chunks: deque[_Chunk] = deque([_Chunk()])
         self._chunk_frames = min(CHUNK_FRAMES, frames_max)
         self._chunks_max = -(-frames_max // self._chunk_frames) + 1
+        self.first: int | None = None
         self.last_ns = 0
 
     def add(self, times: bytes) -> "array[int]":
@@ -50,6 +52,7 @@ class FrameTimes:
         chunk.positions.extend(positions)
         chunk.stamps.extend(stamps)
         if stamps:
+            self.first = positions[0] if self.first is None else self.first
             self.last_ns = stamps[-1]
         return positions
 

@@ -40,7 +40,8 @@ class ServiceLook(msgspec.Struct, frozen=True, kw_only=True):
             frame of the service. It is an upper bound of the lag, because the service may not handle these frames.
         lag_bytes_per_s: Growth of the lag, negative if it shrinks; None in the first report.
         round_trip: Time from the cause's timestamp to the output's.
-        unmatched: Number of outputs in the window whose cause was too old for a measurement.
+        unmatched: Number of outputs in the window whose cause was too old for a measurement. Causes in front
+            of the first frame that was read do not count, because a busy service always has some.
         divergences: Newest divergence reports.
     """
 
@@ -97,10 +98,10 @@ class ServiceFigures:
         for _, _, time_ns, epoch, k, cause in outputs:
             self._count(epoch, k)
             caused_ns = times.of(cause)
-            if caused_ns is None:
-                unmatched += 1
-            else:
+            if caused_ns is not None:
                 counts.add(time_ns - caused_ns)
+            elif cause >= (times.first or 0):
+                unmatched += 1
         self.output_at, self.output_end = outputs[-1][:2]
         self._cause = outputs[-1][5]
         if unmatched:
