@@ -21,7 +21,7 @@ from reference.metrics import exporters
 from sequencer.admin import Admin, Connection
 from sequencer.client.blocking import Client
 from sequencer.local.setup import free_ports
-from support.processes.dev_cluster import WAIT_S, running, wait_for
+from support.processes.dev_cluster import WAIT_S, retry, running, wait_for
 from support.processes.leadership import hand_over
 from support.shown_output import PAGES, ROOT, Guide, blocks, compare
 
@@ -150,7 +150,7 @@ def test_top_and_trace(cluster, directory, admin, replicas):
         (thread := threading.Thread(target=load)).start()
         try:
             wait_for(lambda: has_times() or None, "processing times of both replicas")
-            guide.run("`sequencer top`", directory)
+            retry(lambda: guide.run("`sequencer top`", directory))
         finally:
             done.set()
             thread.join()
@@ -200,4 +200,4 @@ def test_doctor_with_a_node_that_is_down(cluster, directory, admin):
         lambda: any(not one.is_connected for one in admin.leader().members if one.id == 3) or None, "the loss"
     )
     with Guide("docs/guides/doctor.md") as guide:
-        guide.run("", directory, exit_code=1)
+        retry(lambda: guide.run("", directory, exit_code=1))

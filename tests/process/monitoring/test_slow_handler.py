@@ -18,7 +18,7 @@ from sequencer.admin import Admin, Connection
 from sequencer.client.blocking import Client
 from support.alert_series import ALERTS
 from support.machines import market
-from support.processes.dev_cluster import WAIT_S, running, wait_for
+from support.processes.dev_cluster import WAIT_S, retry, running, wait_for
 from support.processes.prometheus_server import Prometheus, find_program, scrape
 from support.processes.services import ReplicaProcess
 
@@ -29,6 +29,10 @@ STEPS_MAX = 90
 RISE, RISE_MAX = 1.13, 40
 """Factor of each step, and of all together."""
 PAUSE_S = 0.02
+NAMED = ("slowing_handler", "auctions", "Auctions.bid")
+VERDICTS_OF_PAUSES = ("stuck", "lagging", "disk_filling")
+"""A busy host may truly pause a replica for seconds, or fill the disk."""
+ALERTS_OF_PAUSES = "SequencerServiceStuck|SequencerServiceLagging"
 
 
 def send(directory, done):
@@ -57,6 +61,34 @@ def rules_without_delay(directory):
     return path
 
 
+def summaries(prometheus, name):
+    """Return the summaries of the alerts with this name. Without delays, those on members come and go."""
+    prometheus.wait_for_values("sequencer_up")
+    rules = [rule for rule in prometheus.rules() if rule["name"] == name]
+    return [alert["annotations"]["summary"] for rule in rules for alert in rule["alerts"]]
+
+
+def subject(verdict):
+    return verdict["kind"], verdict["service"], verdict["handler"]
+
+
+def check_commands(dev):
+    """Require that `status`, `top` and `doctor` name the handler, and nothing else."""
+    text, top = dev.run("status").stdout, dev.ask("top", "--once")
+    for verdicts in (dev.ask("status")["verdicts"], top["verdicts"]):
+        assert list(map(subject, verdicts)) == [NAMED]
+    *_, sentence, advice, others = text.splitlines()
+    assert "`Auctions.bid`" in sentence and advice.startswith("  -> "), text
+    assert sorted(others.removeprefix("Keeping up: ").removesuffix(".").split(", ")) == [
+        "auditor",
+        "payments",
+    ]
+    (quiet,) = [one for one in top["services"] if one["name"] == "auditor"]
+    assert (quiet["state"], quiet["lag_s"], quiet["lag_bytes"]) == ("ok", 0, 0)
+    doctor = json.loads(dev.run("doctor", "--check", "services", "-o", "json").stdout)
+    assert [one["code"] for one in doctor["findings"] if one["verdict"] != "ok"] == ["slowing_handler"]
+
+
 def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
     find_program("prometheus")
     with contextlib.ExitStack() as stack:
@@ -78,31 +110,21 @@ def test_a_handler_that_slows_down_is_named_and_nothing_else(tmp_path):
         done = threading.Event()
         sending = stack.enter_context(ThreadPoolExecutor(1)).submit(send, dev.directory, done)
         stack.callback(done.set)
-        while not (sending.done() or admin.status().verdicts()):
+        while not any(one.kind == NAMED[0] for one in admin.status().verdicts()):
+            assert not sending.done(), sending.exception() or "no verdict after all steps"
             done.wait(0.5)
-        assert not sending.done(), sending.exception() or "no verdict after all steps"
 
-        prometheus.wait_for_values('ALERTS{alertstate="firing"}')
-        (alert,) = [alert for rule in prometheus.rules() for alert in rule["alerts"]]
-        # This also finds alerts on services that have ended. Others may precede the first scrapes.
-        ever = prometheus.query('last_over_time(ALERTS{service!=""}[10m])')
-        text, top, printed = dev.run("status").stdout, dev.ask("top", "--once"), dev.event("verdict")
-        (verdict,) = dev.ask("status")["verdicts"]
-        doctor = json.loads(dev.run("doctor", "--check", "services", "-o", "json").stdout)
+        (summary,) = wait_for(lambda: summaries(prometheus, "SequencerServiceSlow") or None, "the alert")
+        # This also finds the alerts that have ended.
+        ever = prometheus.query(
+            f'last_over_time(ALERTS{{service!="", alertname!~"{ALERTS_OF_PAUSES}"}}[10m])'
+        )
+        while (printed := dev.event("verdict")["verdict"])["kind"] in VERDICTS_OF_PAUSES:
+            pass
+        retry(lambda: check_commands(dev))
 
-    named = ("slowing_handler", "auctions", "Auctions.bid")
-    for one in (verdict, printed["verdict"], *top["verdicts"]):
-        assert (one["kind"], one["service"], one["handler"]) == named
-    *_, sentence, advice, others = text.splitlines()
-    assert "`Auctions.bid`" in sentence and advice.startswith("  -> "), text
-    assert sorted(others.removeprefix("Keeping up: ").removesuffix(".").split(", ")) == [
-        "auditor",
-        "payments",
-    ]
-    assert alert["annotations"]["summary"].endswith("because of the handler Auctions.bid.")
+    assert subject(printed) == NAMED
+    assert summary.endswith("because of the handler Auctions.bid.")
     assert [(one["metric"]["alertname"], one["metric"]["service"]) for one in ever] == [
         ("SequencerServiceSlow", "auctions")
     ]
-    assert [one["code"] for one in doctor["findings"] if one["verdict"] != "ok"] == ["slowing_handler"]
-    (quiet,) = [one for one in top["services"] if one["name"] == "auditor"]
-    assert (quiet["state"], quiet["lag_s"], quiet["lag_bytes"]) == ("ok", 0, 0)

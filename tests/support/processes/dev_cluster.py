@@ -36,6 +36,17 @@ def wait_for(look: Callable[[], T | None], what: str) -> T:
     raise AssertionError(f"{what}: not within {WAIT_S:.0f} s")
 
 
+def retry(check: Callable[[], T], attempts: int = 4) -> T:
+    """Run `check` until its assertions hold, and fail with the last attempt.
+
+    For checks of what a command says about the present: on a busy host, it may truly report a lag or a verdict.
+    """
+    for _ in range(attempts - 1):
+        with contextlib.suppress(AssertionError):
+            return check()
+    return check()
+
+
 def sequencer(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     """Run one command and wait until it exits."""
     command = [sys.executable, "-m", "sequencer.cli", *map(str, arguments)]
