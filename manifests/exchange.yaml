@@ -31,7 +31,7 @@ spec:
   # Small enough that a new version fits beside this one on three small Kubernetes nodes.
   resources: {cpu: 300m}
   # Orders, cancels and the other commands, and the query for an account: see examples/exchange/exchange/wire.py.
-  clientSchemas: [2001, 2002, 2003, 2004, 2005, 2007]
+  clientSchemas: [2001, 2002, 2003, 2004, 2005, 2007, 2031, 2032, 2033, 2034, 2035]
 ---
 # Matches orders by price-time priority. Market data runs in the same process and reads the books directly.
 apiVersion: sequencer.dev/v1alpha1

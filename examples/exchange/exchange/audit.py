@@ -5,7 +5,8 @@
 2. `ledger` keeps independent accounts from the recorded outputs. The outputs must be numbered without gaps, each report
    must follow from earlier ones, and no money or lots may appear or disappear.
 3. At the end, state machines and ledger must agree on balances, held amounts and open orders. No book may be crossed.
-4. The log must match the observations of clients (`--acknowledged FILE` of `exchange.load`). It must contain each
+4. `exchange.fix.ledger` compares the reports for FIX counterparties with their requests, and with the trades.
+5. The log must match the observations of clients (`--acknowledged FILE` of `exchange.load`). It must contain each
    acknowledged command once, at the acknowledged position, with one answer at the position where the client read it.
 
 The exit code is 0 if all checks pass, and 1 otherwise.
@@ -28,6 +29,7 @@ from sequencer.state_machine import Kernel, StateMachine
 from sequencer.types import FrameKind
 
 from exchange.answers import Seen
+from exchange.fix.ledger import FixLedger
 from exchange.ledger import Ledger
 from exchange.market_data import MarketData
 from exchange.matching import Matching
@@ -106,8 +108,10 @@ def audit(
         report = replayer.run(log, on_end=lambda kernel, name=name: kernels.update({name: kernel}))  # type: ignore[misc]
         outputs[name], frames = report.outputs, report.frames
         _judge(name, report, ledger)
-    end = _read(log, ledger)
+    fix = FixLedger(ledger)
+    end = _read(log, ledger, fix)
     ledger.close()
+    fix.close()
     risk, matching = (
         kernels[RISK].machine(machines[RISK][0]),
         kernels[MATCHING].machine(machines[MATCHING][0]),
@@ -120,9 +124,9 @@ def audit(
         end=end,
         frames=frames,
         outputs=outputs,
-        commands=len(ledger.commands),
+        commands=len(ledger.commands) + fix.requests,
         orders=len(ledger.orders),
-        rejected=ledger.rejected,
+        rejected=ledger.rejected + fix.refused,
         reports=ledger.reports,
         trades=ledger.trades,
         open_orders=sum(order.state is State.OPEN for order in ledger.orders.values()),
@@ -148,8 +152,8 @@ def _judge(name: str, report: ReplayReport, ledger: Ledger) -> None:
         ledger.fault(f"{name}: the log contains no outputs of this service.")
 
 
-def _read(log: RecordedLog, ledger: Ledger) -> int:
-    """Pass the whole log to the ledger, and return the position of its end."""
+def _read(log: RecordedLog, ledger: Ledger, fix: FixLedger) -> int:
+    """Pass the whole log to both ledgers, and return the position of its end."""
     takers = {service_id(RISK): ledger.take_risk, service_id(MATCHING): ledger.take_matching}
     # Outputs are numbered from 1 in each epoch of a service.
     last_k: Counter[tuple[int, int]] = Counter()
@@ -160,6 +164,7 @@ def _read(log: RecordedLog, ledger: Ledger) -> int:
                 event = decode(frame.kind, frame.schema_id, frame.payload)
                 if isinstance(event, Command):
                     ledger.take_command(frame.at, frame.source_id, event)
+                fix.take(frame.at, event)
             elif frame.kind in _NUMBERED and (take := takers.get(frame.source_id)) is not None:
                 series = frame.source_id, frame.epoch
                 k, last_k[series] = last_k[series] + 1, frame.source_sequence
@@ -167,7 +172,9 @@ def _read(log: RecordedLog, ledger: Ledger) -> int:
                     ledger.fault(
                         f"The log contains output {frame.source_sequence} at {frame.at}, but {k} is next."
                     )
-                take(frame.at, frame.cause, decode(frame.kind, frame.schema_id, frame.payload))
+                event = decode(frame.kind, frame.schema_id, frame.payload)
+                take(frame.at, frame.cause, event)
+                fix.take(frame.at, event)
     return survey.end
 
 

@@ -10,6 +10,7 @@ end, open orders and balances can be compared with the state machines.
 3. A trade has two reports, of two accounts and two sides, with the same price and quantity.
 4. Of all commands of an account with the same key, one is decided. `Repeated` answers only keys that were decided or
    skipped before.
+5. `exchange.fix.ledger` checks the commands and answers of FIX orders. Here they count from their acceptance on.
 """
 
 from collections import Counter, defaultdict
@@ -127,6 +128,9 @@ class Ledger:
             isinstance(event, Rejected) and not event.order
         ):
             return
+        if isinstance(event, _Accepted) and event.order < 0:
+            self._accept(at, cause, event)
+            return
         entry = self.commands.get(cause)
         if entry is None:
             self.fault(f"{event} at {at} answers {cause}, where the log contains no command.")
@@ -147,6 +151,9 @@ class Ledger:
             entry.answer = at
             self.rejected += 1
             return
+        self._accept(at, cause, event)
+
+    def _accept(self, at: int, cause: int, event: _Accepted) -> None:
         self._accepted[at] = cause, event
         if isinstance(event, OrderAccepted):
             if event.order in self.orders:
@@ -176,8 +183,8 @@ class Ledger:
             self.fault(f"{event} at {at} has the cause {cause}, where risk has accepted no command.")
             return
         command, accepted = found
-        entry = self.commands[command]
-        if answer_key(event) == entry.key and not entry.answer:
+        entry = self.commands.get(command)
+        if entry is not None and answer_key(event) == entry.key and not entry.answer:
             entry.answer = at
         if isinstance(event, ExecutionReport):
             self.reports += 1

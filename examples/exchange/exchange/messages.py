@@ -5,11 +5,13 @@
 2006-2007  queries     of clients, answered by market data and by risk
 2011-2019  events      of risk
 2021-2024  events      of matching and market data
+2031-2043  for FIX     see `exchange.fix.messages`
 ```
 
 Prices are whole ticks, quantities are whole lots, and money is ticks times lots, so all numbers are integers. An
 account numbers its orders itself, each with a higher number than the one before, so that duplicate commands are
 detected. `order_id` combines account and number into the id of the order, which all other messages use.
+Orders of FIX counterparties have no number, and a negative id.
 
 A command may have a *key*: a number that increases with each command of its account. Of all commands of an account with
 the same key, exactly one is decided, regardless of the sender, the gateway and the number of copies. `Repeated` answers

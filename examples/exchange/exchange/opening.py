@@ -17,6 +17,7 @@ from sequencer.cli import protect_streams
 from sequencer.client import Client
 from sequencer.errors import RetryableError, SequencerError
 
+from exchange.fix.messages import ListSymbol
 from exchange.load import ask
 from exchange.messages import CASH, AccountStatus, BookDepth, Deposit, OpenInstrument
 from exchange.wire import MATCHING, RISK, publish
@@ -29,6 +30,7 @@ COMMANDS: Final[tuple[msgspec.Struct, ...]] = (
         for account in ACCOUNTS
         for asset, amount in ((CASH, 10_000_000), (1, 100_000))
     ),
+    ListSymbol(1, "ABC"),
 )
 RETRY_S: Final = 1.0
 

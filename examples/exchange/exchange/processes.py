@@ -17,6 +17,7 @@ from sequencer.errors import FailedError
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
 from sequencer.node import Timing
 
+from exchange.fix.messages import FIX_COMMANDS
 from exchange.messages import COMMANDS, AccountStatus, BookDepth
 from exchange.wire import MATCHING, RISK, SCHEMAS
 
@@ -31,7 +32,7 @@ SERVICES: Final[dict[str, list[str]]] = {
 }
 """State machines of each service, as arguments of `sequencer service`."""
 CLIENT_SCHEMAS: Final = {
-    RISK: [SCHEMAS[one] for one in (*COMMANDS, AccountStatus)],
+    RISK: [SCHEMAS[one] for one in (*COMMANDS, AccountStatus, *FIX_COMMANDS)],
     MATCHING: [SCHEMAS[BookDepth]],
 }
 """Schemas that clients send to each service."""

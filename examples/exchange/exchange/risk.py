@@ -7,6 +7,7 @@
    the key. Therefore commands with keys are checked in their handlers, which may change the state.
 4. The reports of matching arrive through the log. Risk books the trades, and releases amounts that an order no longer
    needs.
+5. Requests of FIX counterparties go to `exchange.fix.desk`, which uses the same checks and holds.
 
 A market order has no price. Risk sets a limit of a tenth beyond the last trade of the instrument, which bounds the cost
 of the order. `OrderAccepted` contains this limit, and matching does not trade beyond it.
@@ -26,6 +27,8 @@ from sequencer.state_machine import (
 )
 
 from exchange.accounts import Account, Hold, book_trade, set_hold
+from exchange.fix.desk import Desk
+from exchange.fix.messages import FixCancel, FixCancelAll, FixOrder, FixReplace, ListSymbol, SymbolListed
 from exchange.messages import (
     ACCOUNT_MAX,
     AMOUNT_MAX,
@@ -76,6 +79,8 @@ class Risk(StateMachine):
     """Price of the last trade of each open instrument, or its reference price."""
     keys: dict[int, int]
     """Highest key of each account that has sent commands with keys."""
+    desk: Desk | None = None
+    """Becomes state with the first FIX command. So logs without FIX keep the digests that they have recorded."""
 
     def __init__(self) -> None:
         self.accounts = {}
@@ -192,17 +197,71 @@ class Risk(StateMachine):
         if replace.key and (reason := self._why_not_replace(replace)) is not None:
             ctx.emit(_refuse_replace(replace, reason))
             return
-        order = order_id(replace.account, replace.number)
-        hold = self.holds[order]
-        hold.next_price, hold.next_quantity = replace.price, replace.quantity
-        set_hold(self.accounts[replace.account], hold, hold.needed())
-        ctx.emit(ReplaceAccepted(order, replace.account, hold.instrument, replace.quantity, replace.price))
+        self._accept_replace(order_id(replace.account, replace.number), replace.quantity, replace.price, ctx)
+
+    # Commands for FIX.
+
+    @handles(ListSymbol)
+    def list_symbol(self, listing: ListSymbol, ctx: Context) -> None:
+        """Offer an instrument to FIX clients."""
+        symbols = self._desk().symbols
+        if listing.symbol in symbols or listing.instrument not in self.last_prices:
+            ctx.emit(Rejected(0, 0, Request.OPEN_INSTRUMENT, Reason.BAD_INSTRUMENT))
+            return
+        symbols[listing.symbol] = listing.instrument
+        ctx.emit(SymbolListed(listing.instrument, listing.symbol))
+
+    @handles(FixOrder)
+    def fix_order(self, request: FixOrder, ctx: Context) -> None:
+        """Decide a new order of a counterparty."""
+        self._desk().take_order(request, self, ctx)
+
+    @handles(FixCancel)
+    def fix_cancel(self, request: FixCancel, ctx: Context) -> None:
+        """Decide a cancel of a counterparty."""
+        self._desk().take_cancel(request, ctx)
+
+    @handles(FixReplace)
+    def fix_replace(self, request: FixReplace, ctx: Context) -> None:
+        """Decide a replace of a counterparty."""
+        self._desk().take_replace(request, self, ctx)
+
+    @handles(FixCancelAll)
+    def fix_cancel_all(self, request: FixCancelAll, ctx: Context) -> None:
+        """Cancel the open orders of a counterparty."""
+        self._desk().cancel_all(request.counterparty, ctx)
+
+    def try_order(self, order: int, new: NewOrder, ctx: Context) -> Reason | None:
+        """Accept an order that has an id instead of a number, or return the reason for its refusal."""
+        if (reason := self._why_not(new, is_numbered=False)) is not None:
+            return reason
+        account, price = self.accounts[new.account], self._bound(new) if new.kind is MARKET else new.price
+        hold = Hold(new.account, new.instrument, new.side, price, new.quantity, new.quantity, 0)
+        self.holds[order] = hold
+        set_hold(account, hold, hold.needed())
+        account.open_orders += 1
+        ctx.emit(OrderAccepted(order, new.account, new.instrument, new.side, new.kind, new.quantity, price))
+        return None
+
+    def try_replace(self, order: int, quantity: int, price: int, ctx: Context) -> Reason | None:
+        """Accept a replace of an open order, or return the reason for its refusal."""
+        reason = self._why_not_change(self.holds[order], quantity, price)
+        if reason is None:
+            self._accept_replace(order, quantity, price, ctx)
+        return reason
+
+    def _desk(self) -> Desk:
+        if self.desk is None:
+            self.desk = Desk()
+        return self.desk
 
     # Reports of matching.
 
     @handles(ExecutionReport)
     def report(self, report: ExecutionReport, ctx: Context) -> None:
         """Book a trade, and release the amount that the order no longer needs."""
+        if report.order < 0:
+            self._desk().take_report(report, ctx)
         hold = self.holds[report.order]
         account = self.accounts[hold.account]
         if report.last_quantity:
@@ -250,33 +309,44 @@ class Risk(StateMachine):
         self.keys[account] = key
         return True
 
+    def _accept_replace(self, order: int, quantity: int, price: int, ctx: Context) -> None:
+        hold = self.holds[order]
+        hold.next_price, hold.next_quantity = price, quantity
+        set_hold(self.accounts[hold.account], hold, hold.needed())
+        ctx.emit(ReplaceAccepted(order, hold.account, hold.instrument, quantity, price))
+
     def _why_not_cancel(self, cancel: CancelOrder) -> Reason | None:
-        is_open = order_id(cancel.account, cancel.number) in self.holds
-        return None if is_open else Reason.UNKNOWN_ORDER
+        # A negative number must not reach an order of the FIX desk.
+        order = order_id(cancel.account, cancel.number)
+        return None if order > 0 and order in self.holds else Reason.UNKNOWN_ORDER
 
     def _why_not_replace(self, replace: ReplaceOrder) -> Reason | None:
-        hold = self.holds.get(order_id(replace.account, replace.number))
+        order = order_id(replace.account, replace.number)
+        hold = self.holds.get(order)
+        if hold is None or order < 0:
+            return Reason.UNKNOWN_ORDER
+        return self._why_not_change(hold, replace.quantity, replace.price)
+
+    def _why_not_change(self, hold: Hold, quantity: int, price: int) -> Reason | None:
         reason = None
-        if hold is None:
-            reason = Reason.UNKNOWN_ORDER
-        elif hold.next_price:
+        if hold.next_price:
             reason = Reason.REPLACE_UNDER_WAY
-        elif not 0 < replace.price <= PRICE_MAX:
+        elif not 0 < price <= PRICE_MAX:
             reason = Reason.BAD_PRICE
-        elif not 0 < replace.quantity <= QUANTITY_MAX:
+        elif not 0 < quantity <= QUANTITY_MAX:
             reason = Reason.BAD_QUANTITY
         else:
-            account = self.accounts[replace.account]
-            leaves = max(hold.leaves, replace.quantity - (hold.quantity - hold.leaves))
+            account = self.accounts[hold.account]
+            leaves = max(hold.leaves, quantity - (hold.quantity - hold.leaves))
             if hold.side:
                 position = account.positions[hold.instrument]
                 if leaves - hold.amount > position.quantity - position.held:
                     reason = Reason.TOO_SMALL_POSITION
-            elif max(hold.price, replace.price) * leaves - hold.amount > account.cash - account.held:
+            elif max(hold.price, price) * leaves - hold.amount > account.cash - account.held:
                 reason = Reason.TOO_LITTLE_MONEY
         return reason
 
-    def _why_not(self, new: NewOrder) -> Reason | None:
+    def _why_not(self, new: NewOrder, is_numbered: bool = True) -> Reason | None:
         account = self.accounts.get(new.account)
         if account is None:
             return Reason.BAD_ACCOUNT
@@ -285,7 +355,7 @@ class Risk(StateMachine):
         quantity = new.quantity
         if not 0 < quantity <= QUANTITY_MAX:
             return Reason.BAD_QUANTITY
-        if not account.last_number < new.number <= NUMBER_MAX:
+        if not account.last_number < new.number <= NUMBER_MAX and is_numbered:
             return Reason.NUMBER_NOT_HIGHER
         price = new.price
         if new.kind is MARKET:

@@ -9,6 +9,7 @@ from sequencer.errors import RejectedError, RetryableError
 from sequencer.state_machine import schema_of
 from sequencer.types import FrameKind, Position
 
+from exchange.fix.messages import FIX_COMMANDS, FIX_EVENTS
 from exchange.messages import (
     COMMANDS,
     QUERIES,
@@ -52,10 +53,13 @@ def schema_id_of(cls: type[msgspec.Struct]) -> int:
     return schema_of(cls, cls.__name__).schema_id
 
 
-SCHEMAS: Final[dict[type[msgspec.Struct], int]] = {cls: schema_id_of(cls) for cls in (*COMMANDS, *QUERIES)}
+SCHEMAS: Final[dict[type[msgspec.Struct], int]] = {
+    cls: schema_id_of(cls) for cls in (*COMMANDS, *QUERIES, *FIX_COMMANDS)
+}
 """Schema ids of the messages that clients send."""
 DECODERS: Final[dict[int, Callable[[bytes], msgspec.Struct]]] = {
-    schema_id_of(cls): msgspec.msgpack.Decoder(cls).decode for cls in (*COMMANDS, *EVENTS)
+    schema_id_of(cls): msgspec.msgpack.Decoder(cls).decode
+    for cls in (*COMMANDS, *EVENTS, *FIX_COMMANDS, *FIX_EVENTS)
 }
 """Decoders for the payloads of messages and outputs, by schema id."""
 

@@ -76,10 +76,13 @@ class View(msgspec.Struct):
                 accounts.repeat(message.cause, it)
             case ExecutionReport():
                 order = books.report(it, keep)
-                accounts.report(message.position, it, order, tell_account)
+                # Orders of FIX counterparties have negative ids. They change the books, but have no executions here.
+                if it.order > 0:
+                    accounts.report(message.position, it, order, tell_account)
             case TooLate():
                 books.too_late(it.order)
-                accounts.too_late(message.position, it, tell_account)
+                if it.order > 0:
+                    accounts.too_late(message.position, it, tell_account)
             case InstrumentOpened():
                 books.open(it.instrument, it.symbol)
             case TopOfBook():
@@ -88,9 +91,10 @@ class View(msgspec.Struct):
                 pass
 
     def open_orders(self, account: int) -> list[OpenOrder]:
-        """Return the open orders of an account."""
+        """Return the open orders of an account, except those of FIX counterparties."""
         books = self.books
-        found = [(number & _NUMBER_MASK, books.orders[number]) for number in books.orders_of.get(account, ())]
+        ids = books.orders_of.get(account, ())
+        found = [(order & _NUMBER_MASK, books.orders[order]) for order in ids if order > 0]
         return [
             OpenOrder(number, it.instrument, SIDES[it.side], it.price, it.quantity, it.leaves)
             for number, it in sorted(found, key=itemgetter(0))
