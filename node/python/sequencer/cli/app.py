@@ -4,9 +4,12 @@ Each command has a module of its own, named like the command. Only the module of
 because all of them together would triple the start-up time.
 """
 
+import gc
 import sys
+from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
+from typing import NoReturn
 
 from sequencer._stop_requests import end_process
 from sequencer.cli.exits import EPILOG, ExitCode, exit_code
@@ -59,8 +62,16 @@ def make_app(command: str | None = None) -> Commands:
 
 def main() -> None:
     """Run the command of this process's command line, and exit with an `ExitCode`."""
+    run_program(make_app)
+
+
+def run_program(make: Callable[[str | None], Commands], name: str | None = None) -> NoReturn:
+    """Load the command of this process's command line with `make`, run it, and exit."""
     protect_streams()
-    end_process(run())
+    # Modules live as long as the process. Searching them for garbage, during the imports and again at the exit, would
+    # take a quarter of the time of a short command. `program_options` enables the collector again.
+    gc.disable()
+    end_process(run_app(make(next(iter(sys.argv[1:]), None)), name=name))
 
 
 def run(arguments: list[str] | None = None) -> int:

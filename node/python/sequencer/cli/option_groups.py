@@ -6,6 +6,7 @@ the command, so the options, their defaults and their help texts are defined onc
 All numbers on a command line are checked here against the limits that every command has.
 """
 
+import gc
 import inspect
 import os
 from collections.abc import Callable
@@ -44,6 +45,10 @@ def program_options(
     ] = False,
 ) -> None:
     """Take the options that stand before the command; the callback of a whole program."""
+    if not gc.isenabled():
+        # The program is loaded, including the modules that `typer` imports for its first option.
+        gc.freeze()
+        gc.enable()
 
 
 @runtime_checkable

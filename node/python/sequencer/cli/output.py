@@ -2,24 +2,26 @@
 
 Invariant: text stays text. These functions escape control characters and interpret no markup, so a name or a message
 cannot control the terminal or forge a line. Commands write for people only through this module.
+
+Only the functions for views import `rich`, which takes a tenth of the start-up time of a command.
 """
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
-from rich.console import Console, ConsoleOptions, RenderableType
-from rich.live import Live
-from rich.segment import Segment
-from rich.table import Table
-from rich.text import Text
 
 from sequencer._printable import printable, printable_lines
 from sequencer.errors import RefusedError
+
+if TYPE_CHECKING:
+    from rich.console import Console, RenderableType
+    from rich.table import Table
+    from rich.text import Text
 
 _WIDE = 10_000
 """Width of the output without a terminal, at which no line is wrapped."""
@@ -85,15 +87,19 @@ def print_note(text: str) -> None:
     sys.stderr.write(f"{printable_lines(_rewrite(text))}\n")
 
 
-def make_line(text: str, style: str = "") -> Text:
+def make_line(text: str, style: str = "") -> "Text":
     """Return one line of a view."""
+    from rich.text import Text
+
     return Text(printable(_rewrite(text)), style=style)
 
 
 def make_table(
     columns: Sequence[str], rows: Iterable[Sequence[object]], *, right: Sequence[str] = ()
-) -> Table:
+) -> "Table":
     """Return a table. The columns named in `right` contain numbers and are right-aligned."""
+    from rich.table import Table
+
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in columns:
         table.add_column(make_line(column), justify="right" if column in right else "left", overflow="fold")
@@ -102,13 +108,15 @@ def make_table(
     return table
 
 
-def print_table(view: RenderableType) -> None:
+def print_table(view: "RenderableType") -> None:
     """Print a table, or another view."""
     make_console().print(view)
 
 
-def print_updates(views: Iterable[RenderableType]) -> None:
+def print_updates(views: Iterable["RenderableType"]) -> None:
     """Show each view in place of the one before. Without a terminal, print one below the other."""
+    from rich.live import Live
+
     console = make_console()
     if not console.is_terminal:
         for view in views:
@@ -119,20 +127,11 @@ def print_updates(views: Iterable[RenderableType]) -> None:
             live.update(view, refresh=True)
 
 
-def make_console(*, stderr: bool = False) -> Console:
+def make_console(*, stderr: bool = False) -> "Console":
     """Return a console for views and progress bars. Without a terminal, its lines are not wrapped."""
-    console = _TextConsole(stderr=stderr, markup=False, emoji=False, highlight=False)
+    from sequencer.cli._console import TextConsole
+
+    console = TextConsole(stderr=stderr, markup=False, emoji=False, highlight=False)
     if not console.is_terminal:
         console.width = _WIDE
     return console
-
-
-class _TextConsole(Console):
-    """Escapes the control characters in any view, also in text that does not come from `make_line`."""
-
-    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
-        for part in super().render(renderable, options):
-            if part.control:
-                yield part
-            else:
-                yield Segment("\n".join(map(printable, part.text.split("\n"))), part.style)

@@ -3,15 +3,6 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from rich.progress import (
-    BarColumn,
-    DownloadColumn,
-    Progress,
-    TaskProgressColumn,
-    TextColumn,
-    TransferSpeedColumn,
-)
-
 from sequencer.cli.output import make_console
 
 
@@ -25,6 +16,15 @@ def byte_progress(**titles: str) -> Iterator[Callable[[str, int, int], None]]:
     Yields:
         A function that takes the name of a step, the bytes that are done, and all bytes.
     """
+    from rich.progress import (
+        BarColumn,
+        DownloadColumn,
+        Progress,
+        TaskProgressColumn,
+        TextColumn,
+        TransferSpeedColumn,
+    )
+
     console = make_console(stderr=True)
     columns = (
         TextColumn("{task.description}", markup=False),

@@ -3,13 +3,10 @@
 As in `sequencer.cli.app`, only the modules of the requested command are imported.
 """
 
-import sys
 from importlib import import_module
 
-from sequencer._stop_requests import end_process
 from sequencer.cli import app as sequencer_app
 from sequencer.cli.option_groups import Commands, program_options
-from sequencer.cli.streams import protect_streams
 
 _NAME = "kubectl sequencer"
 _CLUSTERS = ("status", "logs", "upgrade", "finalize", "replace", "pause", "resume", "connect")
@@ -49,5 +46,4 @@ def make_app(command: str | None = None) -> Commands:
 
 def main() -> None:
     """Run the plugin."""
-    protect_streams()
-    end_process(sequencer_app.run_app(make_app(next(iter(sys.argv[1:]), None)), name=_NAME))
+    sequencer_app.run_program(make_app, _NAME)
