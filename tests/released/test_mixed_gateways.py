@@ -5,6 +5,8 @@ over, or stopped, and the gateway of the other build takes over. Processes, loop
 must hold each number once and in order, and no gateway may be active after its successor.
 """
 
+import contextlib
+import socket
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,7 +17,10 @@ from released.log_audit import check_log
 from released.mixed_cluster import MixedCluster, read_metrics, start_replica
 from released.tellers import IN_LINE, Tellers
 from sequencer.cli.exits import ExitCode
+from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind
+from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.gateways import GatewayProcess
 
 EACH_WAY = ("killed", "killed", "handed over", "handed over", "stopped", "stopped")
 
@@ -75,6 +80,34 @@ def test_a_canary_beside_a_gateway_of_a_release_needs_a_snapshot_of_it(
                 tellers.wait_until_active(back)
                 assert back.text().count("a snapshot was taken up") == 1
         tellers.check()
+
+
+def test_gateways_of_the_latest_release_and_of_this_build_relay_to_each_other(tmp_path, latest):
+    ports = dict(zip((latest, CURRENT), free_ports(2), strict=True))
+
+    def start(build):
+        config = tmp_path / f"mirror-{build.name}.toml"
+        config.write_text(f"port = {ports[build]}\n", encoding="utf-8")
+        options = ("--config", str(config), "--relay-host", "127.0.0.1")
+        return GatewayProcess(
+            cluster, "released.mirror:Mirror", "mirror", build.name, *options, python=build.python
+        )
+
+    def is_answered(build, by):
+        with (
+            contextlib.suppress(ConnectionError),
+            socket.create_connection(("127.0.0.1", ports[build]), WAIT_S) as client,
+        ):
+            return client.recv(100) == b"%d\n" % by.process.pid or None
+        return None
+
+    with MixedCluster(tmp_path, {1: CURRENT}) as cluster, start(latest) as old:
+        old.wait_for_text(IN_LINE)
+        with start(CURRENT) as new:
+            new.wait_for_text(IN_LINE)
+            wait_for(lambda: is_answered(CURRENT, by=old), "an answer of the release through this build")
+            old.hand_over()
+            wait_for(lambda: is_answered(latest, by=new), "an answer of this build through the release")
 
 
 def take_turns(tellers: Tellers, released: Build, ends: Sequence[str]) -> None:

@@ -5,6 +5,7 @@ each line that they receive. The active gateway is killed or hands over, and a w
 fill. No client ever receives a line of an earlier epoch after any client has received one of a later epoch.
 """
 
+import asyncio
 import contextlib
 import errno
 import socket
@@ -17,8 +18,12 @@ from typing import Self
 import msgspec
 import pytest
 from sequencer._tls import Tls
+from sequencer.client import Client
+from sequencer.gateway import _relay_wire as wire
+from sequencer.gateway._role import read_announcement
 from sequencer.local.setup import free_ports
 from support.machines.gateways import WORD
+from support.machines.relay import ask_who
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.gateways import GatewayProcess
@@ -27,6 +32,9 @@ from support.processes.services import ReplicaProcess
 
 NAMES = ("east", "north", "west")
 IN_LINE = "ready: in line"
+PROMOTED = "message=active"
+PATIENT_S = 10.0
+"""Timeout with which a busy host neither moves the role nor closes waiting clients."""
 
 
 @pytest.fixture(scope="module")
@@ -106,14 +114,14 @@ class Group:
         self.ports = dict(zip(NAMES, free_ports(3), strict=True))
         self._probes = dict(zip(NAMES, free_ports(3), strict=True))
 
-    def start(self, name: str, tls: str = "") -> GatewayProcess:
+    def start(self, name: str, tls: str = "", more: str = "", **process) -> GatewayProcess:
         """Start a gateway, and wait until it could take the role."""
         config = self._cluster.directory / f"{self._name}-{name}.toml"
-        config.write_text(f"port = {self.ports[name]}\ntls = {tls!r}\n", encoding="utf-8")
+        config.write_text(f"port = {self.ports[name]}\ntls = {tls!r}\n{more}", encoding="utf-8")
         options = ("--config", str(config), "--relay-host", "127.0.0.1")
         probe = ("--metrics", f"127.0.0.1:{self._probes[name]}")
         made = GatewayProcess(
-            self._cluster, "support.machines.relay:Crier", self._name, name, *options, *probe
+            self._cluster, "support.machines.relay:Crier", self._name, name, *options, *probe, **process
         )
         made.wait_for_text(IN_LINE)
         return made
@@ -258,3 +266,57 @@ def test_without_a_relay_only_the_active_gateway_listens_at_a_port_that_is_activ
             wait_for(lambda: refuses("east") or None, "a closed port")
             west.hand_over()
             at_east.wait_for_epoch(epoch + 1)
+
+
+@pytest.fixture(scope="module")
+def pair(cluster):
+    """Run two gateways whose clients stay during elections. Only the second one may open 1,024 files at its start."""
+    group, more = Group(cluster, "pair"), "active_only = true\nstays = true\n"
+    with (
+        group.start("east", more=more, timeout_s=PATIENT_S) as east,
+        group.start(
+            "west", more=more, timeout_s=PATIENT_S, wrap=("sh", "-c", 'ulimit -Sn 1024; exec "$@"', "sh")
+        ),
+    ):
+        wait_for(lambda: group.ask("west", "/readyz")[0] == 200 or None, "a relay")
+        yield group, east
+
+
+def connect(port):
+    return socket.create_connection(("127.0.0.1", port), WAIT_S)
+
+
+def test_the_server_sees_the_address_of_each_of_many_clients_that_connect_at_once_through_a_relay(pair):
+    group, _ = pair
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(connect(group.ports["west"])) for _ in range(520)]
+        assert [ask_who(one) for one in clients] == [one.getsockname() for one in clients]
+
+
+def test_a_relayed_connection_continues_after_an_election(cluster, pair):
+    group, east = pair
+    with connect(group.ports["west"]) as client:
+        assert ask_who(client) == client.getsockname()
+        promotions = east.text().count(PROMOTED)
+        cluster.hand_over(to=min(set(cluster.running) - {cluster.leader()}))
+        east.wait_for_text(PROMOTED, promotions + 1)
+        assert ask_who(client) == client.getsockname()
+
+
+def test_only_a_reader_of_the_log_can_name_a_client_at_the_port_for_other_gateways(cluster, pair):
+    async def announcement():
+        async with (
+            Client(list(cluster.addresses.values()), cluster=cluster.name) as client,
+            contextlib.aclosing(client.subscribe(None)) as frames,
+        ):
+            async for frame in frames:
+                if found := read_announcement(frame.payload):
+                    return found, frame.epoch
+        return None
+
+    found, epoch = asyncio.run(asyncio.wait_for(announcement(), WAIT_S))
+    claimed = ("2001:db8::1", 7, 0, 0)
+    for key, expected in ((found.key, claimed[:2]), (bytes(wire.KEY_BYTES), None), (b"", None)):
+        with connect(int(found.relay.rpartition(":")[2])) as one:
+            one.sendall(wire.client_hello(0, epoch, key, claimed))
+            assert ask_who(one) == expected

@@ -11,6 +11,9 @@ from sequencer.errors import NotActiveError, RejectedError, RetryableError
 from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from support.machines.gateways import Word
 
+WHO = b"who?"
+"""A client that says this gets a line with its address, as the server sees it."""
+
 
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Port for clients, and the directory with a certificate for it."""
@@ -18,6 +21,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     port: int
     tls: str = ""
     active_only: bool = False
+    stays: bool = False
 
 
 class Crier(Gateway):
@@ -31,6 +35,7 @@ class Crier(Gateway):
         assert isinstance(config, Config)
         self._port, self._active_only = config.port, config.active_only
         self._tls = Tls(config.tls, is_server=True).context if config.tls else None
+        self._stays = config.stays
         self._number = 0
         self._clients: set[asyncio.StreamWriter] = set()
 
@@ -44,7 +49,7 @@ class Crier(Gateway):
         try:
             while data := await reader.read(1 << 16):
                 # Answer what a client says, so that tests can send much in both directions.
-                writer.write(data)
+                writer.write(_peer(writer) if data == WHO else data)
                 await writer.drain()
         except ConnectionError:
             pass
@@ -59,9 +64,10 @@ class Crier(Gateway):
                 client.write(b"%d\n" % self.link.role_epoch)
 
     def on_demote(self, reason: DemoteReason) -> None:
-        """Disconnect all clients."""
-        for client in self._clients:
-            client.close()
+        """Disconnect all clients, unless they stay during elections."""
+        if self.link.other_acts or reason is DemoteReason.HANDED_OVER or not self._stays:
+            for client in self._clients:
+                client.close()
 
     def on_tick(self) -> None:
         """Publish a word while active."""
@@ -73,6 +79,23 @@ class Crier(Gateway):
     async def on_stop(self) -> None:
         """Close the port."""
         self._server.close()
+
+
+def _peer(writer):
+    peer = writer.get_extra_info("peername")
+    assert peer == writer.get_extra_info("socket").getpeername()
+    return f"you are {peer[0]}:{peer[1]}\n".encode()
+
+
+def ask_who(client):
+    """Return the address under which the server knows a connected socket; None if it closes the connection."""
+    with contextlib.suppress(ConnectionError), client.makefile("rb") as lines:
+        client.sendall(WHO)
+        for line in lines:
+            if line.startswith(b"you are "):
+                host, _, port = line.split()[-1].decode().rpartition(":")
+                return host, int(port)
+    return None
 
 
 def _ignore(future: "asyncio.Future[Any]") -> None:

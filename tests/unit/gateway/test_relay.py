@@ -78,7 +78,13 @@ def test_bytes_that_wait_for_a_slow_client_are_dropped_when_the_role_has_ended()
         server, server_end = socket.socketpair()
         for one in (client, client_end, server, server_end):
             one.setblocking(False)
-        pipe = Pipe(client_end, server_end, may_pass=lambda: may_pass, on_end=lambda _: ended.set())
+        pipe = Pipe(
+            client_end,
+            server_end,
+            may_pass=lambda: may_pass,
+            on_hold=lambda pipe: pipe.end(is_reset=True),
+            on_end=lambda _: ended.set(),
+        )
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(client, b"order")
         assert await loop.sock_recv(server, 100) == b"order"
@@ -99,6 +105,33 @@ def test_bytes_that_wait_for_a_slow_client_are_dropped_when_the_role_has_ended()
         server.close()
 
     asyncio.run(story())
+
+
+def test_bytes_wait_in_both_directions_until_they_may_pass_again():
+    async def story():
+        may_pass, held = False, asyncio.Queue()
+        (client, client_end), (server, server_end) = socket.socketpair(), socket.socketpair()
+        for one in (client, client_end, server, server_end):
+            one.setblocking(False)
+        pipe = Pipe(client_end, server_end, may_pass=lambda: may_pass, on_hold=held.put_nowait, on_end=id)
+        with client, server:
+            for one in (client, server):
+                one.send(b"first")
+                await held.get()
+                one.send(b" second")
+                one.shutdown(socket.SHUT_WR)
+            for one in (client, server):
+                with pytest.raises(BlockingIOError):
+                    one.recv(1)
+            may_pass = True
+            pipe.resume()
+            for one in (client, server):
+                found = b""
+                while data := await _read(one):
+                    found += data
+                assert found == b"first second"
+
+    asyncio.run(asyncio.wait_for(story(), WAIT_S))
 
 
 async def _read(found: socket.socket) -> bytes:

@@ -87,12 +87,14 @@ class Link(Protocol):
         """Open a port for clients, and return a listening socket for a server of `asyncio`.
 
         Call it in `on_start`. With `GatewaySettings.relay_host`, clients may connect to any gateway of the group: the
-        server gets only the clients of the active gateway, and a warm gateway relays its clients to that one. They are
-        disconnected when the role changes. Without that setting, the server gets all clients.
+        server gets only the clients of the active gateway, and a warm gateway relays its clients to that one. They keep
+        their address as `peername`, and are disconnected when another gateway gets the role. Without that setting, the
+        server gets all clients.
 
         Args:
             active_only: Without a relay, let the kernel refuse connections while this gateway is not active, so that
-                clients try their next address. During an election in the cluster, new connections wait instead.
+                clients try their next address. During an election in the cluster, new connections wait instead. With a
+                relay, accept only relayed clients whose address is known, which those of release 0.2.0 are not.
 
         Raises:
             OSError: The port is in use, or the host has no such address.

@@ -93,6 +93,7 @@ class Member:
         role_epoch: Epoch of the role while this gateway holds it, otherwise 0.
         counts: Event counters by name.
         relay: Address at which this gateway accepts clients of other gateways; empty for none.
+        relay_key: Key that they need there.
     """
 
     def __init__(
@@ -126,6 +127,7 @@ class Member:
         self.role_epoch = 0
         self.counts: Counter[str] = Counter()
         self.relay = ""
+        self.relay_key = b""
 
     @property
     def may_speak(self) -> bool:
@@ -365,7 +367,7 @@ class Member:
         sign = Sign(self._life, number, self._settings.public, self.code)
         try:
             if self.relay and (self._role.relay != self.relay or number % SIGNS_PER_TIMEOUT == 0):
-                own = encode_announcement(Announcement(self.relay, self._settings.name))
+                own = encode_announcement(Announcement(self.relay, self._settings.name, self.relay_key))
                 session.publish_nowait(own).add_done_callback(_ignore)
             future = session.publish_nowait(encode_sign(sign))
         except (RejectedError, NotActiveError, WindowFullError):

@@ -1,7 +1,7 @@
 """Moves the bytes of one connection to another one and back, as long as a condition holds.
 
-The condition is checked directly before each transmission. So no bytes wait in a buffer of this process and leave it
-after the condition has ended.
+The condition is checked directly before each transmission. While it is false, at most one chunk for each direction
+waits in this process, and nothing more is read.
 """
 
 import asyncio
@@ -22,6 +22,7 @@ class Pipe:
         client: Connection of the client; non-blocking, like the other one.
         server: Connection to the active gateway.
         may_pass: Returns whether bytes may pass at this moment.
+        on_hold: Called if bytes may not pass. They wait for `resume` or `end`.
         on_end: Called once, after both connections are closed.
 
     Attributes:
@@ -34,11 +35,14 @@ class Pipe:
         server: socket.socket,
         *,
         may_pass: Callable[[], bool],
+        on_hold: Callable[["Pipe"], None],
         on_end: Callable[["Pipe"], None],
     ) -> None:
         self._sockets = (client, server)
         self._may_pass = may_pass
+        self._on_hold = on_hold
         self._on_end = on_end
+        self._held: list[tuple[socket.socket, socket.socket, memoryview]] = []
         self._open_ways = 2
         self.is_blocked = False
         self._loop = asyncio.get_running_loop()
@@ -48,6 +52,12 @@ class Pipe:
         self._loop.add_reader(client, self._read, client, server)
         self._loop.add_reader(server, self._read, server, client)
 
+    def resume(self) -> None:
+        """Try again to send the bytes that could not pass."""
+        held, self._held = self._held, []
+        for source, target, data in held:
+            self._loop.add_writer(target, self._write_rest, source, target, data)
+
     def end(self, *, is_reset: bool = False) -> None:
         """Close both connections.
 
@@ -56,6 +66,7 @@ class Pipe:
         """
         if self._sockets[0].fileno() < 0:
             return
+        self._held.clear()
         for one in self._sockets:
             self._loop.remove_reader(one)
             self._loop.remove_writer(one)
@@ -89,7 +100,10 @@ class Pipe:
         self, source: socket.socket, target: socket.socket, data: memoryview, *, is_waiting: bool
     ) -> None:
         if not self._may_pass():
-            self.end(is_reset=True)
+            self._loop.remove_reader(source)
+            self._loop.remove_writer(target)
+            self._held.append((source, target, data))
+            self._on_hold(self)
             return
         try:
             sent = target.send(data)

@@ -4,40 +4,35 @@
 2. A warm gateway keeps a connection to that port, and asks again and again how long the active one may still speak. The
    answer counts from the moment at which the question was sent, by the clock of the warm gateway. So its lease never
    ends later than that of the active one.
-3. A client's connection is relayed in the epoch of the role in which it began. No byte passes after the lease has
-   expired, or after a frame in the log has ended this epoch: then the connection is reset. Otherwise, bytes of the
-   previous gateway could arrive after the next one has spoken.
+3. Bytes of a client's connection pass only while that lease holds. Otherwise, bytes of the previous gateway could
+   arrive after the next one has spoken. They wait if the same process may become active again, as after an election in
+   the cluster. The connection is reset when another one gets the role, or after two timeouts without a lease.
 4. While no gateway is known to be active, new connections wait, for one timeout at most. The server of this gateway
    gets connections only while it is active, so no client stays with a gateway that never was.
 5. Without a relay, a port that is `active_only` listens from the grant of the role until the gateway leaves, another
    one has the role, or two timeouts have passed without a lease. So it stays open during an election in the cluster.
+6. The warm gateway names the client's address, with a key from the announcement. So only a reader of the log can claim
+   an address.
 """
 
 import asyncio
 import contextlib
 import logging
+import secrets
 import socket
-import struct
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from sequencer.gateway import _relay_wire as wire
 from sequencer.gateway._listening import ChosenConnections, Port, open_port
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member
 from sequencer.gateway._pipe import Pipe
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import GatewayState
-from sequencer.node.config_check import split_address
 
 _LOG = logging.getLogger(__name__)
-_HELLO: Final = struct.Struct("<8sBBI")
-"""First bytes on the port for other gateways: magic, purpose, number of the door, epoch of the role."""
-_MAGIC: Final = b"seqrelay"
-_LEASE, _CLIENT = 1, 2
-_QUESTION: Final = struct.Struct("<Q")
-_ANSWER: Final = struct.Struct("<QIQ")
-"""Number of the question, epoch of the role, and remaining time of the lease in ns; 0 if the gateway is not active."""
 _AGAIN_S: Final = 0.005
 """Time until the next question to a gateway that is not active yet."""
 _AGAIN_S_MAX: Final = 0.1
@@ -53,7 +48,20 @@ class _Client(NamedTuple):
     door: int
     """Number of the port that it has reached, in the order in which the gateway has opened them."""
     socket: socket.socket
-    address: object
+    address: tuple[Any, ...]
+
+
+class _Active(NamedTuple):
+    """The holder of the role, as it has announced itself."""
+
+    role_epoch: int
+    session: int
+    address: str
+    key: bytes
+
+    def continues(self, before: "_Active") -> bool:
+        """Return whether this is the same process. One of release 0.2.0 has no key that would prove it."""
+        return self == before or (bool(self.key) and self.key == before.key)
 
 
 class Relay:
@@ -86,7 +94,10 @@ class Relay:
         self._peer_connections: set[socket.socket] = set()
         self._pipes: set[Pipe] = set()
         self._waiting: list[_Client] = []
-        self._found: tuple[int, str] | None = None
+        self._found: _Active | None = None
+        self._piped_to: _Active | None = None
+        self._held: set[Pipe] = set()
+        self._guarded: set[int] = set()
         self._changed = asyncio.Event()
         self._until_s = float("-inf")
         self._useful_s = float("-inf")
@@ -119,6 +130,8 @@ class Relay:
         door = max(self._doors, default=-1) + 1
         opened = Port(host, port, partial(self._welcome, door))
         self._doors[door] = ChosenConnections(opened, partial(self._close, door))
+        if active_only:
+            self._guarded.add(door)
         self._follow_role()
         return self._doors[door]
 
@@ -127,17 +140,16 @@ class Relay:
         if not self._doors:
             return
         grant, own = self._role.grant, self._member.role_epoch
-        relays = self.is_open and not own and self._role.relay
-        found = (grant.role_epoch, self._role.relay) if grant is not None and relays else None
+        found = None
+        if grant is not None and self.is_open and not own and self._role.relay:
+            found = _Active(grant.role_epoch, grant.session, self._role.relay, self._role.key)
         if found != self._found:
             self._found, self._until_s = found, float("-inf")
             self._changed.set()
+        self._tend_pipes()
         if own or self._lease_holds():
             self._useful_s = self._clock()
         self._follow_role()
-        if self._pipes and not self._lease_holds():
-            for pipe in tuple(self._pipes):
-                pipe.end(is_reset=True)
         waiting, self._waiting = self._waiting, []
         for client in waiting:
             self._place(client)
@@ -154,6 +166,27 @@ class Relay:
 
     # Clients.
 
+    def _tend_pipes(self) -> None:
+        """Reset the relayed connections if their gateway cannot continue them, or let bytes pass that have waited."""
+        grant, before = self._role.grant, self._piped_to
+        if before is None:
+            return
+        is_replaced = (grant is not None and grant.session != before.session) or (
+            self._found is not None and not self._found.continues(before)
+        )
+        if is_replaced or not (self._lease_holds() or self.serves):
+            self._piped_to = None
+            for pipe in tuple(self._pipes):
+                pipe.end(is_reset=True)
+        elif self._held and self._lease_holds():
+            for pipe in tuple(self._held):
+                self._held.discard(pipe)
+                pipe.resume()
+
+    def _forget(self, pipe: Pipe) -> None:
+        self._pipes.discard(pipe)
+        self._held.discard(pipe)
+
     def _follow_role(self) -> None:
         """Without a relay, listen only while this gateway is active or may be so in a moment."""
         if self._settings.relay_host:
@@ -168,12 +201,13 @@ class Relay:
 
     def _close(self, door: int) -> None:
         del self._doors[door]
+        self._guarded.discard(door)
         for client in self._waiting:
             if client.door == door:
                 client.socket.close()
         self._waiting = [one for one in self._waiting if one.door != door]
 
-    def _welcome(self, door: int, connection: socket.socket, address: object) -> None:
+    def _welcome(self, door: int, connection: socket.socket, address: tuple[Any, ...]) -> None:
         self._follow_role()
         self._place(_Client(self._clock(), door, connection, address))
 
@@ -194,13 +228,14 @@ class Relay:
         else:
             client.socket.close()
 
-    async def _relay(self, found: tuple[int, str], client: _Client) -> None:
+    async def _relay(self, found: _Active, client: _Client) -> None:
         """Connect a client with the active gateway."""
-        epoch, active = found
-        hello = _HELLO.pack(_MAGIC, _CLIENT, client.door, epoch)
+        hello = wire.client_hello(client.door, found.role_epoch, found.key, client.address)
         try:
             # The host of a gateway that was lost does not answer at all, and another one may be active soon.
-            server = await _connect(active, hello, self._settings.timeout_s / 2 / SIGNS_PER_TIMEOUT)
+            server = await wire.connect(
+                found.address, hello, self._settings.timeout_s / 2 / SIGNS_PER_TIMEOUT
+            )
         except OSError as error:
             _LOG.info("the active gateway cannot be reached", extra={"facts": {"why": str(error)}})
             # Its next answer about the lease shows whether it is there again.
@@ -215,12 +250,14 @@ class Relay:
             server.close()
             self._place(client)
             return
+        self._piped_to = found
         self._pipes.add(
             Pipe(
                 client.socket,
                 server,
-                may_pass=lambda: self._found == found and self._lease_holds(),
-                on_end=self._pipes.discard,
+                may_pass=self._lease_holds,
+                on_hold=self._held.add,
+                on_end=self._forget,
             )
         )
 
@@ -228,7 +265,9 @@ class Relay:
 
     def _lease_holds(self) -> bool:
         grant = self._role.grant
-        is_current = self._found is not None and grant is not None and grant.role_epoch == self._found[0]
+        is_current = (
+            self._found is not None and grant is not None and grant.role_epoch == self._found.role_epoch
+        )
         return is_current and self._clock() < self._until_s
 
     async def _keep_asking(self) -> None:
@@ -252,21 +291,21 @@ class Relay:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
 
-    async def _ask(self, found: tuple[int, str]) -> None:
+    async def _ask(self, found: _Active) -> None:
         """Ask the active gateway for its lease until another one is active."""
-        epoch, address = found
+        epoch, address = found.role_epoch, found.address
         half_s = self._settings.timeout_s / 2
         loop = asyncio.get_running_loop()
-        connection = await _connect(address, _HELLO.pack(_MAGIC, _LEASE, 0, epoch), half_s)
+        connection = await wire.connect(address, wire.HELLO.pack(wire.MAGIC, wire.LEASE, 0, epoch), half_s)
         number = 0
         with connection:
             while self._found == found:
                 number += 1
                 sent_s = self._clock()
                 async with asyncio.timeout(half_s):
-                    await loop.sock_sendall(connection, _QUESTION.pack(number))
-                    answer = await _read(connection, _ANSWER.size)
-                answered, its_epoch, left_ns = _ANSWER.unpack(answer)
+                    await loop.sock_sendall(connection, wire.QUESTION.pack(number))
+                    answer = await wire.read(connection, wire.ANSWER.size)
+                answered, its_epoch, left_ns = wire.ANSWER.unpack(answer)
                 if (answered, its_epoch) == (number, epoch) and left_ns and self._found == found:
                     self._until_s = max(self._until_s, sent_s + left_ns / 1e9)
                     self.look()
@@ -278,77 +317,44 @@ class Relay:
         self._peers = Port(self._settings.relay_host, 0, self._accept_peer)
         host, port = self._peers.address[:2]
         self._member.relay = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        self._member.relay_key = secrets.token_bytes(wire.KEY_BYTES)
         self._spawn(self._keep_asking())
 
-    def _accept_peer(self, connection: socket.socket, address: object) -> None:
+    def _accept_peer(self, connection: socket.socket, address: tuple[Any, ...]) -> None:
         self._peer_connections.add(connection)
         self._spawn(self._serve_peer(connection, address))
 
-    async def _serve_peer(self, connection: socket.socket, address: object) -> None:
-        is_kept = False
+    async def _serve_peer(self, connection: socket.socket, address: tuple[Any, ...]) -> None:
         try:
             async with asyncio.timeout(_PEER_WAIT_S):
-                magic, purpose, door, epoch = _HELLO.unpack(await _read(connection, _HELLO.size))
-            if magic != _MAGIC:
-                return
-            if purpose == _LEASE:
+                magic, purpose, door, epoch = wire.HELLO.unpack(await wire.read(connection, wire.HELLO.size))
+                if magic != wire.MAGIC:
+                    return
+                is_client = purpose == wire.CLIENT and door not in self._guarded
+                if purpose == wire.NAMED_CLIENT:
+                    address, is_client = await wire.read_client(connection, self._member.relay_key), True
+            if purpose == wire.LEASE:
                 await self._answer(connection)
-            elif purpose == _CLIENT and door in self._doors and epoch == self._member.role_epoch:
-                is_kept = self._member.may_speak
-                if is_kept:
-                    self._doors[door].pass_on(connection, address)
+            elif (
+                is_client
+                and door in self._doors
+                and epoch == self._member.role_epoch
+                and self._member.may_speak
+            ):
+                self._doors[door].pass_on(wire.RelayedConnection(connection, address), address)
         except OSError:
             return
         finally:
             self._peer_connections.discard(connection)
-            if not is_kept:
-                connection.close()
+            # This does nothing to a socket that was taken over.
+            connection.close()
 
     async def _answer(self, connection: socket.socket) -> None:
         """Tell another gateway again and again how long this one may still speak."""
         loop = asyncio.get_running_loop()
         while True:
-            (number,) = _QUESTION.unpack(await _read(connection, _QUESTION.size))
+            async with asyncio.timeout(_PEER_WAIT_S + self._settings.timeout_s):
+                (number,) = wire.QUESTION.unpack(await wire.read(connection, wire.QUESTION.size))
             left_s = self._member.lease_s if self._member.may_speak else 0.0
             left_ns = max(0, round(left_s * 1e9))
-            await loop.sock_sendall(connection, _ANSWER.pack(number, self._member.role_epoch, left_ns))
-
-
-async def _connect(address: str, hello: bytes, wait_s: float) -> socket.socket:
-    """Connect to the port of another gateway, and send the first bytes.
-
-    Raises:
-        OSError: It cannot be reached in time.
-    """
-    loop = asyncio.get_running_loop()
-    split = split_address(address)
-    if split is None:
-        raise OSError(f"{address!r} is no address")
-    async with asyncio.timeout(wait_s):
-        family, _, _, _, found = (await loop.getaddrinfo(*split, type=socket.SOCK_STREAM))[0]
-        connection = socket.socket(family, socket.SOCK_STREAM)
-        try:
-            connection.setblocking(False)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await loop.sock_connect(connection, found)
-            await loop.sock_sendall(connection, hello)
-        except BaseException:
-            connection.close()
-            raise
-    return connection
-
-
-async def _read(connection: socket.socket, size: int) -> bytes:
-    """Read this many bytes.
-
-    Raises:
-        ConnectionError: The connection has ended.
-    """
-    loop = asyncio.get_running_loop()
-    data = b""
-    while len(data) < size:
-        more = await loop.sock_recv(connection, size - len(data))
-        if not more:
-            raise ConnectionResetError("the connection has ended")
-        data += more
-    return data
+            await loop.sock_sendall(connection, wire.ANSWER.pack(number, self._member.role_epoch, left_ns))

@@ -40,6 +40,7 @@ class RoleView:
         grant: The valid grant; None while no session holds the role.
         address: Public address of the holder, according to its newest heartbeat; empty before the first one.
         relay: Address at which the holder accepts clients of other gateways; empty until it has announced one.
+        key: Key with which other gateways name a client at that address; empty for a holder of release 0.2.0.
         name: Name of the holder in the group; empty until it has announced it.
         versions: Versions that may get the role.
     """
@@ -49,6 +50,7 @@ class RoleView:
         self.grant: Grant | None = None
         self.address = ""
         self.relay = ""
+        self.key = b""
         self.name = ""
         self.versions = Versions()
 
@@ -79,7 +81,7 @@ class RoleView:
         else:
             found = read_announcement(payload)
             if found is not None:
-                self.relay, self.name = found.relay, found.name
+                self.relay, self.name, self.key = found.relay, found.name, found.key
         return sign
 
     def is_holder(self, source: int, epoch: int) -> bool:
@@ -120,6 +122,8 @@ class Announcement(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Address at which it accepts their clients."""
     name: str
     """Its name in the group."""
+    key: bytes = b""
+    """Random bytes of its process, which prove at that address that the sender reads the log."""
 
 
 _decode_announcement = msgspec.msgpack.Decoder(Announcement).decode
