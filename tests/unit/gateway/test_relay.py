@@ -71,6 +71,21 @@ def test_a_port_that_refuses_connections_stays_reserved_and_keeps_those_that_it_
     asyncio.run(story())
 
 
+def test_a_shared_port_belongs_to_the_one_that_listens():
+    async def story():
+        first = Port("127.0.0.1", 0, print, is_shared=True)
+        second = Port(*first.address, print, is_shared=True)
+        for one, other in ((first, second), (second, first)):
+            one.listen(is_wanted=True)
+            with pytest.raises(OSError, match="in use"):
+                other.listen(is_wanted=True)
+            one.listen(is_wanted=False)
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(one.address)
+
+    asyncio.run(story())
+
+
 def test_bytes_that_wait_for_a_slow_client_are_dropped_when_the_role_has_ended() -> None:
     async def story() -> None:
         may_pass, ended = True, asyncio.Event()

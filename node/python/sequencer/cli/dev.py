@@ -15,7 +15,7 @@ from sequencer._stop_requests import hangup_signals
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_note
-from sequencer.local import ClusterSettings, DevService, run_dev
+from sequencer.local import ClusterSettings, DevGateway, DevService, run_dev
 from sequencer.local.examples import LEDGER, ledger_project, run_example
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
 
@@ -57,6 +57,18 @@ def dev(
             help="Schema id of a message that clients send; may be repeated. No service can emit it afterwards.",
             show_default="the handled messages that no state machine in the project emits",
         ),
+    ] = None,
+    gateway: Annotated[
+        str | None,
+        typer.Option(
+            "--gateway",
+            metavar="MODULE:CLASS",
+            help="Gateway class to run as an active and a warm gateway, which share their port. It is not reloaded.",
+        ),
+    ] = None,
+    config: Annotated[
+        Path | None,
+        typer.Option("--config", metavar="PATH", help="TOML configuration file for the gateway class."),
     ] = None,
     nodes: Annotated[
         int | None,
@@ -112,8 +124,12 @@ def dev(
 
     Example: sequencer dev ledger:Ledger --replicas 2 --reload
     """
-    if example is not None and machines:
-        raise typer.BadParameter("name either an example or state machines.")
+    if example is not None and (machines or gateway):
+        raise typer.BadParameter(
+            f"name either an example or {'state machines' if machines else 'a gateway'}."
+        )
+    if config is not None and gateway is None:
+        raise typer.BadParameter("--config needs a gateway: `sequencer dev --gateway MODULE:CLASS`.")
     if reload and not machines and example != LEDGER:
         raise typer.BadParameter("--reload needs state machines: `sequencer dev MODULE:CLASS --reload`.")
     if client_schemas and not machines:
@@ -135,13 +151,26 @@ def dev(
         service = DevService(
             machines=machines, replicas=replicas, reload=reload, client_schemas=client_schemas or ()
         )
+    gateways = None
+    if gateway is not None:
+        # Import the SDK only here: it loads slowly. A wrong class or file is reported before anything starts.
+        from sequencer.gateway.loader import load_gateway
+
+        load_gateway(gateway, config)
+        gateways = DevGateway(gateway=gateway, config=config)
     settings = ClusterSettings(nodes=nodes, durability=durability, idle=idle, base_port=base_port)
     with (
         _stopping() as stopping,
         contextlib.closing(EventPrinter(directory, machines or [], output)) as printer,
     ):
         run_dev(
-            directory, settings, service=service, restart=restart, stopping=stopping, on_event=printer.print
+            directory,
+            settings,
+            service=service,
+            gateway=gateways,
+            restart=restart,
+            stopping=stopping,
+            on_event=printer.print,
         )
 
 

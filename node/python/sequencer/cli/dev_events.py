@@ -15,6 +15,7 @@ from sequencer.local import (
     ClusterStopped,
     CodeReplayed,
     DevEvent,
+    GatewayNotice,
     LeaderElected,
     NodeEnded,
     NodeRestarted,
@@ -62,6 +63,8 @@ class EventPrinter:
                 self._say("replayed", text, service=service, version=version, text=text)
             case ServiceNotice(kind=kind, service=service, version=version, text=text):
                 self._say(kind, text, service=service, version=version, text=text)
+            case GatewayNotice(name=name, pid=pid, text=text):
+                self._say(event.kind, text, name=name, pid=pid, text=text)
             case VerdictChanged():
                 self._print_verdict(event)
             case ReplicasStarted(position=position):

@@ -44,6 +44,13 @@ def gateway(
             envvar="SEQUENCER_POD",
         ),
     ] = "",
+    share_port: Annotated[
+        bool,
+        typer.Option(
+            "--share-port",
+            help="Open the port for clients only while active, so that the gateways of one host can use the same one.",
+        ),
+    ] = False,
     linger: Annotated[
         float,
         typer.Option(
@@ -175,6 +182,7 @@ def gateway(
         name=name,
         public=public,
         relay_host=relay_host,
+        shares_port=share_port,
         linger_s=linger,
         lifeline=lifeline,
         timeout_s=takeover_after,

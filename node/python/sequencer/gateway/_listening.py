@@ -20,11 +20,15 @@ def open_port(host: str, port: int) -> socket.socket:
     Raises:
         OSError: The port is in use, or the host has no such address.
     """
+    return _bind(*_resolve(host, port), listens=True)
+
+
+def _resolve(host: str, port: int) -> tuple[int, tuple[Any, ...]]:
     found = socket.getaddrinfo(
         host or None, port, type=socket.SOCK_STREAM, proto=socket.IPPROTO_TCP, flags=socket.AI_PASSIVE
     )
     family, _, _, _, address = found[0]
-    return _bind(family, address, listens=True)
+    return family, address
 
 
 def _bind(family: int, address: tuple[Any, ...], *, listens: bool) -> socket.socket:
@@ -50,56 +54,67 @@ class Port:
 
     Args:
         take: Called with each connection, which is non-blocking, and the address of its peer.
+        is_shared: Leave the port to other processes, except between calls of `listen` that want it.
 
     Attributes:
         address: Address that clients connect to.
 
     Raises:
-        OSError: The port is in use, or the host has no such address.
+        OSError: The port is in use and not shared, or the host has no such address.
     """
 
-    def __init__(self, host: str, port: int, take: Callable[[socket.socket, Any], None]) -> None:
+    def __init__(
+        self, host: str, port: int, take: Callable[[socket.socket, Any], None], *, is_shared: bool = False
+    ) -> None:
         self._loop = asyncio.get_running_loop()
-        self._socket = open_port(host, port)
-        self._take = take
-        self._listens = True
-        self.address: tuple[Any, ...] = self._socket.getsockname()
-        self._watch()
+        self._take, self._is_shared = take, is_shared
+        self._family, self.address = _resolve(host, port)
+        self._socket: socket.socket | None = None
+        self._listens = self._is_closed = False
+        if is_shared and port:
+            _bind(self._family, (self.address[0], 0, *self.address[2:]), listens=False).close()
+        else:
+            self.listen(is_wanted=True)
 
     def listen(self, *, is_wanted: bool) -> None:
         """Begin to accept connections, or to refuse them. Established connections stay.
 
         Raises:
-            OSError: Another process has taken the port.
+            OSError: Another process has the port. The call may be repeated.
         """
-        if is_wanted == self._listens or self._socket.fileno() < 0:
+        if is_wanted == self._listens or self._is_closed:
             return
-        self.close()
-        self._socket = _bind(self._socket.family, self.address, listens=is_wanted)
-        self._listens = is_wanted
-        self._watch()
+        self._release()
+        if is_wanted or not self._is_shared:
+            self._socket = _bind(self._family, self.address, listens=is_wanted)
+            self._listens, self.address = is_wanted, self._socket.getsockname()
+            self._watch()
 
     def close(self) -> None:
-        """Release the port."""
-        if self._socket.fileno() >= 0:
-            self._loop.remove_reader(self._socket)
+        """Release the port for good."""
+        self._is_closed = True
+        self._release()
+
+    def _release(self) -> None:
+        bound, self._socket, self._listens = self._socket, None, False
+        if bound is not None:
+            self._loop.remove_reader(bound)
             with contextlib.suppress(OSError):
                 # A forked copy of the process, which writes a snapshot, would keep the socket listening.
-                self._socket.shutdown(socket.SHUT_RDWR)
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            self._socket.close()
+                bound.shutdown(socket.SHUT_RDWR)
+            bound.close()
 
     def _watch(self) -> None:
-        if self._listens and self._socket.fileno() >= 0:
-            self._loop.add_reader(self._socket, self._accept)
+        if self._listens and self._socket is not None:
+            self._loop.add_reader(self._socket, self._accept, self._socket)
 
-    def _accept(self) -> None:
+    def _accept(self, listening: socket.socket) -> None:
         try:
-            connection, address = self._socket.accept()
+            connection, address = listening.accept()
         except OSError as error:
             if error.errno in _NO_ROOM:
                 # The connection stays ready, so the event loop would do nothing else.
-                self._loop.remove_reader(self._socket)
+                self._loop.remove_reader(listening)
                 self._loop.call_later(_NO_ROOM_S, self._watch)
             return
         connection.setblocking(False)

@@ -24,6 +24,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from sequencer.errors import StartError
 from sequencer.gateway import _relay_wire as wire
 from sequencer.gateway._listening import ChosenConnections, Port, open_port
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member
@@ -101,6 +102,7 @@ class Relay:
         self._changed = asyncio.Event()
         self._until_s = float("-inf")
         self._useful_s = float("-inf")
+        self._taken_since_s = 0.0
         self._listens_until_s = float("-inf")
 
     @property
@@ -123,12 +125,12 @@ class Relay:
 
     def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:
         """Open a port for clients; see `Link.listen`."""
-        if not self._settings.relay_host and not active_only:
+        if not (self._settings.relay_host or self._settings.shares_port or active_only):
             return open_port(host, port)
         if self._settings.relay_host and self._peers is None:
             self._open_for_peers()
         door = max(self._doors, default=-1) + 1
-        opened = Port(host, port, partial(self._welcome, door))
+        opened = Port(host, port, partial(self._welcome, door), is_shared=self._settings.shares_port)
         self._doors[door] = ChosenConnections(opened, partial(self._close, door))
         if active_only:
             self._guarded.add(door)
@@ -196,8 +198,18 @@ class Relay:
             self._listens_until_s = float("-inf")
         elif member.state is GatewayState.GRANTED or member.may_speak:
             self._listens_until_s = now_s + 2 * self._settings.timeout_s
-        for door in self._doors.values():
-            door.port.listen(is_wanted=now_s < self._listens_until_s)
+        try:
+            for door in self._doors.values():
+                door.port.listen(is_wanted=now_s < self._listens_until_s)
+        except OSError as error:
+            # The previous gateway on this host may not have read yet that its role has ended.
+            self._taken_since_s = self._taken_since_s or now_s
+            if now_s - self._taken_since_s > self._settings.timeout_s:
+                raise StartError(
+                    f"Gateway {self._settings.session} cannot listen at port {door.port.address[1]}: {error.strerror}."
+                ) from error
+        else:
+            self._taken_since_s = 0.0
 
     def _close(self, door: int) -> None:
         del self._doors[door]

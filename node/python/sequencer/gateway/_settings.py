@@ -40,6 +40,8 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
 
     With it, `Link.listen` accepts clients while this gateway is warm, and relays them to the active one.
     """
+    shares_port: bool = False
+    """Whether the gateways of this host use the same ports: `Link.listen` then binds them only while it is active."""
     linger_s: float = 0.0
     """Time between a stop request and the handover, in seconds.
 
@@ -115,6 +117,11 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
             raise ConfigError(
                 f"Gateway group and name must have at least 1 byte each, and at most {_NAME_BYTES_MAX - 1} together.",
                 path="name",
+            )
+        if self.shares_port and self.relay_host:
+            raise ConfigError(
+                "A gateway that relays needs its port while it is warm. Omit --share-port or --relay-host.",
+                path="shares_port",
             )
         bounds: tuple[tuple[str, float, float, float], ...] = (
             ("timeout_s", self.timeout_s, 0.1, 3600),

@@ -7,6 +7,7 @@ prints. See docs/guides/local-clusters.md.
 from sequencer._cluster_file import LocalCluster, LocalNode
 from sequencer.local._benchmark import BenchmarkResult, Load, benchmark_cluster, benchmark_new_cluster
 from sequencer.local._dev import run_dev
+from sequencer.local._dev_gateways import DevGateway
 from sequencer.local._dev_service import DevService
 from sequencer.local._new_project import write_project
 from sequencer.local._restore import RestoredCluster, restore_local_cluster
@@ -18,6 +19,7 @@ from sequencer.local.events import (
     ClusterStopped,
     CodeReplayed,
     DevEvent,
+    GatewayNotice,
     LeaderElected,
     NodeEnded,
     NodeRestarted,
@@ -35,8 +37,10 @@ __all__ = [
     "ClusterStopped",
     "CodeReplayed",
     "DevEvent",
+    "DevGateway",
     "DevService",
     "Echo",
+    "GatewayNotice",
     "LeaderElected",
     "Load",
     "LocalCluster",

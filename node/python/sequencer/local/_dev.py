@@ -1,4 +1,4 @@
-"""Keeps a local cluster and one service running, for `sequencer dev`."""
+"""Keeps a local cluster, one service and one group of gateways running, for `sequencer dev`."""
 
 import threading
 import time
@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from sequencer.errors import FailedError
+from sequencer.local._dev_gateways import DevGateway, GatewaySupervisor
 from sequencer.local._dev_service import DevService, ServiceSupervisor
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import LEADER_WAIT_S, RunningCluster, no_leader_error, run_cluster
@@ -19,6 +20,7 @@ from sequencer.local.events import (
     LeaderElected,
     NodeEnded,
     NodeRestarted,
+    ServiceNotice,
 )
 from sequencer.local.setup import ClusterSettings
 
@@ -31,28 +33,33 @@ def run_dev(
     settings: ClusterSettings | None = None,
     *,
     service: DevService | None = None,
+    gateway: DevGateway | None = None,
     restart: bool = True,
     stopping: threading.Event,
     on_event: Callable[[DevEvent], None],
 ) -> None:
-    """Run a cluster, and optionally a service, until `stopping` is set.
+    """Run a cluster, and optionally a service and a pair of gateways, until `stopping` is set.
 
     Args:
         directory: Directory of the cluster; an existing cluster continues.
+        gateway: Started once the service answers; without a service, once there is a leader.
         restart: Whether to restart nodes that have ended.
         stopping: Also set by this function, when it ends with an error.
         on_event: Called from several threads, but never from two at once.
 
     Raises:
         ConfigError, StorageError: As for `run_cluster`.
-        FailedError: Another process runs the cluster, no node became the leader in time, all nodes have ended, or the
-            code of the service cannot run and is not reloaded.
+        FailedError: Another process runs the cluster, no node became the leader in time, all nodes have ended, the
+            code of the service cannot run and is not reloaded, or a gateway keeps ending.
     """
-    lock = threading.Lock()
+    lock, is_open = threading.Lock(), threading.Event()
 
     def report(event: DevEvent) -> None:
         with lock:
             on_event(event)
+        is_serving = isinstance(event, ServiceNotice) and event.kind == "serving"
+        if is_serving or (service is None and isinstance(event, LeaderElected)):
+            is_open.set()
 
     with run_cluster(directory, settings) as cluster:
         try:
@@ -61,8 +68,14 @@ def run_dev(
             with ThreadPoolExecutor(1) as pool:
                 supervisor = None if service is None else ServiceSupervisor(cluster, service, report)
                 serving = None if supervisor is None else pool.submit(supervisor.run, stopping)
+                nodes = _NodeSupervisor(cluster, report, restart=restart)
+                gateways = None if gateway is None else GatewaySupervisor(cluster, gateway, report)
                 try:
-                    _NodeSupervisor(cluster, report, restart=restart).run(stopping)
+                    while not stopping.is_set():
+                        nodes.turn()
+                        if gateways is not None and is_open.is_set():
+                            gateways.turn()
+                        stopping.wait(_LOOK_EVERY_S)
                 finally:
                     stopping.set()
                 if serving is not None:
@@ -84,12 +97,10 @@ class _NodeSupervisor:
         self._verdicts = VerdictWatch()
         self._verdicts_due_s = 0.0
 
-    def run(self, stopping: threading.Event) -> None:
-        while not stopping.is_set():
-            self._restart_ended()
-            self._look_for_leader()
-            self._look_for_verdicts()
-            stopping.wait(_LOOK_EVERY_S)
+    def turn(self) -> None:
+        self._restart_ended()
+        self._look_for_leader()
+        self._look_for_verdicts()
 
     def _restart_ended(self) -> None:
         for node, one in self._nodes.items():

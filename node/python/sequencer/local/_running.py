@@ -136,8 +136,28 @@ class RunningCluster:
         self._programs.append(process)
         return process
 
+    def start_gateway(self, gateway: str, *, group: str, name: str, options: Sequence[str] = ()) -> Process:
+        """Start a gateway, which stops with the cluster at the latest.
+
+        Args:
+            gateway: Its class as `module:Class`, which the current directory or PYTHONPATH must contain.
+            group: Name of its group.
+            name: Its name in the group.
+            options: Further options of `sequencer gateway`.
+        """
+        words = [gateway, f"--dir={self.directory}", f"--group={group}", f"--name={name}", *options]
+        process = Process(
+            f"gateway {group}/{name}",
+            ["sequencer.cli", "gateway", *words, "--stop-with-stdin"],
+            self.directory / f"{group}-{name}.log",
+            variables=self.variables,
+            isolated=self._is_isolated,
+        )
+        self._programs.append(process)
+        return process
+
     def stop(self) -> list[int]:
-        """Stop the replicas and then the nodes. Return the ids of the nodes that took too long, and were killed."""
+        """Stop replicas and gateways, and then the nodes. Return the ids of the nodes that had to be killed."""
         stop_all(self._programs)
         killed = stop_all(self.nodes.values())
         return [node for node, process in self.nodes.items() if process in killed]

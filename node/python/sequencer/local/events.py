@@ -121,6 +121,21 @@ class ServiceNotice:
 
 
 @dataclass(frozen=True, kw_only=True)
+class GatewayNotice:
+    """A gateway has become active, or its process has ended and will be restarted.
+
+    Attributes:
+        name: Its name in the group.
+        text: Sentences for people, in one or more lines.
+    """
+
+    kind: Literal["gateway_active", "gateway_ended"]
+    name: str
+    pid: int
+    text: str
+
+
+@dataclass(frozen=True, kw_only=True)
 class VerdictChanged:
     """A verdict has begun or ended.
 
@@ -142,6 +157,7 @@ DevEvent = (
     | CodeReplayed
     | ReplicasStarted
     | ServiceNotice
+    | GatewayNotice
     | VerdictChanged
 )
 """Any event of `run_dev`."""
