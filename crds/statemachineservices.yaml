@@ -473,6 +473,10 @@ spec:
                     optional:
                       type: boolean
                       description: Whether pods start with an empty directory if the object is missing.
+                    live:
+                      type: boolean
+                      description: Whether the program reads changed files by itself. A change of the content then replaces
+                        no pod; Kubernetes updates the files within about a minute.
                   required:
                   - path
                   type: object
@@ -554,9 +558,37 @@ spec:
                     minimum: 30000
                     type: integer
                     description: 'With type `NodePort`: the node port; empty selects a free one.'
+                  externalTrafficPolicy:
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
+                    description: With `Local`, the gateway sees the address of each client, and only Kubernetes nodes with
+                      a replica accept clients. Otherwise it sees the address of a Kubernetes node.
+                  sourceRanges:
+                    default: []
+                    description: 'With type `LoadBalancer`: networks that it admits, such as `203.0.113.0/24`; empty for all.'
+                    items:
+                      maxLength: 50
+                      pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                      type: string
+                    maxItems: 64
+                    type: array
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    default: {}
+                    description: Annotations of the Kubernetes service, such as the one that makes a load balancer internal.
+                    maxProperties: 32
+                    type: object
                 required:
                 - port
                 type: object
+                x-kubernetes-validations:
+                - message: network.externalTrafficPolicy requires type NodePort or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                - message: network.sourceRanges requires type LoadBalancer
+                  rule: self.type == 'LoadBalancer' || !has(self.sourceRanges) || size(self.sourceRanges) == 0
               resources:
                 description: CPU and memory of each replica.
                 properties:

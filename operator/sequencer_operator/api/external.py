@@ -1,10 +1,14 @@
 """Fields of a `SequencerCluster` for programs outside Kubernetes; see docs/guides/kubernetes-programs.md."""
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeAlias
 
 from pydantic import ConfigDict, Field
 
 from sequencer_operator.api.common import Model, rule, rules
+
+SourceRanges: TypeAlias = Annotated[
+    list[Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+/[0-9]{1,3}$", max_length=50)]], Field(max_length=64)
+]
 
 NEEDS_TLS = rule(
     "!has(self.network) || !has(self.network.external) || !has(self.tls)"
@@ -31,10 +35,7 @@ class External(Model):
     """Port of the load balancer."""
     node_port: Annotated[int, Field(ge=30000, le=32767)] | None = None
     """Port on each Kubernetes node; empty selects a free one."""
-    source_ranges: Annotated[
-        list[Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+/[0-9]{1,3}$", max_length=50)]],
-        Field(max_length=64),
-    ] = []
+    source_ranges: SourceRanges = []
     """Networks that the load balancer admits, such as `203.0.113.0/24`; empty for all."""
     annotations: Annotated[dict[str, str], Field(max_length=32)] = {}
     """Annotations of the Kubernetes service, such as the one that makes a load balancer internal."""

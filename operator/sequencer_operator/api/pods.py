@@ -194,6 +194,9 @@ class Mount(Model):
     """Directory in the container."""
     optional: bool | None = None
     """Whether pods start with an empty directory if the object is missing."""
+    live: bool | None = None
+    """Whether the program reads changed files by itself. A change of the content then replaces no pod; Kubernetes
+    updates the files within about a minute."""
 
 
 class ReferenceState(Model):

@@ -20,6 +20,7 @@ from sequencer_operator.api.common import (
     rule,
     rules,
 )
+from sequencer_operator.api.external import SourceRanges
 from sequencer_operator.api.pods import EnvironmentVariable, Mount, Pod, ReferenceState, VariablesSource
 from sequencer_operator.api.security import SchemaIds
 
@@ -84,6 +85,19 @@ class ServicePlacement(Model):
 class ServiceNetwork(Model):
     """Kubernetes service in front of a gateway."""
 
+    model_config = ConfigDict(
+        json_schema_extra=rules(
+            rule(
+                "self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)",
+                "network.externalTrafficPolicy requires type NodePort or LoadBalancer",
+            ),
+            rule(
+                "self.type == 'LoadBalancer' || !has(self.sourceRanges) || size(self.sourceRanges) == 0",
+                "network.sourceRanges requires type LoadBalancer",
+            ),
+        )
+    )
+
     port: Annotated[
         int,
         Field(
@@ -99,6 +113,13 @@ class ServiceNetwork(Model):
     """Type of the Kubernetes service: reachable inside the cluster, by a node port, or by a load balancer."""
     node_port: Annotated[int, Field(ge=30000, le=32767)] | None = None
     """With type `NodePort`: the node port; empty selects a free one."""
+    external_traffic_policy: Literal["Cluster", "Local"] | None = None
+    """With `Local`, the gateway sees the address of each client, and only Kubernetes nodes with a replica accept
+    clients. Otherwise it sees the address of a Kubernetes node."""
+    source_ranges: SourceRanges = []
+    """With type `LoadBalancer`: networks that it admits, such as `203.0.113.0/24`; empty for all."""
+    annotations: Annotated[dict[str, str], Field(max_length=32)] = {}
+    """Annotations of the Kubernetes service, such as the one that makes a load balancer internal."""
 
 
 class Approval(StrEnum):

@@ -2,7 +2,8 @@
 
 1. The status records a digest of each content, and when it last changed. The first record has no time, so an upgrade of
    the operator restarts no pod.
-2. A pod that is older than a change of its content is outdated, and is replaced in the usual order.
+2. A pod that is older than a change of its content is outdated, and is replaced in the usual order. Live mounts are
+   exempt.
 3. Missing content keeps its record. So nothing restarts if it comes back unchanged.
 
 Invariant: no running pod is stopped while its successor would lack a Secret, a ConfigMap, a key, its service
@@ -32,6 +33,8 @@ class Reference(NamedTuple):
     key: str = ""
     """Empty for all keys."""
     is_optional: bool = False
+    is_live: bool = False
+    """Whether the process reads it again, so that a change needs no new pod."""
 
     @property
     def title(self) -> str:
@@ -78,7 +81,8 @@ def replica_references(spec: StateMachineServiceSpec, backup: Backup | None) -> 
         found += _selected(whole.secret_ref, whole.config_map_ref)
     for mount in spec.mounts:
         kind: Kind = "Secret" if mount.secret else "ConfigMap"
-        found.append(Reference(kind, mount.secret or mount.config_map or "", "", bool(mount.optional)))
+        name = mount.secret or mount.config_map or ""
+        found.append(Reference(kind, name, is_optional=bool(mount.optional), is_live=bool(mount.live)))
     return found
 
 
@@ -111,7 +115,7 @@ def judge_references(
 
 def changed_at(records: list[ReferenceState] | None, used: Iterable[Reference]) -> datetime | None:
     """Return the time up to which pods were created with former content; None if it has never changed."""
-    titles = {one.title for one in used}
+    titles = {one.title for one in used if not one.is_live}
     times = (one.changed_at for one in records or () if one.name in titles)
     return max(map(parse_time, filter(None, times)), default=None)
 

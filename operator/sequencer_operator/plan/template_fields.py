@@ -79,7 +79,13 @@ _NOT_OF_REPLICAS: Fields = {
     # Only the replicas of a new version receive these fields; see `versions`.
     "canary": True,
     # These fields configure the Kubernetes Service, and not the pods.
-    "network": {"type": True, "node_port": True},
+    "network": {
+        "type": True,
+        "node_port": True,
+        "external_traffic_policy": True,
+        "source_ranges": True,
+        "annotations": True,
+    },
     "paused": True,
     "deletion_policy": True,
 }

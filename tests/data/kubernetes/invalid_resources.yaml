@@ -57,6 +57,8 @@
 - {what: a port of a state machine, kind: StateMachineService, spec: {network: {port: 8080}}, says: network requires kind Gateway}
 - {what: configuration of a state machine, kind: StateMachineService, spec: {config: "port = 1"}, says: config requires kind Gateway}
 - {what: a NodePort inside the cluster, kind: StateMachineService, spec: {kind: Gateway, network: {port: 8080, nodePort: 30080}}, says: requires network.type NodePort}
+- {what: a traffic policy inside the cluster, kind: StateMachineService, spec: {kind: Gateway, network: {port: 8080, externalTrafficPolicy: Local}}, says: network.externalTrafficPolicy requires type}
+- {what: source ranges of a gateway's node port, kind: StateMachineService, spec: {kind: Gateway, network: {port: 8080, type: NodePort, sourceRanges: [10.0.0.0/8]}}, says: network.sourceRanges requires type LoadBalancer}
 - {what: more that must agree than there are, kind: StateMachineService, spec: {replicas: 2, agree: 3}, says: agree must not exceed replicas}
 - {what: another number that must agree, kind: StateMachineService, spec: {}, then: {agree: 2}, says: agree is immutable}
 - {what: a claim without its size, kind: StateMachineService, spec: {state: {type: Claim}}, says: state.size is required if state.type is Claim}

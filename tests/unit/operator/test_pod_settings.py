@@ -18,10 +18,11 @@ from sequencer_operator.plan.cluster.member_set import member_set
 from sequencer_operator.plan.cluster.preparation import _pull_pod
 from sequencer_operator.plan.cluster.wipe_pod import wipe_pod
 from sequencer_operator.plan.facts import PodFacts
-from sequencer_operator.plan.names import TEMPLATE_LABEL
+from sequencer_operator.plan.names import TEMPLATE_LABEL, covers
 from sequencer_operator.plan.references import Reference
 from sequencer_operator.plan.service.drills import drill_job
 from sequencer_operator.plan.service.lanes import code_fields
+from sequencer_operator.plan.service.objects import service_objects
 from sequencer_operator.plan.service.rollout import all_references
 from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
 from sequencer_operator.plan.service.versions import as_it_is
@@ -141,6 +142,33 @@ def test_changed_content_replaces_one_replica_at_a_time(way):
         replace(facts, pods=(replace(first, created_at=facts.now), second)), pin="second", other="first"
     )
     assert (changes(facts), facts.status.phase) == ([], "Ready")
+
+
+def test_a_live_mount_must_exist_but_its_changes_replace_no_pod():
+    live = {"mounts": [{"secret": "keys", "path": "/etc/app", "live": True}]}
+    facts = look(running(live), pin="second")
+    assert (changes(facts), facts.status.phase) == ([], "Ready")
+    assert versions.condition(look(facts), "ReferencesFound").reason == "Missing"
+    assert changes(look(running(live | WAYS["variables"]), pin="second")) == ["till-1"]
+
+
+def test_the_way_of_clients_to_a_gateway_follows_the_resource_and_replaces_no_pod():
+    def gateway(**network):
+        fields = {"kind": "Gateway", "network": {"port": 9878, "type": "LoadBalancer", **network}}
+        facts = versions.facts_of(versions.OLD | fields)
+        return service_template_hash(facts), service_objects(facts)[-1]
+
+    template, plain = gateway()
+    same, found = gateway(
+        externalTrafficPolicy="Local", sourceRanges=["192.0.2.0/24"], annotations={"a": "b"}
+    )
+    assert same == template
+    assert found["spec"] == plain["spec"] | {
+        "externalTrafficPolicy": "Local",
+        "loadBalancerSourceRanges": ["192.0.2.0/24"],
+    }
+    assert found["metadata"]["annotations"]["a"] == "b"
+    assert not covers(found, plain), "the operator must notice dropped fields"
 
 
 def test_the_removal_of_a_key_concerns_only_pods_that_have_read_it():

@@ -4,6 +4,7 @@ from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.service import ServiceKind
 from sequencer_operator.plan.facts import Owner, ServiceFacts
 from sequencer_operator.plan.names import (
+    CONFIG_ANNOTATION,
     PART_LABEL,
     SERVICE_LABEL,
     config_name,
@@ -107,11 +108,18 @@ def _way_in(facts: ServiceFacts, selector: dict[str, str]) -> JsonObject:
     }
     if network.node_port is not None:
         port["nodePort"] = network.node_port
+    spec: JsonObject = {"type": network.type, "selector": selector, "ports": [port]}
+    if network.external_traffic_policy is not None:
+        spec["externalTrafficPolicy"] = network.external_traffic_policy
+    if network.source_ranges:
+        spec["loadBalancerSourceRanges"] = list(network.source_ranges)
+    # Without the hash, the comparison would miss a field that the resource has dropped.
+    annotations = network.annotations | {CONFIG_ANNOTATION: digest(network.model_dump(exclude_defaults=True))}
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": _metadata(facts, outside_name(facts.owner.name)),
-        "spec": {"type": network.type, "selector": selector, "ports": [port]},
+        "metadata": {**_metadata(facts, outside_name(facts.owner.name)), "annotations": annotations},
+        "spec": spec,
     }
 
 
