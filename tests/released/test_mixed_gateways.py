@@ -101,7 +101,7 @@ def test_gateways_of_the_latest_release_and_of_this_build_relay_to_each_other(tm
             return client.recv(100) == b"%d\n" % by.process.pid or None
         return None
 
-    with MixedCluster(tmp_path, {1: CURRENT}) as cluster, start(latest) as old:
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), CURRENT)) as cluster, start(latest) as old:
         old.wait_for_text(IN_LINE)
         with start(CURRENT) as new:
             new.wait_for_text(IN_LINE)
