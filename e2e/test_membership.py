@@ -5,6 +5,7 @@ member again. The test checks that each acknowledged message is in the log once,
 twice.
 """
 
+import pytest
 from support.processes.cluster import show
 
 from e2e.cluster import KubeNode, until
@@ -12,6 +13,8 @@ from e2e.installation import Installation
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.operated_cluster import OperatedCluster, new_cluster
 from e2e.publishing import Publishing
+
+pytestmark = [pytest.mark.soak, pytest.mark.docker]
 
 
 def test_members_join_and_leave_while_a_client_publishes(

@@ -2,8 +2,8 @@
 
 Everything is real: `kubectl`, the operator, and the tunnel through a member's pod. As a user with only the role for
 administrators, the test checks the status, messages across a transfer of the leadership, live figures, logs and
-`doctor`. Then it runs all commands of the guide for upgrades. Last, a handler slows down until `kubectl get sms` and
-the plugin name it.
+`doctor`. Then it runs all commands of the guides for upgrades and for members. In a second test, a handler slows down
+until `kubectl get sms` and the plugin name it.
 """
 
 import json
@@ -21,16 +21,12 @@ from e2e.cluster import ClusterError, Provider
 from e2e.cluster.cache import REPOSITORY
 from e2e.installation import Installation
 from e2e.namespaces import Namespace
-from e2e.operated_cluster import OperatedCluster, new_cluster
+from e2e.operated_cluster import new_cluster
 from e2e.plugin import new_administrator, run_guide, run_plugin
 
 
 def test_a_cluster_is_operated_with_the_plugin(
-    namespace: Namespace,
-    operator: Installation,
-    provider: Provider,
-    say: Callable[[str], None],
-    tmp_path: Path,
+    namespace: Namespace, operator: Installation, say: Callable[[str], None], tmp_path: Path
 ) -> None:
     assert operator.holder()
     cluster = new_cluster(namespace)
@@ -64,18 +60,25 @@ def test_a_cluster_is_operated_with_the_plugin(
     assert (set(types[:-2]), types[-2:]) == ({"Scale"}, ["Upgrade", "Upgrade"])
     assert {past["result"] for past in status["history"]} == {"Succeeded"}
 
-    load_banks(provider, 1)
-    # The guide has replaced members, so read their addresses again.
-    (bank := Bank(OperatedCluster(namespace, "main"))).apply(1)
-    bank.resource.wait_for_condition("KeepingUp", "True")
-    say(line := bank.slow_down())
-    assert re.findall(r"\((.*?)\)", line) == ["Bank.pay"]
-    say(shown := plugin("status"))
-    assert "`Bank.pay`" in shown.partition("Needs attention:")[2]
-    assert cluster.resource.condition("DisksAndClockOk")["status"] == "True"
-
     namespace.run("delete", "rolebinding", "ada")
     with pytest.raises(
         ClusterError, match="ada lacks the permission `list` for `sequencerclusters` in namespace"
     ):
         plugin("trim", "0")
+
+
+@pytest.mark.soak
+@pytest.mark.docker
+@pytest.mark.usefixtures("operator")
+def test_a_slowing_handler_is_named(
+    namespace: Namespace, provider: Provider, say: Callable[[str], None], tmp_path: Path
+) -> None:
+    load_banks(provider, 1)
+    cluster = new_cluster(namespace)
+    (bank := Bank(cluster)).apply(1)
+    bank.resource.wait_for_condition("KeepingUp", "True")
+    say(line := bank.slow_down())
+    assert re.findall(r"\((.*?)\)", line) == ["Bank.pay"]
+    say(shown := run_plugin(namespace, "status", kubeconfig=new_administrator(namespace, tmp_path)))
+    assert "`Bank.pay`" in shown.partition("Needs attention:")[2]
+    cluster.resource.wait_for_condition("DisksAndClockOk", "True")

@@ -1,7 +1,8 @@
 """The guide to state machines in Rust: its program runs as printed, as a service of a real cluster.
 
 Input: the program in docs/guides/native-state-machines.md, which is the example `counter` of `sequencer-service`. cargo
-builds it; the node and the replica are real processes.
+builds it; the node and the replica are real processes. The build takes minutes, so only `make soak` runs it.
+`make check` compiles the example, and other tests run `sequencer.service.native:Echo`, which the same macro defines.
 """
 
 import os
@@ -25,9 +26,6 @@ COUNT, TOTAL, REFUSED = 201, 202, 203
 @pytest.fixture
 def module(tmp_path: Path) -> Path:
     """Build the program as an extension module."""
-    program = re.search(r"^```rust\n(.*?)^```$", GUIDE.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
-    assert program is not None
-    assert EXAMPLE.read_text(encoding="utf-8").endswith("\n\n" + program[1])
     command = ("cargo", "build", "--release", "--locked", "--package", "sequencer-service")
     # Without optimisation, the build is faster.
     command += ("--config", "profile.release.opt-level=0", "--config", "profile.release.debug=false")
@@ -37,6 +35,13 @@ def module(tmp_path: Path) -> Path:
     return tmp_path
 
 
+def test_its_program_is_the_example() -> None:
+    program = re.search(r"^```rust\n(.*?)^```$", GUIDE.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
+    assert program is not None
+    assert EXAMPLE.read_text(encoding="utf-8").endswith("\n\n" + program[1])
+
+
+@pytest.mark.soak
 def test_its_state_machine_counts_and_refuses(module: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", str(module))
     with (
