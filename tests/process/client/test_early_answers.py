@@ -16,7 +16,7 @@ from support.processes.services import ReplicaProcess
 
 def patient(config):
     """Let a leader without followers go on for long enough."""
-    return msgspec.structs.replace(config, timing=Timing(election_timeout_ms=2000))
+    return msgspec.structs.replace(config, timing=Timing(election_timeout_ms=4000))
 
 
 def test_both_clients_get_an_answer_that_only_the_next_leader_commits(tmp_path):

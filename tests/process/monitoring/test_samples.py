@@ -57,7 +57,9 @@ def test_an_endless_handler_is_named_with_its_line_and_corrected_code_continues(
             return {it.name: it.count for one in replicas for it in one.handlers if it.count}
 
         def verdicts():
-            return cluster.admin.leader().performance.verdicts
+            """Return None while a busy host delays the node's looks."""
+            performance = cluster.admin.leader().performance
+            return performance and performance.verdicts
 
         wait_for(
             lambda: [one.state for one in cluster.admin.services()] == ["up", "up"] or None, "both services"
@@ -74,7 +76,7 @@ def test_an_endless_handler_is_named_with_its_line_and_corrected_code_continues(
             wait_for(lambda: counts() == expected or None, "exact counts, also of a state machine in Rust")
             (position,) = halve(0)
         (verdict,) = wait_for(
-            lambda: [one for one in verdicts() if "halver.py" in one.text] or None, "a verdict"
+            lambda: [one for one in verdicts() or () if "halver.py" in one.text] or None, "a verdict"
         )
         assert (verdict.kind, verdict.service, verdict.handler) == ("stuck", "halver", "Halver.halve")
         assert f" at halver.py:{line};" in verdict.text
@@ -86,6 +88,6 @@ def test_an_endless_handler_is_named_with_its_line_and_corrected_code_continues(
         replica.kill()
         replica.restart()
         wait_for(
-            lambda: (counts().get("Halver.halve") == 1001 and not verdicts()) or None,
+            lambda: (counts().get("Halver.halve") == 1001 and verdicts() == ()) or None,
             "the end of the verdict",
         )

@@ -8,6 +8,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -187,10 +188,14 @@ def test_calls_and_filters_show_nothing_that_read_hides(cluster: SecureCluster) 
     assert seen("divider", 801, 802) == {801, 802}
     assert seen("desk", 801, 802) == {802}
     with client(cluster, "stranger") as stranger, stranger.open_session("stranger/1") as session:
-        for early in (False, True):
+
+        def position(early: bool) -> Position | None:
             with pytest.raises(NoAnswerError) as raised:
                 session.call("divider", Divide(1, 1), Quotient, early=early, timeout_s=1.0)
-        assert raised.value.position is not None
+            return raised.value.position
+
+        for early in (False, True):
+            wait_for(partial(position, early), "a call that is acknowledged within its timeout")
 
 
 def test_a_client_keeps_the_identity_that_the_variable_had_at_its_start(

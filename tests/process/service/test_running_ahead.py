@@ -26,7 +26,7 @@ ahead = {run = "ahead", read = "all"}
 
 def patient(config):
     """Let a leader without followers go on for long enough, and wait for a busy host."""
-    return msgspec.structs.replace(config, timing=Timing(election_timeout_ms=1500, run_ahead_us=10_000))
+    return msgspec.structs.replace(config, timing=Timing(election_timeout_ms=4000, run_ahead_us=10_000))
 
 
 def service(cluster, node):

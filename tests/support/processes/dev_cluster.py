@@ -39,7 +39,7 @@ def wait_for(look: Callable[[], T | None], what: str) -> T:
 def retry(check: Callable[[], T], attempts: int = 4) -> T:
     """Run `check` until its assertions hold, and fail with the last attempt.
 
-    For checks of what a command says about the present: on a busy host, it may truly report a lag or a verdict.
+    For checks that a pause of the host can truly break: a command then reports a lag, or a short timeout expires early.
     """
     for _ in range(attempts - 1):
         with contextlib.suppress(AssertionError):
