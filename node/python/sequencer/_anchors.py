@@ -7,13 +7,13 @@ them later. So two logs that have a frame with the same position, size and times
 import struct
 from typing import Final, NamedTuple
 
-from sequencer._native import survey_frames
+from sequencer._native import ALIGNMENT, survey_frames
 from sequencer.types import Position
 
 OTHER_HISTORY: Final = "other_history"
 """Reason with which a subscription ends if the log lacks an anchor."""
-_HEADER: Final = struct.Struct("<I20xQ")
-_ALIGNMENT: Final = 8
+_LENGTH: Final = struct.Struct("<I")
+_TIME: Final = struct.Struct("<24xQ")
 
 
 class Anchor(NamedTuple):
@@ -24,15 +24,21 @@ class Anchor(NamedTuple):
     time_ns: int
 
 
+def frame_size(frames: bytes, offset: int) -> int:
+    """Return the size of the frame at an offset, with its padding."""
+    length: int = _LENGTH.unpack_from(frames, offset)[0]
+    return length + -length % ALIGNMENT
+
+
 def anchor_at(frames: bytes, at: int, position: int) -> Anchor | None:
     """Read the header at a position within frames that begin `at`; None if they end before.
 
     If no frame begins there, the result equals no real anchor.
     """
-    if not 0 <= position - at <= len(frames) - _HEADER.size:
+    if not 0 <= position - at <= len(frames) - _TIME.size:
         return None
-    length, time_ns = _HEADER.unpack_from(frames, position - at)
-    return Anchor(Position(position), Position(position + length + -length % _ALIGNMENT), time_ns)
+    (time_ns,) = _TIME.unpack_from(frames, position - at)
+    return Anchor(Position(position), Position(position + frame_size(frames, position - at)), time_ns)
 
 
 def anchor_before(frames: bytes, at: int, position: int) -> Anchor | None:

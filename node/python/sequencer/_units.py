@@ -17,3 +17,11 @@ def span_text(seconds: float) -> str:
         if seconds >= 2 * unit_s:
             return f"{seconds / unit_s:.0f} {name}"
     return f"{seconds * 1e3:.0f} ms" if seconds >= 0.01 else f"{seconds * 1e3:.1f} ms"
+
+
+def duration_text(seconds: float) -> str:
+    """Format a measured duration with up to three digits; roughly from five minutes on."""
+    for name, unit_s, limit in (("us", 1e-6, 999.5), ("ms", 1e-3, 999.5), ("s", 1, 300)):
+        if seconds / unit_s < limit:
+            return f"{seconds / unit_s:.3g} {name}"
+    return span_text(seconds)

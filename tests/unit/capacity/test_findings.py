@@ -109,7 +109,7 @@ def test_a_range_that_ends_early_and_a_fast_handler_are_qualified():
     fast = HandlerCost(name="Sink.take", count=9, mean_us=3.3, share=1)
     result, found = swept(plateau, window=2048, handlers=(fast,))
     assert found["short_range"].startswith("The steps end at 1,024 in flight, below the window of 2,048")
-    assert "includes much measuring" in found["handlers"]
+    assert "far lower under full load" in found["handlers"]
     assert "short_range" not in {one.kind for one in find_all(replace(result, window=2047))}
 
 
@@ -125,8 +125,8 @@ def test_doubts_about_the_messages_are_stated():
 
 def test_the_picture_has_the_handlers_as_text():
     result, found = swept(plateau, handlers=(HandlerCost(name="<b>.bid", count=9, mean_us=49e3, share=1),))
-    assert found["handlers"].startswith("<b>.bid costs most: 49.0 ms")
-    assert "<b>.bid, 49.0 ms each" in ElementTree.fromstring(draw_curve(result)).itertext()  # noqa: S314
+    assert found["handlers"].startswith("<b>.bid costs most: 49 ms")
+    assert "<b>.bid, 49 ms each" in ElementTree.fromstring(draw_curve(result)).itertext()  # noqa: S314
 
 
 @pytest.mark.parametrize(

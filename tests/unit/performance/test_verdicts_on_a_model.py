@@ -75,7 +75,7 @@ def test_the_verdict_stays_while_the_handler_is_slow_and_ends_when_it_is_fast_ag
     model.run(25)
     began_s = model.now_s
     text = only(model.run(1000)).text
-    assert text.startswith("In auctions, `Auctions.bid` takes 2.0 ms, 2.0 times as long as 1")
+    assert text.startswith("In auctions, `Auctions.bid` takes 2 ms, 2.0 times as long as 1")
     assert all(verdicts for at_s, verdicts in model.seen if at_s >= began_s)
     model.costs[BID] = 0.001
     assert model.run(15).verdicts == ()
@@ -143,7 +143,7 @@ def test_an_overload_is_a_growing_backlog_and_then_lag_and_names_the_slowed_hand
     verdict, (service,) = only(model.performance), model.performance.services
     assert verdict.is_critical
     assert verdict.text.startswith(
-        "auctions is 9 s behind and falling back; `Auctions.bid` takes 49 ms, 49 times as"
+        "auctions is 9.4 s behind and falling back; `Auctions.bid` takes 49.1 ms, 49 times as"
     )
     assert service.backlog == pytest.approx(sum(one[2] for one in model.replicas[1].queue), rel=0.15)
     model.rates[BID] = 2

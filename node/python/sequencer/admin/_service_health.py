@@ -85,15 +85,7 @@ def judge_services(leader: NodeStatus | None, options: str = "") -> list[Service
         options: Text to append to each advised command, such as ` --profile prod`.
     """
     services = () if leader is None else leader.services
-    return [judge_service(service, options) for service in services if is_in_use(service)]
-
-
-def is_in_use(service: ServiceStatus) -> bool:
-    """Return whether a service is not deleted, or still has a replica.
-
-    An idle or halted replica does not undo a deletion. Its service must stay visible, or nobody would see it fail.
-    """
-    return not service.is_deleted or bool(service.connected)
+    return [judge_service(service, options) for service in services if service.is_in_use]
 
 
 def judge_service(service: ServiceStatus, options: str = "") -> ServiceHealth:

@@ -8,7 +8,7 @@ import msgspec
 from sequencer._switch_records import SWITCH_CLUSTER_VERSION
 from sequencer.admin._admin import Admin
 from sequencer.admin._cluster_status import ClusterStatus
-from sequencer.admin._service_health import ServiceHealth, is_in_use, judge_service
+from sequencer.admin._service_health import ServiceHealth, judge_service
 from sequencer.errors import SequencerError
 from sequencer.node.service_view import ServiceView
 from sequencer.node.status import NodeStatus, ServiceStatus
@@ -50,4 +50,4 @@ def read_health(admin: Admin, cluster: ClusterStatus, options: str = "") -> list
 def read_health_at(admin: Admin, leader: NodeStatus, url: str, options: str = "") -> list[ServiceHealth]:
     """Return the health of all services in use, from the leader's status and its admin endpoint."""
     views = {one.id: read_view(admin, url, one.id) for one in services_with_views(leader)}
-    return [judge_with_view(one, views.get(one.id), options) for one in leader.services if is_in_use(one)]
+    return [judge_with_view(one, views.get(one.id), options) for one in leader.services if one.is_in_use]

@@ -7,7 +7,6 @@ import re
 
 import msgspec
 
-from sequencer.admin._service_health import is_in_use
 from sequencer.node.status import NodeStatus
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ServiceFigures
 
@@ -40,5 +39,5 @@ def service_figures(leader: NodeStatus) -> list[ServiceFigures]:
     return [
         judged.get(one.id) or ServiceFigures(id=one.id, name=one.name, state=UNKNOWN, why_unknown=why)
         for one in leader.services
-        if is_in_use(one)
+        if one.is_in_use
     ]

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from sequencer._plots import Panel, escape, inline
-from sequencer.analysis._text import count_text, duration_text, period_text, time_text
+from sequencer.analysis._text import count_text, ns_text, period_text, time_text
 from sequencer.analysis._timelines import LETTERS, plot_service, plot_traffic
 from sequencer.analysis._values import Analysis, Chain, EventKind, ServiceAnalysis
 from sequencer.errors import StorageError
@@ -94,7 +94,7 @@ def _header(analysis: Analysis) -> Iterator[_Html]:
     cluster = analysis.cluster or "unknown"
     yield _tag("p.dim", f"Cluster {cluster}, positions {analysis.start} to {analysis.end}, {when}.")
     figures = {
-        "log time": duration_text(analysis.last_ns - analysis.first_ns),
+        "log time": ns_text(analysis.last_ns - analysis.first_ns),
         "frames": f"{analysis.frames:,}",
         "messages": f"{analysis.total.messages:,}",
         "outputs": f"{analysis.total.outputs:,}",
@@ -133,7 +133,7 @@ def _traffic(analysis: Analysis) -> Iterator[_Html]:
     letters = ", ".join(f"{LETTERS[kind]} {kind}" for kind in EventKind if kind in analysis.event_counts)
     yield _tag(
         "p.dim",
-        f"Each point covers {duration_text(analysis.bin_ns)}; times are in UTC. ",
+        f"Each point covers {ns_text(analysis.bin_ns)}; times are in UTC. ",
         letters and f"Dashed lines mark events: {letters}. ",
         "Shading marks verdicts." if analysis.verdicts else "",
     )
@@ -158,7 +158,7 @@ def _services(analysis: Analysis) -> Iterator[_Html]:
                 one.name,
                 f"{one.total.outputs:,}",
                 *(
-                    duration_text(value) if one.total.measured else "-"
+                    ns_text(value) if one.total.measured else "-"
                     for value in (one.total.p50_ns, one.total.p99_ns, one.total.p999_ns, one.total.max_ns)
                 ),
                 _heard_text(one),
@@ -200,9 +200,9 @@ def _chain(analysis: Analysis, chain: Chain, *, is_open: bool) -> _Html:
     slowest = chain.slowest
     summary = _tag(
         "summary",
-        _tag("b", duration_text(chain.total_ns)),
+        _tag("b", ns_text(chain.total_ns)),
         f" {' → '.join(hop.source for hop in chain.hops)} ",
-        f"({duration_text(slowest.after_cause_ns)} at {slowest.source}) " if len(chain.hops) > 2 else "",
+        f"({ns_text(slowest.after_cause_ns)} at {slowest.source}) " if len(chain.hops) > 2 else "",
         _tag("span.dim", time_text(first.time_ns), f", across: {', '.join(kinds)}" if kinds else ""),
     )
     hops = (
@@ -212,7 +212,7 @@ def _chain(analysis: Analysis, chain: Chain, *, is_open: bool) -> _Html:
                 "span.delay slowest" if hop is slowest else "span.delay",
                 ("…" if chain.has_earlier_causes else "start")
                 if hop is first
-                else f"+{duration_text(hop.after_cause_ns)}",
+                else f"+{ns_text(hop.after_cause_ns)}",
             ),
             _tag(
                 "div",

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from sequencer._units import span_text
+from sequencer._units import duration_text
 
 
 def time_text(time_ns: float, pattern: str = "%Y-%m-%d %H:%M:%S") -> str:
@@ -16,12 +16,9 @@ def period_text(from_ns: int, until_ns: int) -> str:
     return f"from {day} {begin} to {'' if day == last_day else f'{last_day} '}{end} UTC"
 
 
-def duration_text(duration_ns: float) -> str:
-    """Format a duration with three digits."""
-    for name, unit_ns, limit in (("µs", 1e3, 999.5), ("ms", 1e6, 999.5), ("s", 1e9, 300)):
-        if duration_ns / unit_ns < limit:
-            return f"{duration_ns / unit_ns:.3g} {name}"
-    return span_text(duration_ns / 1e9)
+def ns_text(duration_ns: float) -> str:
+    """Format a duration in nanoseconds, the unit of the log."""
+    return duration_text(duration_ns / 1e9)
 
 
 def count_text(count: int, noun: str) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sequencer._plots import Axis, Mark, Panel, Series, plot
-from sequencer.analysis._text import duration_text, time_text
+from sequencer.analysis._text import ns_text, time_text
 from sequencer.analysis._values import Analysis, EventKind, ServiceAnalysis
 
 LETTERS: Final = {
@@ -50,7 +50,7 @@ def plot_service(analysis: Analysis, service: ServiceAnalysis) -> tuple[Panel, P
     lines = [line("longest", "max_ns", 4), line("p99", "p99_ns", 3), line("median", "p50_ns", 2)]
     if lines[0].points == lines[1].points:
         del lines[0]
-    duration = Axis("", duration_text, is_log=True)
+    duration = Axis("", ns_text, is_log=True)
     (outputs,), rate = _rates(
         analysis, outputs={number: one.outputs for number, one in service.timeline.items()}
     )

@@ -7,7 +7,7 @@ from msgspec import convert
 from msgspec.structs import replace
 
 from sequencer.analysis._measured import Measured, Periods, SampledPeriod, Service
-from sequencer.analysis._text import count_text, duration_text, period_text, time_text
+from sequencer.analysis._text import count_text, ns_text, period_text, time_text
 from sequencer.analysis._values import LogVerdict, Period, UnansweredInputs, Unknown
 from sequencer.performance import VerdictKind
 from sequencer.performance.trend import find_trend
@@ -71,7 +71,7 @@ def judge(measured: Measured, name_of: Callable[[int], str]) -> list[LogVerdict]
                 VerdictKind.CLOCK_OFF,
                 "",
                 measured.jumps,
-                f"The log's clock jumped by {duration_text(jump.peak_ns)}, {_when(jump)}, although ticks were due",
+                f"The log's clock jumped by {ns_text(jump.peak_ns)}, {_when(jump)}, although ticks were due",
                 "Either no leader ran for so long, or a new leader has set the clock forward. Overdue timers then "
                 "fired at once. Unless the cluster was stopped, check the clocks of the hosts with `sequencer doctor`.",
             )
@@ -95,9 +95,9 @@ def find_unanswered(
         text = (
             f"{name} has not answered {count_text(sum(one.count for one in missed), 'input')} "
             f"({names}{', …' if len(missed) > _SCHEMAS_MAX else ''}) since {time_text(oldest.time_ns)} UTC, "
-            f"{duration_text(measured.last_ns - oldest.time_ns)} before the end. It had answered each of the "
+            f"{ns_text(measured.last_ns - oldest.time_ns)} before the end. It had answered each of the "
             f"{sum(one.answered for one in missed):,} such inputs before them. Its last output or progress was "
-            f"{duration_text(measured.last_ns - heard_ns)} before the end."
+            f"{ns_text(measured.last_ns - heard_ns)} before the end."
         )
         advice = (
             "It may be stuck, stopped or behind, or these inputs may need no answer. Look at `sequencer status` and "
@@ -124,7 +124,7 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             VerdictKind.STUCK,
             name,
             waits.stalls,
-            f"{name} sent nothing for at least {duration_text(stall.peak_ns)} while an input or a timer waited, "
+            f"{name} sent nothing for at least {ns_text(stall.peak_ns)} while an input or a timer waited, "
             f"{_when(stall)}",
             "Look for a restart, a halt or a slow handler in the logs of its replicas. It may also have been busy "
             "with a backlog, if its handlers became slow all at once or it runs release 0.2.0 or older. "
@@ -138,7 +138,7 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             VerdictKind.LAGGING,
             name,
             waits.lags,
-            f"{name} lagged {_when(lag)}, and was at least {duration_text(lag.peak_ns)} behind at its worst",
+            f"{name} lagged {_when(lag)}, and was at least {ns_text(lag.peak_ns)} behind at its worst",
             f"Compare that time with the rate of messages and the last promotion; `sequencer trace {lag.output}` "
             f"shows a late output and its cause. {_HANDLERS}",
             service.total.max_ns,
@@ -150,7 +150,7 @@ def _judge_service(name: str, service: Service) -> Iterator[LogVerdict]:
             name,
             Periods(len(rises), rises),
             f"The backlog of {name} grew steadily {_when(rises[0])}: the shortest waits of new inputs rose from "
-            f"{duration_text(first_ns)} to {duration_text(last_ns)}",
+            f"{ns_text(first_ns)} to {ns_text(last_ns)}",
             f"Inputs arrived faster than it processed them. Check whether their rate rose at that time. {_HANDLERS}",
         )
 
@@ -189,7 +189,7 @@ def _verdict(
     if longest_ns > 1.1 * periods.worst[0].peak_ns:
         again += (
             " Elections, switches and pauses of the log divide a wait into periods; the longest whole round trip of "
-            f"{service} was {duration_text(longest_ns)}."
+            f"{service} was {ns_text(longest_ns)}."
         )
     return LogVerdict(
         kind=kind,

@@ -1,7 +1,8 @@
 """Draws the result of a sweep."""
 
 from sequencer._plots import Axis, Mark, Series, bars, picture, plot
-from sequencer.capacity._findings import duration, foreign_load, number
+from sequencer._units import duration_text
+from sequencer.capacity._findings import foreign_load, number
 from sequencer.capacity._values import SweepResult
 
 _HANDLERS_MAX = 6
@@ -44,6 +45,6 @@ def draw_curve(result: SweepResult) -> str:
         ),
     ]
     if shown := [one for one in result.handlers[:_HANDLERS_MAX] if one.share >= 0.005]:
-        rows = [(f"{one.name}, {duration(one.mean_us)} each", one.share) for one in shown]
+        rows = [(f"{one.name}, {duration_text(one.mean_us / 1e6)} each", one.share) for one in shown]
         panels.append(bars("Time in handlers", rows, "{:.0%}".format))
     return picture(*panels)

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from statistics import geometric_mean, median, stdev
 from typing import Final
 
+from sequencer._units import duration_text
 from sequencer.capacity._law import ERROR_MAX, Estimate
 from sequencer.capacity._values import SweepFinding, SweepPoint, SweepResult
 
@@ -21,13 +22,13 @@ _STEP_S_MIN: Final = 0.05
 def find_all(result: SweepResult) -> tuple[SweepFinding, ...]:
     """Return the findings: reasons for doubt, the law, the handlers, the limit, and last the capacity."""
     best = max(result.points, key=lambda one: one.per_s)
-    enough = next(one for one in result.points if one.per_s >= _NEAR_BEST * best.per_s)
+    enough = _knee(result)
     text = f"{result.service} took up to {number(best.per_s)} messages/s, with {best.in_flight:,} in flight."
     if enough is not best:
         text += f" {enough.in_flight:,} in flight gave {enough.per_s / best.per_s:.0%} of that, with a p99 of"
     else:
         text += " The p99 there was"
-    capacity = SweepFinding("capacity", f"{text} {duration(enough.p99_us)}.")
+    capacity = SweepFinding("capacity", f"{text} {duration_text(enough.p99_us / 1e6)}.")
     return (*_doubts(result), *_law(result), _handlers(result), *_limit(result, best), capacity)
 
 
@@ -37,13 +38,6 @@ def number(value: float) -> str:
         return f"{value:.1e}" if value else "0"
     digits = 2 - math.floor(math.log10(abs(value)))
     return f"{round(value, digits):,.{max(0, digits)}f}"
-
-
-def duration(us: float) -> str:
-    """Format microseconds in a fitting unit."""
-    return (
-        f"{number(us)} us" if us < 1e3 else f"{number(us / 1e3)} ms" if us < 1e6 else f"{number(us / 1e6)} s"
-    )
 
 
 def mix(counts: Mapping[str, int]) -> str:
@@ -56,6 +50,12 @@ def foreign_load(result: SweepResult) -> float:
     """Return the part of the cores that other programs used; 0 if it is too small to distort the rates."""
     others = median(one.cores.host - one.cores.sweep for one in result.points) / result.cores
     return min(others, 1) if others > 0.2 else 0
+
+
+def _knee(result: SweepResult) -> SweepPoint:
+    """Return the first point whose rate is near the best one."""
+    best_per_s = max(one.per_s for one in result.points)
+    return next(one for one in result.points if one.per_s >= _NEAR_BEST * best_per_s)
 
 
 def _interval(estimate: Estimate) -> str:
@@ -76,7 +76,9 @@ def _doubts(result: SweepResult) -> Iterator[SweepFinding]:
         )
         yield SweepFinding("repeated", text)
     if (shortest_s := min(one.seconds for one in result.points)) < _STEP_S_MIN:
-        text = f"A step lasted only {duration(shortest_s * 1e6)}, so the figures are rough. Supply more messages."
+        text = (
+            f"A step lasted only {duration_text(shortest_s)}, so the figures are rough. Supply more messages."
+        )
         yield SweepFinding("short_steps", text)
     if (last := result.points[-1].in_flight) * 2 <= result.window:
         text = (
@@ -142,7 +144,7 @@ def _why_bad(result: SweepResult, worst: int) -> str:
                     f"From {low.in_flight:,} to {high.in_flight:,} in flight, the rate grows faster than linearly, "
                     "which the law excludes. Batching can do that."
                 )
-    knee = next(one for one in points if one.per_s >= _NEAR_BEST * max(other.per_s for other in points))
+    knee = _knee(result)
     if knee is not points[-1] and result.law.errors[knee.in_flight] < 0:
         return f"The knee at {knee.in_flight:,} in flight is sharper than the law allows, as when one core is full."
     return "The cost of a message changes with the size of the batches."
@@ -154,9 +156,10 @@ def _handlers(result: SweepResult) -> SweepFinding:
             "handlers", "The cost of the handlers is unknown: the replica has reported no samples."
         )
     top = result.handlers[0]
-    text = f"{top.name} costs most: {duration(top.mean_us)} for each message, {top.share:.0%} of all handlers' time."
+    each = duration_text(top.mean_us / 1e6)
+    text = f"{top.name} costs most: {each} for each message, {top.share:.0%} of all handlers' time."
     if top.mean_us < _FAST_US:
-        text += " Such a short time includes much measuring, and may be far lower under full load."
+        text += " Such a short time depends on the CPU's caches, and may be far lower under full load."
     return SweepFinding("handlers", text)
 
 

@@ -84,7 +84,7 @@ def analyze(
 
 
 def _print_summary(analysis: "Analysis", file: Path) -> None:
-    from sequencer.analysis._text import count_text, duration_text, period_text
+    from sequencer.analysis._text import count_text, ns_text, period_text
 
     when = f", {period_text(analysis.first_ns, analysis.last_ns)}" if analysis.frames else ""
     print_text(
@@ -97,7 +97,7 @@ def _print_summary(analysis: "Analysis", file: Path) -> None:
                 one.name,
                 f"{one.total.outputs:,}",
                 *(
-                    duration_text(value) if one.total.measured else "-"
+                    ns_text(value) if one.total.measured else "-"
                     for value in (one.total.p50_ns, one.total.p99_ns, one.total.max_ns)
                 ),
             )

@@ -15,6 +15,7 @@ import msgspec
 import typer
 
 from sequencer._stop_requests import hangup_signals
+from sequencer._units import duration_text
 from sequencer.admin import Profile
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.input_lines import join_objects, read_lines
@@ -220,15 +221,15 @@ def _interrupted_by_signals() -> Iterator[None]:
 
 def print_sweep(result: "SweepResult") -> None:
     """Print the tables and the findings."""
-    from sequencer.capacity._findings import duration, mix, number
+    from sequencer.capacity._findings import mix, number
 
     columns = ("in flight", "per second", "p50", "p99", "replica's CPU")
     rows = [
         (
             f"{one.in_flight:,}",
             number(one.per_s),
-            duration(one.p50_us),
-            duration(one.p99_us),
+            duration_text(one.p50_us / 1e6),
+            duration_text(one.p99_us / 1e6),
             f"{min(one.cores.replica, 1):.0%}",
         )
         for one in result.points
@@ -238,7 +239,8 @@ def print_sweep(result: "SweepResult") -> None:
         print_text("")
         headings = ("handler", "inputs", "each", "share")
         costs = [
-            (one.name, f"{one.count:,}", duration(one.mean_us), f"{one.share:.0%}") for one in result.handlers
+            (one.name, f"{one.count:,}", duration_text(one.mean_us / 1e6), f"{one.share:.0%}")
+            for one in result.handlers
         ]
         print_table(make_table(headings, costs, right=headings[1:]))
     print_text(

@@ -2,21 +2,21 @@
 
 from sequencer.admin import ClusterStatus
 from sequencer.local.events import VerdictChanged
-from sequencer.performance.values import UNKNOWN, PerformanceVerdict
+from sequencer.performance.values import UNKNOWN, PerformanceVerdict, VerdictIdentity
 
 
 class VerdictWatch:
-    """Remembers the verdicts that hold. A verdict whose figures change is still the same verdict."""
+    """Remembers the verdicts that hold."""
 
     def __init__(self) -> None:
-        self._holding: dict[tuple[str, str, int | None, str], PerformanceVerdict] = {}
+        self._holding: dict[VerdictIdentity, PerformanceVerdict] = {}
 
     def changes(self, cluster: ClusterStatus) -> list[VerdictChanged]:
         """Return the changes since the last call. A verdict does not end while its subject is unknown."""
         if cluster.judge is None:
             return []
         # The nodes of a local cluster share their disk, so their verdicts on it count as one.
-        now = {(one.kind, one.service, one.replica, one.handler): one for one in cluster.verdicts()}
+        now = {one.identity: one for one in cluster.verdicts()}
         unknown = {one.name for one in cluster.figures if one.state == UNKNOWN}
         ended = [key for key, one in self._holding.items() if key not in now and one.service not in unknown]
         begun = {key: one for key, one in now.items() if key not in self._holding}

@@ -15,6 +15,7 @@ from sequencer.node.status import NodeStatus, ServiceStatus
 from sequencer.performance import Performance, PerformanceVerdict, judge
 from sequencer.performance.history import with_look
 from sequencer.performance.samples import Arrival, DiskLook, Look, ReplicaSample, ServiceLook
+from sequencer.performance.values import VerdictIdentity
 
 logger = logging.getLogger(__name__)
 
@@ -62,7 +63,7 @@ class Evidence:
         self._clock = clock
         self._lock = threading.Lock()
         self._judged: tuple[tuple[Look, ...], Performance | None] = ((), None)
-        self._logged: tuple[float, set[tuple[object, ...]]] = (-math.inf, set())
+        self._logged: tuple[float, set[VerdictIdentity]] = (-math.inf, set())
         self.history: tuple[Look, ...] = ()
 
     def add(self, status: NodeStatus) -> None:
@@ -80,10 +81,11 @@ class Evidence:
         now_s, term = self._clock(), status.term if status.admits else 0
         before = self.history[-1].services if self.history and self.history[-1].term == term else {}
         inputs = {schema: (count, last) for schema, count, last in taken.inputs}
+        commit = status.positions.commit
         services = {
-            one.id: _look_at(one, before.get(one.id), _arrivals(one.id, taken, now_s), inputs, status, now_s)
+            one.id: _look_at(one, before.get(one.id), _arrivals(one.id, taken, now_s), inputs, commit, now_s)
             for one in status.services
-            if term and (one.connected or not one.is_deleted)
+            if term and one.is_in_use
         }
         look = _look(status, now_s, self._reserve_bytes, taken.log_may_grow_bytes)
         self.history = with_look(self.history, msgspec.structs.replace(look, term=term, services=services))
@@ -116,10 +118,7 @@ class Evidence:
 
     def _log(self, now_s: float) -> None:
         found = self._judge(self.history)
-        verdicts = {
-            (one.kind, one.service, one.replica, one.handler): one
-            for one in (found.verdicts if found else ())
-        }
+        verdicts = {one.identity: one for one in (found.verdicts if found else ())}
         for key in verdicts.keys() - self._logged[1]:
             logger.warning(
                 "a verdict begins",
@@ -173,7 +172,7 @@ def _look_at(
     before: ServiceLook | None,
     new: list[Arrival],
     inputs: dict[int, tuple[int, int]],
-    status: NodeStatus,
+    commit: int,
     now_s: float,
 ) -> ServiceLook:
     connected = {one.replica for one in service.connected or () if one.is_active} - set(service.diverged)
@@ -191,7 +190,7 @@ def _look_at(
         if rank < service.agree or now_s - one.at_s < _GONE_S or one.sample.replica in connected
     ]
     counted = [inputs[schema] for schema in (newest[0].sample.schemas if newest else ()) if schema in inputs]
-    is_due = service.until is not None and service.until <= status.positions.commit
+    is_due = service.until is not None and service.until <= commit
     return ServiceLook(
         name=service.name,
         epoch=service.epoch,

@@ -382,6 +382,14 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     ] = None
     image: Annotated[str, Meta(description="Image of the active version; empty if the log names none.")] = ""
 
+    @property
+    def is_in_use(self) -> bool:
+        """Whether the service is not deleted, or still has a replica.
+
+        An idle or halted replica does not undo a deletion. Its service must stay visible, or nobody would see it fail.
+        """
+        return not self.is_deleted or bool(self.connected)
+
 
 class TlsStatus(Struct, frozen=True, kw_only=True):
     """Certificates and rules in use, and who still connects without TLS."""

@@ -22,6 +22,7 @@ def judge_disk(history: Sequence[Look]) -> PerformanceVerdict | None:
     node, disk = history[-1].node, history[-1].disk
     held = f"{disk.holder} holds the oldest part of the log. " if disk.holder else ""
     advice = f"{held}Release holds and trim the log, or enlarge the disk; `sequencer doctor` shows the steps."
+    is_log = True
     if disk.is_full:
         text = f"The disk of node {node} is full, so the node stores nothing."
     elif disk.is_low:
@@ -42,7 +43,12 @@ def judge_disk(history: Sequence[Look]) -> PerformanceVerdict | None:
         return None
     is_critical = disk.is_full or disk.is_low
     return PerformanceVerdict(
-        kind=VerdictKind.DISK_FILLING, is_critical=is_critical, node=node, text=text, advice=advice
+        kind=VerdictKind.DISK_FILLING,
+        is_critical=is_critical,
+        node=node,
+        is_log_the_cause=is_log,
+        text=text,
+        advice=advice,
     )
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from sequencer._units import span_text
+from sequencer._units import duration_text, span_text
 from sequencer.performance._handlers import (
     PERIODS,
     Slowdown,
@@ -19,14 +19,14 @@ from sequencer.performance._handlers import (
 )
 from sequencer.performance._stalls import explain_stall
 from sequencer.performance._window import FRESH_S, Window
-from sequencer.performance._words import number_text, share_text, time_text
+from sequencer.performance._words import number_text, share_text
 from sequencer.performance.trend import find_trend
 from sequencer.performance.values import HandlerFigures, PerformanceVerdict, ReplicaFigures, VerdictKind
 
 _PRESENT_S: Final = 10.0
 _STUCK_S: Final = 2.5
 _LAGGING: Final = ((5.0, 3.0, 1.5), (1.0, 1.0, 30.0))
-"""A replica lags if it is behind by the first number now, and has been by the second for the third, in seconds."""
+"""Each rule for a lagging replica has its least lag now, its least recent lag, and how long that must have lasted."""
 _BACKLOG_S: Final = 0.5
 _STEADY: Final = 0.8
 _BUSY: Final = 0.8
@@ -43,7 +43,8 @@ class Pace:
 
     Attributes:
         replicas: Figures of each replica, by its number.
-        deciding: The slowest of the fastest replicas that are enough for an answer.
+        deciding: The replica that sets the pace. If an answer needs `agree` replicas, it is the last of the `agree`
+            fastest ones.
     """
 
     def __init__(self, window: Window) -> None:
@@ -68,12 +69,12 @@ class Pace:
 
     @property
     def may_lag(self) -> bool:
-        """Whether the service is far behind, or by an unknown time: the window has not seen the inputs that wait."""
+        """Whether the service is far behind, or its lag is unknown because the waiting inputs precede the window."""
         sample = self._window.arrivals[self.deciding.replica][-1].sample
         return sample.position < self._window.first_commit or self.deciding.behind_s >= _LAGGING[0][0]
 
     def verdicts(self) -> Iterator[PerformanceVerdict]:
-        """Return the gravest verdict on the whole service, and those that it does not explain."""
+        """Return the most serious verdict on the whole service, and verdicts on other handlers and on replicas."""
         if (stuck := self._stuck()) is not None:
             yield stuck
             return
@@ -109,7 +110,7 @@ class Pace:
         if self._stalled[replica] < _STUCK_S or window.may_have_ended(replica):
             return None
         why, handler, advice = explain_stall(window, replica)
-        waits = f"; its oldest input has waited for {time_text(self.deciding.behind_s)}"
+        waits = f"; its oldest input has waited for {duration_text(self.deciding.behind_s)}"
         text = f"{self._name} is stuck: {why}{waits if self.deciding.behind_s else ''}."
         return self._verdict(VerdictKind.STUCK, text, advice, handler, is_critical=True)
 
@@ -121,7 +122,7 @@ class Pace:
             kind = VerdictKind.GROWING_BACKLOG
             text = (
                 f"The backlog of {self._name} grows by {number_text(per_s)} inputs per second, "
-                f"and the oldest has waited for {time_text(self.deciding.behind_s)}"
+                f"and the oldest has waited for {duration_text(self.deciding.behind_s)}"
             )
         else:
             return None
@@ -188,13 +189,14 @@ class Pace:
             text = f"{subject} is {self._lag_text(replica)}, and the others are not; {self._cause(figures, [])[0]}."
         elif (slower := self._slower_handler(figures)) is not None:
             handler, own_s, other_s = slower
-            text = f"{subject} is slow: `{handler}` takes {time_text(own_s)} there, and {time_text(other_s)} elsewhere."
+            own, other = duration_text(own_s), duration_text(other_s)
+            text = f"{subject} is slow: `{handler}` takes {own} there, and {other} elsewhere."
         else:
             return None
         return self._verdict(VerdictKind.SLOW_REPLICA, text, advice, handler, replica=replica)
 
     def _is_left_behind(self, replica: int) -> bool:
-        """Return whether a replica falls back, or needs long to catch up. After a start, each is behind for a while."""
+        """Return whether a replica's lag grows, or lasts longer than the usual catch-up after a start."""
         if self._has_been_behind(replica, 1.0, _REPLICA_CATCHES_UP_S):
             return True
         return self._has_been_behind(replica, 1.0, _PRESENT_S) and self._lag_slopes(replica)[0] > 0
@@ -247,7 +249,7 @@ class Pace:
         direction = (
             " and falling back" if per_s > noticeable else " but catching up" if per_s < -noticeable else ""
         )
-        return f"{time_text(figures.behind_s)} behind{direction}"
+        return f"{duration_text(figures.behind_s)} behind{direction}"
 
     def _cause(self, figures: ReplicaFigures, slowdowns: list[Slowdown]) -> tuple[str, str, str]:
         """Return why a replica is behind, as a clause; the handler; and the advice."""
@@ -299,12 +301,12 @@ class Pace:
 
 
 def _cost_text(handler: HandlerFigures) -> str:
-    return f"`{handler.name}` takes {time_text(handler.mean_s or 0)}, {number_text(handler.per_s)} times per second"
+    return f"`{handler.name}` takes {duration_text(handler.mean_s or 0)}, {number_text(handler.per_s)} times per second"
 
 
 def _slowdown_text(slowdown: Slowdown) -> str:
     ratio, ago = number_text(slowdown.ratio), span_text(slowdown.ago_s)
-    return f"`{slowdown.name}` takes {time_text(slowdown.mean_s)}, {ratio} times as long as {ago} ago"
+    return f"`{slowdown.name}` takes {duration_text(slowdown.mean_s)}, {ratio} times as long as {ago} ago"
 
 
 def _slowdown_advice(slowdown: Slowdown) -> str:

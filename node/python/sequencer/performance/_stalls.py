@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
+from sequencer._units import duration_text
 from sequencer.performance._window import FRESH_S, Window
-from sequencer.performance._words import time_text
 
 
 class Stall(NamedTuple):
@@ -33,9 +33,9 @@ def explain_stall(window: Window, replica: int) -> Stall:
         )
         last = f", when `{sample.running}` was running" if sample.running else ""
         return Stall(
-            f"replica {replica} has been silent for {time_text(age_s)}{last}", sample.running, advice
+            f"replica {replica} has been silent for {duration_text(age_s)}{last}", sample.running, advice
         )
-    stalled, where = time_text(window.stalled_s(replica)), f" at {sample.where}" if sample.where else ""
+    stalled, where = duration_text(window.stalled_s(replica)), f" at {sample.where}" if sample.where else ""
     if sample.running:
         advice = (
             f"The log of replica {replica} has the stack, and `sequencer trace {sample.position}` shows the input. "

@@ -1,13 +1,6 @@
 """Formats the figures in verdicts."""
 
-from sequencer._units import size_text, span_text
-
-
-def time_text(seconds: float) -> str:
-    """Format a short time with two or three digits."""
-    if seconds < 0.000_995:
-        return f"{seconds * 1e6:.0f} us"
-    return span_text(seconds) if not 1 <= seconds < 2 else f"{seconds:.1f} s"
+from sequencer._units import size_text
 
 
 def share_text(share: float) -> str:

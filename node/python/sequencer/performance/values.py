@@ -11,6 +11,8 @@ from msgspec import Meta, Struct
 OK: Final = "ok"
 UNKNOWN: Final = "unknown"
 
+VerdictIdentity = tuple[str, str, int | None, str]
+
 
 class VerdictKind(StrEnum):
     """What a verdict is about, most serious first."""
@@ -46,8 +48,16 @@ class PerformanceVerdict(Struct, frozen=True, kw_only=True):
     handler: Annotated[
         str, Meta(description="Handler that is the cause, such as `Auctions.bid`; empty if none is.")
     ] = ""
+    is_log_the_cause: Annotated[
+        bool, Meta(description="For a disk: false if other files than the log fill it.")
+    ] = False
     text: Annotated[str, Meta(description="The verdict, as a sentence.")]
     advice: Annotated[str, Meta(description="What to look at next, in sentences.")]
+
+    @property
+    def identity(self) -> VerdictIdentity:
+        """Kind, service, replica and handler. A verdict whose figures change is still the same verdict."""
+        return self.kind, self.service, self.replica, self.handler
 
 
 class HandlerFigures(Struct, frozen=True, kw_only=True):

@@ -8,11 +8,10 @@ Invariant: the slices are the parts, in their order and cut between frames. The 
 """
 
 import math
-import struct
 from collections import deque
 from typing import Final, NamedTuple
 
-from sequencer import _native
+from sequencer._anchors import frame_size
 from sequencer.types import Position
 
 TURN_S: Final = 0.2
@@ -22,7 +21,6 @@ _FIRST_BYTES: Final = 4096
 _SLICE_BYTES_MAX: Final = 1 << 30
 _BYTES_MAX: Final = 32 << 20
 """Beyond this size, parts are due whatever time they take, because each poll may bring more."""
-_LENGTH: Final = struct.Struct("<I")
 
 
 class Part(NamedTuple):
@@ -93,8 +91,7 @@ class UnreadParts:
         if self._was_cut:
             end = start
             while end - start < self.slice_bytes:
-                (length,) = _LENGTH.unpack_from(frames, end)
-                end += length + -length % _native.ALIGNMENT
+                end += frame_size(frames, end)
         self._taken, self._bytes = end, self._bytes - (end - start)
         if end == len(frames):
             self._queue.popleft()

@@ -5,7 +5,6 @@ from typing import Annotated
 import typer
 
 from sequencer.admin import ServiceHealth
-from sequencer.admin._service_health import is_in_use
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.errors import FailedError
@@ -23,7 +22,7 @@ def status(
     """
     admin = options.admin()
     leader = admin.leader()
-    known = [one for one in leader.services if is_in_use(one)]
+    known = [one for one in leader.services if one.is_in_use]
     flags = advice_flags(options, leader)
     found = [
         admin.service(one.name, service_id=one.id).health(flags) for one in known if name in (None, one.name)

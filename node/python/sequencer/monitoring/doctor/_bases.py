@@ -9,7 +9,6 @@ from typing import Final
 
 from sequencer._switch_records import ExportPlace
 from sequencer.admin import Admin, Connection
-from sequencer.admin._service_health import is_in_use
 from sequencer.environment import Environment
 from sequencer.errors import SequencerError
 from sequencer.monitoring.doctor._findings import Finding, Verdict
@@ -68,7 +67,7 @@ def check_bases_for_trim(admin: Admin, floor: int, *, command_options: str = "")
     probes = (
         probe_base(admin.resolved(), admin.environment, one, _TRIM_TIMEOUT_S)
         for one in leader.services
-        if is_in_use(one) and one.base and min(floor, one.base.position) > leader.retention.floor
+        if one.is_in_use and one.base and min(floor, one.base.position) > leader.retention.floor
     )
     return list(_judge(probes, lambda words: f"`sequencer {words}{command_options}`"))
 

@@ -49,7 +49,7 @@ def judge_disks(seen: Observations) -> Iterator[Finding]:
     if filling:
         # A verdict whose cause is the log leaves its steps to this command.
         steps = (
-            _space_advice(seen, newest) if "doctor" in one.advice else one.advice for one in filling.values()
+            _space_advice(seen, newest) if one.is_log_the_cause else one.advice for one in filling.values()
         )
         text = " ".join(one.text for one in filling.values())
         yield Finding(Verdict.WARNING, "disk_filling", text, "\n".join(dict.fromkeys(steps)))

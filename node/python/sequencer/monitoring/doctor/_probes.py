@@ -24,7 +24,6 @@ from sequencer._certificate_dates import read_validities
 from sequencer._wrong_protocol import speaks_no_http, speaks_no_tls
 from sequencer.admin import Admin, Connection
 from sequencer.admin._nodes import OtherClusterError, UnidentifiedNodeError
-from sequencer.admin._service_health import is_in_use
 from sequencer.admin._service_views import read_view, services_with_views
 from sequencer.environment import Environment
 from sequencer.errors import (
@@ -120,7 +119,7 @@ def observe(
     based = {
         one.name: one
         for one in (leader.services if leader and with_stores else ())
-        if leader and is_in_use(one) and one.base and one.base.position >= leader.positions.start
+        if leader and one.is_in_use and one.base and one.base.position >= leader.positions.start
     }
     bases = _Round(
         environment,

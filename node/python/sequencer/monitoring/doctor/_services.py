@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from sequencer.admin._service_health import is_in_use
 from sequencer.admin._service_views import judge_with_view
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations
@@ -14,7 +13,7 @@ def judge_service_health(seen: Observations) -> Iterator[Finding]:
     if seen.leader is None:
         yield NO_LEADER_STATUS if seen.nodes else NO_STATUS
         return
-    known = [one for one in seen.leader.services if is_in_use(one)]
+    known = [one for one in seen.leader.services if one.is_in_use]
     services = [judge_with_view(one, seen.views.get(one.id), seen.options) for one in known]
     if not services:
         yield Finding(Verdict.OK, "no_services", "No service is registered.")
