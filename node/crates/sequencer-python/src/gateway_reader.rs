@@ -29,6 +29,8 @@ struct Decoder {
     message: Py<PyAny>,
     /// Beginning of the messages that gateways send to each other.
     prefix: Vec<u8>,
+    /// Beginning of the notes of this group, which `message` decodes; `None` if the gateway reads none.
+    note_prefix: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -188,13 +190,18 @@ impl GatewayReader {
 
     /// Returns the `LogMessage` for a frame, if it is a message or an output of one of the gateway's classes.
     fn decode<'py>(&self, py: Python<'py>, at: u64, head: &Head<'_>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let Decoder { current, make, kinds, message, .. } = &self.decoder;
+        let Decoder { current, make, kinds, message, note_prefix, .. } = &self.decoder;
         let kind = match head.kind {
             FrameKind::Message => &kinds.0,
             FrameKind::Output => &kinds.1,
             _ => return Ok(None),
         };
-        let Some((version, decode)) = current.get(&head.schema_id()) else { return Ok(None) };
+        let Some((version, decode)) = current.get(&head.schema_id()) else {
+            if !note_prefix.as_ref().is_some_and(|prefix| head.payload().starts_with(prefix)) {
+                return Ok(None);
+            }
+            return Ok(Some(message.bind(py).call1((input(py, at, head)?,))?).filter(|note| !note.is_none()));
+        };
         if *version == head.schema_version() {
             match decode.call1(py, (PyBytes::new(py, head.payload()),)) {
                 Ok(value) => {

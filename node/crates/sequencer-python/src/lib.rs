@@ -11,6 +11,7 @@ mod client_event;
 mod direct_call;
 mod echo;
 mod error;
+mod fix;
 mod frame;
 mod gateway_reader;
 mod hashing;
@@ -74,6 +75,9 @@ mod _native {
 
     #[pymodule_export]
     use super::analysis::LogScan;
+
+    #[pymodule_export]
+    use super::fix::{FixDictionary, FixSession, seal_fix};
 
     #[pymodule_export]
     use super::echo::NativeEcho;

@@ -1,0 +1,125 @@
+//! Checks a message against a dictionary, and finds its repeating groups.
+
+use crate::values::{is_decimal, read_count, read_time};
+use crate::{
+    Dictionary, Fault, Field, FieldType, Kind, Layout, Message, Reason, Section, Timestamp, read_date,
+    read_int, tag,
+};
+
+/// A part of a valid message. Groups are nested like brackets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Item {
+    /// A field with a valid value, or an unknown one that is ignored.
+    Value(Field),
+    /// The beginning of the repeating group whose counter has this tag.
+    Group(u32),
+    /// The beginning of an entry in the innermost open group.
+    Entry,
+    /// The end of that group.
+    End,
+}
+
+/// Returns the parts of a message, or its first fault.
+///
+/// With `ignores_unknown`, a field that the dictionary does not have for this message is no fault.
+pub fn check(message: &Message, dictionary: &Dictionary, ignores_unknown: bool) -> Result<Vec<Item>, Fault> {
+    let fields = message.fields()?;
+    let found = dictionary.message(message.code()).ok_or(Reason::InvalidType.at(tag::MSG_TYPE))?;
+    let items = Vec::with_capacity(fields.len());
+    let mut walk = Walk { message, dictionary, ignores_unknown, fields, items };
+    walk.members(&found.layout, false)?;
+    Ok(walk.items)
+}
+
+struct Walk<'a> {
+    message: &'a Message,
+    dictionary: &'a Dictionary,
+    ignores_unknown: bool,
+    /// The fields that were not visited yet.
+    fields: &'a [Field],
+    items: Vec<Item>,
+}
+
+impl Walk<'_> {
+    /// Visits the fields of the message, or of one entry of a group.
+    fn members(&mut self, layout: &Layout, is_entry: bool) -> Result<(), Fault> {
+        let mut seen = vec![false; layout.members.len()];
+        let (mut section, mut last) = (Section::Header, None);
+        while let [field, rest @ ..] = self.fields {
+            let (tag, definition) = (field.tag, self.dictionary.field(field.tag));
+            let Some(((place, member), definition)) = layout.find(tag).zip(definition) else {
+                match definition {
+                    Some(_) if is_entry => break,
+                    Some(_) if !self.ignores_unknown => return Err(Reason::ForeignTag.at(tag)),
+                    None if !self.ignores_unknown => return Err(Reason::InvalidTag.at(tag)),
+                    // Only valid values reach the mapping under a name.
+                    Some(known) if check_value(known, self.message.value(*field)).is_err() => {}
+                    _ => self.items.push(Item::Value(*field)),
+                }
+                self.fields = rest;
+                continue;
+            };
+            if is_entry && place == 0 && last.is_some() {
+                break;
+            } else if is_entry && Some(place) <= last {
+                return Err(Reason::MisplacedInGroup.at(tag));
+            } else if seen[place] {
+                return Err(Reason::RepeatedTag.at(tag));
+            } else if member.section < section {
+                return Err(Reason::MisplacedTag.at(tag));
+            }
+            (seen[place], section, last, self.fields) = (true, member.section, Some(place), rest);
+            let value = self.message.value(*field);
+            check_value(definition, value).map_err(|reason| reason.at(tag))?;
+            match &member.group {
+                Some(entry) => {
+                    self.group(tag, read_count(value).ok_or(Reason::WrongFormat.at(tag))?, entry)?
+                }
+                None => self.items.push(Item::Value(*field)),
+            }
+        }
+        let missing = layout.required.iter().find(|place| !seen[**place]);
+        missing.map_or(Ok(()), |place| Err(Reason::MissingTag.at(layout.members[*place].tag)))
+    }
+
+    fn group(&mut self, counter: u32, stated: u64, entry: &Layout) -> Result<(), Fault> {
+        self.items.push(Item::Group(counter));
+        let mut count = 0;
+        while let Some(next) = self.fields.first().filter(|next| entry.find(next.tag).is_some()) {
+            if next.tag != entry.first_tag() {
+                return Err(Reason::MisplacedInGroup.at(next.tag));
+            }
+            self.items.push(Item::Entry);
+            self.members(entry, true)?;
+            count += 1;
+        }
+        self.items.push(Item::End);
+        if count == stated { Ok(()) } else { Err(Reason::WrongCount.at(counter)) }
+    }
+}
+
+fn check_value(field: &FieldType, value: &[u8]) -> Result<(), Reason> {
+    let is_well_formed = match field.kind {
+        _ if value.is_empty() => return Err(Reason::EmptyValue),
+        Kind::Int => read_int(value).is_some(),
+        Kind::Count => read_count(value).is_some(),
+        Kind::Decimal => is_decimal(value),
+        Kind::Char => value.len() == 1,
+        Kind::Bool => matches!(value, b"Y" | b"N"),
+        Kind::Timestamp => Timestamp::read(value).is_some(),
+        Kind::Date => read_date(value).is_some(),
+        Kind::Time => read_time(value).is_some(),
+        Kind::Words | Kind::Data | Kind::Text => true,
+    };
+    let is_listed = |word: &[u8]| field.values.binary_search_by_key(&word, Vec::as_slice).is_ok();
+    let is_allowed = match field.kind {
+        _ if !is_well_formed => return Err(Reason::WrongFormat),
+        _ if field.values.is_empty() || is_listed(value) => true,
+        Kind::Int | Kind::Count => {
+            read_int(value).is_some_and(|number| is_listed(number.to_string().as_bytes()))
+        }
+        Kind::Words => value.split(|byte| *byte == b' ').all(is_listed),
+        _ => false,
+    };
+    if is_allowed { Ok(()) } else { Err(Reason::WrongValue) }
+}
