@@ -213,6 +213,94 @@ def decode_inputs(
         OverflowError: A number does not fit into its field.
     """
 
+# fix.rs
+
+_Clocks: TypeAlias = tuple[int, int]
+_FixEvent: TypeAlias = (
+    tuple[Literal["message"], int, bytes, Any]
+    | tuple[
+        Literal["step"],
+        Literal["plain", "logon", "reset", "refusal"],
+        int,
+        int,
+        bytes,
+        tuple[tuple[bytes, bytes], ...],
+    ]
+    | tuple[Literal["garbled"], str]
+)
+
+@final
+class FixDictionary:
+    """Decodes and encodes the messages of a counterparty. All methods raise `ValueError` for invalid input.
+
+    Args:
+        files: Name and text of files in QuickFIX's format. Later ones are laid over earlier ones.
+        make: Makes an empty dict for a message or an entry of a group, from its name.
+    """
+
+    def __new__(cls, files: Sequence[tuple[str, str]], make: Callable[[str], object]) -> Self: ...
+    def find_message(self, name: str) -> tuple[str, str] | None:
+        """Return MsgType and name of a message, given either."""
+    def find_tag(self, name: str) -> int | None:
+        """Return the tag of a field."""
+    def decode(self, text: bytes, *, ignores_unknown: bool = False) -> Any:  # noqa: ANN401
+        """Check a whole message, and return its fields in what `make` has returned."""
+    def encode(self, name: str, fields: dict[Any, Any]) -> tuple[bytes, bytes]:
+        """Return MsgType and the fields outside the envelope. Required fields and allowed values are not checked."""
+    def read_logon(self, text: bytes) -> tuple[list[str], bytes] | None:
+        """Read the first bytes of a connection; None if more are needed.
+
+        Returns:
+            BeginString, SenderCompID, TargetCompID and Username, and the password.
+        """
+
+def seal_fix(
+    ids: tuple[str, str, str],
+    code: bytes,
+    body: bytes,
+    *,
+    number: int,
+    sending_ns: int,
+    original_ns: int | None = None,
+) -> bytes:
+    """Return a whole message. `ids` are BeginString, SenderCompID and TargetCompID."""
+
+@final
+class FixSession:
+    """The session layer of an acceptor for one connection; `Session` in the crate `sequencer-fix` explains it.
+
+    `clocks` are the wall clock and a steady clock, in nanoseconds.
+    """
+
+    def __new__(
+        cls, settings: object, dictionary: FixDictionary, next_in: int, next_out: int, clocks: _Clocks
+    ) -> Self: ...
+    def feed(self, data: bytes) -> None: ...
+    def poll(self, clocks: _Clocks) -> _FixEvent | None:
+        """Return the next event.
+
+        A message has its number, its text without secrets, and its fields. A step has its kind, the number of the
+        Logon, the next incoming number, the received text, and MsgType and body of each reply.
+        """
+    def refusal(self, reason: int, text: str) -> tuple[bytes, bytes]:
+        """Return a BusinessMessageReject for the last message that `poll` has returned."""
+    @property
+    def is_opening(self) -> bool: ...
+    def open(self, number: int) -> None: ...
+    def tick(self, next_out: int, clocks: _Clocks) -> None: ...
+    def excuse(self, paused_ns: int, clocks: _Clocks) -> None: ...
+    def log_out(self, text: str, clocks: _Clocks) -> None: ...
+    def give_up(self, text: str, clocks: _Clocks) -> None: ...
+    def rewind(self, next_in: int) -> None: ...
+    @property
+    def ending(self) -> str | None: ...
+    def wanted(self, next_out: int) -> int:
+        """Return the number of the stored message that must be written next; 0 for none."""
+    @property
+    def is_resending(self) -> bool: ...
+    def write(self, entry: tuple[int, int, int, bytes, bytes], clocks: _Clocks) -> bool: ...
+    def take_output(self) -> bytes: ...
+
 # gateway_reader.rs
 
 @final

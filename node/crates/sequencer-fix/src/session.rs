@@ -274,6 +274,15 @@ impl Session {
         self.end(state, text);
     }
 
+    /// Ends the session because the wanted message is unavailable. Nothing more is resent.
+    pub fn give_up(&mut self, text: &str, now: Now) {
+        self.now = now;
+        self.writer.cancel_resends();
+        if self.state == State::Active {
+            self.fail(text.to_owned(), 0, None, None);
+        }
+    }
+
     /// Returns to the log's next incoming number, after steps may have been dropped. None may still be on its way.
     ///
     /// The session asks for a resend of what the log lacks. If it was logging on or out, it ends.

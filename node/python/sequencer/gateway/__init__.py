@@ -5,7 +5,7 @@ follows the log. A protocol (WebSocket, FIX) is a class derived from `Gateway`. 
 invariants.
 """
 
-from sequencer.gateway._gateway import Gateway, Link, LogMessage
+from sequencer.gateway._gateway import Gateway, Link, LogMessage, Note
 from sequencer.gateway._host import GatewayHost, run_gateway
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import DemoteReason, GatewayState
@@ -18,5 +18,6 @@ __all__ = [
     "GatewayState",
     "Link",
     "LogMessage",
+    "Note",
     "run_gateway",
 ]

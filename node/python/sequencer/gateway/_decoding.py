@@ -1,6 +1,6 @@
 """Selects and decodes the messages of the log that a gateway needs."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from functools import partial
 from typing import Final
 
@@ -9,9 +9,9 @@ import msgspec
 from sequencer import _native
 from sequencer._bodies import NO_SERVICE
 from sequencer.client import Batch
-from sequencer.client.messages import decode_message
+from sequencer.client.messages import decode_message, encode_message
 from sequencer.errors import RejectedError
-from sequencer.gateway._gateway import LogMessage
+from sequencer.gateway._gateway import LogMessage, Note
 from sequencer.state_machine import Input, schema_of
 from sequencer.state_machine.inputs import (
     AT,
@@ -28,16 +28,28 @@ from sequencer.state_machine.inputs import (
 from sequencer.types import FrameKind, Position
 
 
+def _note_prefix(group: int) -> bytes:
+    return b"seqgwnt1" + group.to_bytes(4, "little")
+
+
+def encode_for_group(message: msgspec.Struct, group: int) -> tuple[int, int, bytes]:
+    """Return schema id, schema version and payload of a message, or of a note of this group."""
+    return (0, 0, _note_prefix(group) + message.data) if type(message) is Note else encode_message(message)
+
+
 class Decoder:
     """Decodes frames for a gateway.
 
     Args:
         messages: Message classes of the gateway.
+        group: Id of its group.
+        holders: Ids of the sessions that have held the group's role. Notes of other sessions are skipped.
 
     Attributes:
         current: Version and decoding function of each class, by schema id. The native reader uses them without any
             Python code, together with `make` and `kinds`. It passes all other payloads to `message`.
         prefix: Beginning of all heartbeats, announcements and checks. The reader skips other messages without a schema.
+        note_prefix: Beginning of the group's notes; None if the gateway does not read them.
 
     Raises:
         MisuseError: A class is not a message.
@@ -47,8 +59,13 @@ class Decoder:
     kinds: Final = FrameKind.MESSAGE, FrameKind.OUTPUT
     prefix: Final = b"seqgw"
 
-    def __init__(self, messages: Iterable[type[msgspec.Struct]]) -> None:
-        schemas = {one: schema_of(one, one.__qualname__) for one in messages}
+    def __init__(
+        self, messages: Iterable[type[msgspec.Struct]], group: int = 0, holders: Container[int] = ()
+    ) -> None:
+        classes = list(messages)
+        schemas = {one: schema_of(one, one.__qualname__) for one in classes if one is not Note}
+        self.note_prefix = _note_prefix(group) if Note in classes else None
+        self._holders = holders
         self._classes = {schema.schema_id: one for one, schema in schemas.items()}
         self.current = {
             schema.schema_id: (schema.version, msgspec.msgpack.Decoder(one).decode)
@@ -62,7 +79,7 @@ class Decoder:
             at=batch.position,
             previous_term=batch.previous_term,
             kinds=1 << FrameKind.MESSAGE,
-            schemas=frozenset(self._classes),
+            schemas=frozenset([*self._classes, 0] if self.note_prefix else self._classes),
             service=NO_SERVICE,
         )
         return filter(None, map(self.message, inputs))
@@ -70,13 +87,18 @@ class Decoder:
     def message(self, found: Input) -> LogMessage | None:
         """Decode a message. Return None if its class is not one of the gateway's."""
         schema_id, kind = found[SCHEMA_ID], found[KIND]
-        struct = self._classes.get(schema_id)
-        if struct is None or kind not in self.kinds:
+        value: msgspec.Struct | None
+        if schema_id == 0 and kind == FrameKind.MESSAGE and (prefix := self.note_prefix):
+            if not (found[PAYLOAD].startswith(prefix) and found[SOURCE_ID] in self._holders):
+                return None
+            value = Note(found[PAYLOAD][len(prefix) :])
+        elif (struct := self._classes.get(schema_id)) is None or kind not in self.kinds:
             return None
-        try:
-            value = decode_message(struct, schema_id, found[SCHEMA_VERSION], found[PAYLOAD])
-        except RejectedError:
-            value = None
+        else:
+            try:
+                value = decode_message(struct, schema_id, found[SCHEMA_VERSION], found[PAYLOAD])
+            except RejectedError:
+                value = None
         return LogMessage(
             Position(found[AT]),
             found[TIMESTAMP_NS],

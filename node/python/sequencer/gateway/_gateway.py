@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from collections.abc import AsyncGenerator, Coroutine, Iterable, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
@@ -13,6 +14,16 @@ from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
+
+
+class Note(msgspec.Struct, frozen=True, gc=False):
+    """Bytes that the active gateway writes to the log for its own group, such as a fact about a client's session.
+
+    A note needs no schema and no service. Publish it like a message, and list this class in `Gateway.messages` to
+    receive the notes of the group. Nobody else can write them, but every reader of the log can read them.
+    """
+
+    data: bytes
 
 
 class LogMessage(NamedTuple):
@@ -50,6 +61,13 @@ class Link(Protocol):
     @property
     def position(self) -> Position:
         """Position up to which the log was read."""
+
+    @property
+    def directory(self) -> Path | None:
+        """Place for files of this gateway that outlive its process; None if it has no state directory.
+
+        The directory may not exist yet. Another gateway may start without these files, so keep only what the log has.
+        """
 
     @property
     def role_epoch(self) -> int:
@@ -154,6 +172,7 @@ class Gateway:
 
     Attributes:
         link: Interface to the log and the group; set before `on_start`.
+        config_path: The `--config` file, for a class that reads it again while it runs; None without a file.
     """
 
     messages: ClassVar[Sequence[type[msgspec.Struct]]] = ()
@@ -161,6 +180,7 @@ class Gateway:
     config_type: ClassVar[type[msgspec.Struct] | None] = None
 
     link: Link
+    config_path: Path | None = None
 
     def __init__(self, config: msgspec.Struct | None = None) -> None:
         self.config = config

@@ -15,6 +15,7 @@ import socket
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -40,7 +41,7 @@ from sequencer.hosting.intervals import AFTER_CHANGE_NS
 from sequencer.hosting.snapshots import SnapshotDirectory
 from sequencer.hosting.uploads import Uploads
 from sequencer.state_machine import Input
-from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SOURCE_ID
+from sequencer.state_machine.inputs import AT, EPOCH, KIND, PAYLOAD, SOURCE_ID, TIMESTAMP_NS
 from sequencer.state_machine.sent_messages import check_declared
 from sequencer.types import FrameKind, Position
 
@@ -77,11 +78,11 @@ class GatewayHost:
         self.settings = settings
         self.gateway = gateway
         self._snapshots = keeper
-        self._decoder = Decoder(gateway.messages)
+        self._role = RoleView(group_id(settings.group))
+        self._decoder = Decoder(gateway.messages, group_id(settings.group), self._role.holders)
         self._reader = reader = GatewayReader(
             gateway, self._decoder, on_frame=self._on_frame, on_hour=self._on_hour, hour_ns=AFTER_CHANGE_NS
         )
-        self._role = RoleView(group_id(settings.group))
         self._hours = Hours()
         self._is_live = False
         self._turned_s = now_s()
@@ -130,6 +131,11 @@ class GatewayHost:
     def position(self) -> Position:
         """Position up to which the log was read."""
         return self._reader.position
+
+    @property
+    def directory(self) -> Path | None:
+        """Place for files of the gateway."""
+        return None if self.settings.state is None else self.settings.state / "files"
 
     @property
     def uploads(self) -> Uploads | None:
@@ -401,7 +407,7 @@ class GatewayHost:
             else:
                 self._canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
         elif kind == FrameKind.CLUSTER_VERSION:
-            if (restore := restore_in(found[AT], found[PAYLOAD])) is not None:
+            if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:
                 self.gateway.on_cluster_restored(restore)
         else:
             # Handle role changes at their position in the log, before the frames after them.

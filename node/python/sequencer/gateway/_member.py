@@ -23,7 +23,6 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from sequencer.client.messages import encode_message
 from sequencer.errors import (
     ConfigError,
     FencedError,
@@ -34,9 +33,10 @@ from sequencer.errors import (
     SessionClosedError,
     WindowFullError,
 )
+from sequencer.gateway._decoding import encode_for_group
 from sequencer.gateway._gateway import Gateway
 from sequencer.gateway._role import Announcement, Lease, RoleView, Sign, encode_announcement, encode_sign
-from sequencer.gateway._settings import GatewaySettings
+from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.gateway._versions import code_of
 from sequencer.types import Position
@@ -107,6 +107,7 @@ class Member:
         clock: Callable[[], float],
     ) -> None:
         self._settings = settings
+        self._group = group_id(settings.group)
         self._gateway = gateway
         self._role = role
         self._open_session = open_session
@@ -167,7 +168,7 @@ class Member:
                 f"Gateway {self._settings.session} is {self.state}; nothing was published.",
                 use=self.active_address,
             )
-        schema_id, schema_version, payload = encode_message(message)
+        schema_id, schema_version, payload = encode_for_group(message, self._group)
         try:
             future = self._session.publish_nowait(
                 payload, schema_id=schema_id, schema_version=schema_version, cause=cause

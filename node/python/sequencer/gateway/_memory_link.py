@@ -3,13 +3,13 @@
 import asyncio
 import socket
 from collections.abc import AsyncGenerator, Coroutine
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from sequencer.client.messages import encode_message
 from sequencer.errors import NotActiveError
-from sequencer.gateway._decoding import Decoder
+from sequencer.gateway._decoding import Decoder, encode_for_group
 from sequencer.gateway._gateway import Gateway, LogMessage
 from sequencer.gateway._listening import ChosenConnections, Port
 from sequencer.gateway._states import GatewayState
@@ -18,6 +18,9 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer.gateway.testing import MemoryGateways
+
+SESSION: Final = 1_000_001
+"""Id of the session in which the gateways of a test publish."""
 
 
 class MemoryLink:
@@ -30,7 +33,9 @@ class MemoryLink:
     """
 
     def __init__(self, group: "MemoryGateways[Any]", gateway: Gateway) -> None:
-        self._group, self._gateway, self._decoder = group, gateway, Decoder(gateway.messages)
+        self._group, self._gateway = group, gateway
+        self._decoder = Decoder(gateway.messages, holders=(SESSION,))
+        self.directory: Path | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._active_only: list[Port] = []
         self._state, self.position = GatewayState.STARTING, Position(0)
@@ -65,7 +70,7 @@ class MemoryLink:
     ) -> "asyncio.Future[Position]":
         if not self.may_speak:
             raise NotActiveError("This gateway is not active.", use=self.active_address)
-        encode_message(message)
+        encode_for_group(message, 0)
         return self._group._submit(message, cause or 0)
 
     def listen(self, host: str, port: int, *, active_only: bool = False) -> socket.socket:

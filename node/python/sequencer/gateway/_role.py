@@ -21,6 +21,8 @@ from sequencer.types import FrameKind
 
 _SIGN_MAGIC: Final = b"seqgwsn1"
 _RELAY_MAGIC: Final = b"seqgwrl1"
+_HOLDERS_KEPT: Final = 1024
+"""`Link.read_log` skips the notes of earlier ones."""
 _SIGNS_KEPT: Final = 64
 """Number of pending heartbeats. Older ones are forgotten, and do not extend the lease when they are read back."""
 
@@ -43,6 +45,8 @@ class RoleView:
         key: Key with which other gateways name a client at that address; empty for a holder of release 0.2.0.
         name: Name of the holder in the group; empty until it has announced it.
         versions: Versions that may get the role.
+        holders: Ids of the sessions that have held the role, the latest last. The cluster never uses an id again, and
+            admits their messages only while they hold the role.
     """
 
     def __init__(self, group: int) -> None:
@@ -53,6 +57,7 @@ class RoleView:
         self.key = b""
         self.name = ""
         self.versions = Versions()
+        self.holders: dict[int, None] = {}
 
     def read(self, kind: int, source: int, epoch: int, payload: bytes) -> None:
         """Process the next frame of the log, of any kind."""
@@ -61,6 +66,9 @@ class RoleView:
                 group, session_epoch = granted
                 if group == self._group:
                     self.grant = Grant(epoch, source, session_epoch)
+                    self.holders[source] = self.holders.pop(source, None)
+                    if len(self.holders) > _HOLDERS_KEPT:
+                        del self.holders[next(iter(self.holders))]
                     self.address = self.relay = self.name = ""
         elif (
             kind in (FrameKind.SESSION_OPEN, FrameKind.SESSION_CLOSE)

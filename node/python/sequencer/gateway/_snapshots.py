@@ -58,6 +58,7 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
     """Version that has computed the state."""
     versions: Versions | None = None
     has_routes: bool = False
+    holders: tuple[int, ...] = ()
 
 
 class _Decoded(NamedTuple):
@@ -171,6 +172,8 @@ class GatewaySnapshots:
             return Position(0)
         self._gateway.restore(start.content.state)
         role.grant, role.address = start.content.grant, start.content.address
+        holders = start.content.holders or (() if role.grant is None else (role.grant.session,))
+        role.holders.update(dict.fromkeys(holders))
         role.versions = start.content.versions or Versions(RELEASED, [RELEASED])
         self.position = max(self.position, start.position)
         # Tests that mix releases look for this text in the logs of both.
@@ -228,7 +231,9 @@ class GatewaySnapshots:
             if (state := self._gateway.snapshot()) is None:
                 return None
             digest = None if is_last and len(state) > _LAST_DIGEST_BYTES_MAX else state_digest(state)
-            content = _Content(role.grant, role.address, state, self._code, role.versions, has_routes)
+            content = _Content(
+                role.grant, role.address, state, self._code, role.versions, has_routes, tuple(role.holders)
+            )
             return msgspec.structs.replace(
                 saved.head(position).anchored(anchor), digest=digest
             ), msgspec.msgpack.encode(content)

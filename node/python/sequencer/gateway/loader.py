@@ -33,7 +33,9 @@ def load_gateway(name: str, config: Path | None) -> Gateway:
         return found()
     if config is None:
         raise ConfigError(f"{name} needs a configuration file: set it with --config.", path="config")
-    return found(read_config(config, found.config_type))
+    gateway = found(read_config(config, found.config_type))
+    gateway.config_path = config
+    return gateway
 
 
 def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct:

@@ -73,6 +73,11 @@ impl Writer {
         self.resends.push_back(range);
     }
 
+    pub(super) fn cancel_resends(&mut self) {
+        self.resends.clear();
+        self.unfilled = None;
+    }
+
     pub(super) fn wanted(&self) -> Option<u64> {
         let live = Some(self.cursor).filter(|cursor| *cursor > 0 && !self.has_logged_out);
         self.resends.front().map(|range| range.start).or(live)

@@ -144,6 +144,10 @@ impl FixSession {
         self.session.log_out(text, now(clocks));
     }
 
+    fn give_up(&mut self, text: &str, clocks: Clocks) {
+        self.session.give_up(text, now(clocks));
+    }
+
     fn rewind(&mut self, next_in: u64) {
         self.session.rewind(next_in);
     }

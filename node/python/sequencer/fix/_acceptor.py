@@ -1,0 +1,262 @@
+"""Joins the parts of a running gateway: it tells the connections what the log has decided, and wakes whatever waits."""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from sequencer.errors import SequencerError
+from sequencer.fix._connection import Connection
+from sequencer.fix._duties import Duties
+from sequencer.fix._entries import Entry
+from sequencer.fix._handshake import Handshake
+from sequencer.fix._mapping import Translator
+from sequencer.fix._publisher import Publisher
+from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
+from sequencer.fix._repair import repair
+from sequencer.fix._setup import Party, Setup, identity_of
+from sequencer.fix._state import Facts, FixState, SessionState
+from sequencer.fix._store import Store
+from sequencer.gateway import DemoteReason, GatewayState, Link
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+HANDSHAKES_MAX: Final = 1024
+_LOG_EVERY_NS: Final = 10 * 10**9
+"""A counterparty that retries, or repeats a bad message, gets one line in this time."""
+
+
+class Acceptor:
+    """See the module's description.
+
+    Args:
+        clocks: Returns the wall clock and a steady clock, in nanoseconds.
+
+    Attributes:
+        connections: The connection of each admitted counterparty, by name.
+        handshakes: The other connections, oldest first, and whether each has sent its Logon.
+        waiting: Connections with work that could not be done yet, in their order.
+        counts: Events that the log does not show, by session and kind; those of no session have an empty name.
+        last_events: Why each session's last connection was refused or has ended, with the wall clock.
+    """
+
+    def __init__(
+        self,
+        link: Link,
+        facts: Facts,
+        translators: Mapping[int, Translator],
+        setup: Setup,
+        directory: Path,
+        clocks: Callable[[], tuple[int, int]],
+    ) -> None:
+        self.link, self.translators, self.setup, self.clocks = link, translators, setup, clocks
+        self.state = FixState(facts, translators, self)
+        self.store = Store(directory)
+        self.publisher = Publisher(link, self._rewind)
+        self.duties = Duties(self)
+        self.connections: dict[str, Connection] = {}
+        self.handshakes: dict[Handshake, bool] = {}
+        self.waiting: dict[Connection, None] = {}
+        self.counts: Counter[tuple[str, str]] = Counter()
+        self.last_events: dict[str, tuple[int, str]] = {}
+        self._written: set[Connection] = set()
+        self._lingering: dict[asyncio.Transport, int] = {}
+        self._logged: dict[tuple[str, str], tuple[int, str]] = {}
+        self._repairing: asyncio.Task[None] | None = None
+        self._role_epoch = 0
+        self._has_stepped_aside = False
+        for session in facts.sessions.values():
+            self.store.open(session)
+
+    # Events of the log; see `Listener`.
+
+    def on_day(self, session: SessionState) -> None:
+        """Begin new files."""
+        self.store.open(session)
+
+    def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
+        """Store a message, and offer it to the connection."""
+        self.store.append(session, data, position)
+        if entry[1]:
+            self.link.record_route(session.name, entry[0], entry[3:])
+            if (connection := self.connections.get(session.name)) is not None:
+                connection.on_entry(entry)
+                self._written.add(connection)
+
+    def on_record(self, record: Record) -> None:
+        """Let the connection of a session follow a record."""
+        self.publisher.on_record(record)
+        if isinstance(record, Removed):
+            self.store.remove(record.name)
+        if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
+            return
+        if (connection := self.connections.get(record.name)) is None:
+            return
+        if isinstance(record, Step) and record.connection == connection.id:
+            if record.kind != "plain":
+                connection.on_opened(self.state.sessions[record.name].next_out - len(record.replies))
+        elif isinstance(record, Agreed):
+            new, old = record.terms, connection.terms
+            if (identity_of(new.counterparty), new.dictionary) != (
+                identity_of(old.counterparty),
+                old.dictionary,
+            ):
+                connection.log_out("The terms of the session have changed. Please log on again.")
+        elif isinstance(record, Hold) and record.is_held:
+            connection.log_out("The operator has suspended the session.")
+        else:
+            connection.close("The session has continued elsewhere.")
+
+    def on_batch_end(self) -> None:
+        """Send the new messages, and use the room that the batch has made."""
+        for name in self.state.doubts.keys() & self.connections.keys() if self.state.doubts else ():
+            self.connections[name].close(f"This gateway cannot serve the session: {self.state.doubts[name]}.")
+        while self._written:
+            self._written.pop().send()
+        self.store.flush_full()
+        self._wake()
+
+    def _wake(self) -> None:
+        if self.handshakes:
+            for handshake in [one for one, has_logon in self.handshakes.items() if has_logon]:
+                handshake.look()
+        # One that finds no room returns to the end of the line.
+        for connection in list(self.waiting) if self.waiting else ():
+            if not self.publisher.is_ready:
+                break
+            self.waiting.pop(connection, None)
+            connection.work()
+
+    # Events of the host.
+
+    def on_promote(self, role_epoch: int) -> None:
+        """Continue with the numbers of the log. In the same role epoch, what was published is still in flight."""
+        if role_epoch != self._role_epoch:
+            self._role_epoch = role_epoch
+            self.publisher.settle()
+        is_lacking = self.state.doubts or any(files.trouble for files in self.store.days.values())
+        if is_lacking and not self._has_stepped_aside:
+            _LOG.warning(
+                "This gateway cannot serve all FIX sessions, so it offers its role to the others once."
+            )
+            self._has_stepped_aside = True
+            self.link.hand_over()
+            return
+        self.duties.review()
+        self.tick()
+
+    def on_demote(self, reason: DemoteReason) -> None:
+        """Keep the connections through an election, after which this gateway gets its role back."""
+        if reason is DemoteReason.HANDED_OVER or self.link.other_acts:
+            self.close_all("Another gateway takes over.")
+
+    def tick(self) -> None:
+        """Check all timeouts."""
+        link, steady_ns = self.link, self.clocks()[1]
+        self.store.tick()
+        if self._repairing is None and link.state is not GatewayState.STARTING:
+            self.repair()
+        if link.other_acts:
+            self.close_all("Another gateway has taken over.")
+        self.publisher.tick(steady_ns)
+        if may_speak := link.may_speak:
+            self.duties.run()
+        self._wake()
+        for connection in list(self.connections.values()):
+            connection.tick(may_speak=may_speak)
+        for handshake in list(self.handshakes):
+            handshake.look()
+        for transport in [one for one, until_ns in self._lingering.items() if until_ns <= steady_ns]:
+            del self._lingering[transport]
+            transport.abort()
+
+    def use(self, setup: Setup) -> None:
+        """Apply a new configuration."""
+        self.setup = setup
+        self.duties.review()
+        for name in self.connections.keys() - setup.parties.keys():
+            self.connections[name].log_out("The operator has ended the session.")
+
+    def close_all(self, why: str) -> None:
+        """End all connections, without a message."""
+        for connection in list(self.connections.values()):
+            connection.close(why)
+        for handshake in list(self.handshakes):
+            handshake.refuse("")
+        while self._lingering:
+            self._lingering.popitem()[0].abort()
+
+    # Calls of the parts.
+
+    def on_connected(self, handshake: Handshake) -> None:
+        """Take a new connection. If there are too many, the oldest one without a Logon makes room."""
+        self.handshakes[handshake] = False
+        if len(self.handshakes) > HANDSHAKES_MAX:
+            oldest = next(one for one, has_logon in self.handshakes.items() if not has_logon)
+            oldest.refuse("too many connections wait for their logon")
+
+    def admit(self, handshake: Handshake, party: Party) -> None:
+        """Give a session its connection."""
+        del self.handshakes[handshake]
+        name, transport = party.counterparty.name, handshake.transport
+        connection = Connection(self, transport, handshake.address, party, self.state.sessions[name])
+        self.connections[name] = connection
+        _LOG.info("FIX session %s: connected from %s", name, handshake.address)
+        transport.set_protocol(connection)
+        transport.resume_reading()
+        connection.data_received(handshake.received)
+
+    def on_refused(self, name: str, address: str, why: str) -> None:
+        """Count and log a connection that was not admitted."""
+        self.counts[name, "refused_logons"] += 1
+        text = f"A connection from {address} was refused: {why}."
+        self.last_events[name] = self.clocks()[0], text
+        if self._may_log(name, "refused", why):
+            _LOG.warning("FIX session %s: %s", name or "unknown", text)
+
+    def on_closed(self, connection: Connection, why: str) -> None:
+        """Forget a connection."""
+        name = connection.party.counterparty.name
+        del self.connections[name]
+        self.waiting.pop(connection, None)
+        self.last_events[name] = self.clocks()[0], why
+        _LOG.info("FIX session %s: disconnected. %s", name, why)
+
+    def on_mapping_error(self, name: str, number: int, error: Exception) -> None:
+        """Count and log an incoming message on which the mapping has failed."""
+        self.counts[name, "mapping_errors"] += 1
+        if self._may_log(name, "mapping", type(error).__name__):
+            _LOG.error("FIX session %s: the mapping has failed on message %d.", name, number, exc_info=error)
+
+    def linger(self, transport: asyncio.Transport, seconds: float) -> None:
+        """Give the counterparty time to read the rest and close its side."""
+        self._lingering[transport] = self.clocks()[1] + int(seconds * 1e9)
+
+    def repair(self) -> None:
+        """Make sure that missing messages are being rebuilt."""
+        if self._repairing is None or self._repairing.done():
+            self._repairing = self.link.spawn(repair(self.state, self.store, self.translators, self.link))
+
+    def fail(self, error: SequencerError) -> None:
+        """End the gateway, from a callback whose exception the event loop would only log."""
+
+        async def raise_it() -> None:
+            raise error
+
+        self.link.spawn(raise_it())
+
+    def _rewind(self) -> None:
+        for connection in self.connections.values():
+            connection.rewind()
+
+    def _may_log(self, name: str, kind: str, what: str) -> bool:
+        now_ns, before = self.clocks()[1], self._logged.get((name, kind))
+        # A stranger can vary the reason, so a new one must wait too.
+        if before is not None and now_ns < before[0] + (
+            _LOG_EVERY_NS if before[1] == what else _LOG_EVERY_NS // 100
+        ):
+            return False
+        self._logged[name, kind] = now_ns, what
+        return True

@@ -1,0 +1,45 @@
+"""Decides from the files of this gateway whether a Logon comes from a counterparty."""
+
+import hmac
+import ipaddress
+from typing import Any, NamedTuple
+
+from sequencer.fix._setup import Party
+
+
+class Caller(NamedTuple):
+    """What a connection and its Logon claim."""
+
+    address: str
+    certificate: dict[str, Any] | None
+    """The verified client certificate, as `ssl` describes it."""
+    username: str
+    password: bytes
+
+
+def objection(party: Party, caller: Caller) -> str:
+    """Return why a caller is not this counterparty; empty if it is."""
+    config = party.config
+    if party.networks is not None and not any(_address(caller.address) in one for one in party.networks):
+        return f"its address {caller.address} is not in `allow`"
+    if config.certificate_name and config.certificate_name.lower() not in _names(caller.certificate or {}):
+        return f"its certificate is not for {config.certificate_name}"
+    if config.username and caller.username != config.username:
+        return "its Username (553) is wrong"
+    if party.password and not hmac.compare_digest(caller.password, party.password):
+        return "its password is wrong" if caller.password else "it has no Password (554)"
+    return ""
+
+
+def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    found = ipaddress.ip_address(text.partition("%")[0])
+    # A port for both families shows IPv4 clients in this form.
+    return found.ipv4_mapped or found if isinstance(found, ipaddress.IPv6Address) else found
+
+
+def _names(certificate: dict[str, Any]) -> set[str]:
+    pairs = [
+        *certificate.get("subjectAltName", ()),
+        *(pair for part in certificate.get("subject", ()) for pair in part),
+    ]
+    return {value.lower() for kind, value in pairs if kind in ("DNS", "commonName")}

@@ -1,0 +1,82 @@
+"""The fields of a FIX gateway's configuration file. Paths are relative to that file."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from sequencer.fix._schedule import Schedule
+
+
+class TlsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """TLS for all connections."""
+
+    certificate: str
+    """File with the gateway's certificate and its chain, in PEM."""
+    key: str
+    """File with its private key, without a passphrase."""
+    client_ca: str = ""
+    """File with the authorities of client certificates. With it, each client needs a certificate."""
+
+
+class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One session. The fields down to `schedule` enter the log; the others apply from the next logon on."""
+
+    comp_id: str
+    """SenderCompID of the counterparty's messages."""
+    dictionary: str | tuple[str, ...]
+    """File in QuickFIX's XML format, or several, such as one for the transport and one for the application."""
+    our_comp_id: str = ""
+    """TargetCompID of its messages; by default `comp_id` of the gateway."""
+    version: Literal["FIX.4.2", "FIX.4.4", "FIXT.1.1"] = "FIX.4.4"
+    """BeginString."""
+    account: str | int = ""
+    """Key by which outputs find this counterparty; by default its name."""
+    options: dict[str, str] = {}
+    """Values for the mapping."""
+    mapping: int | None = None
+    """Version of the mapping. By default the one in the log, and the newest for a new counterparty."""
+    schedule: Schedule | None = None
+    """Hours of the session. Without them it is always open, and the gateway never resets its numbers."""
+    appl_ver_id: Annotated[str, msgspec.Meta(pattern=r"^\d+$")] = "9"
+    """DefaultApplVerID of a session in FIXT 1.1; 9 is FIX 5.0 SP2."""
+    username: str = ""
+    """Required Username (553) of the Logon."""
+    password: str = ""
+    """Required Password (554), or RawData (96) if the Logon has no Password."""
+    password_file: str = ""
+    """File with the password, in place of `password`."""
+    allow: tuple[str, ...] | None = None
+    """Addresses and networks from which it may connect, such as `10.0.0.0/8`; by default all."""
+    certificate_name: str = ""
+    """DNS name or common name that its client certificate must have."""
+    message_bytes_max: Annotated[int, msgspec.Meta(ge=512, le=256 << 10)] = 64 << 10
+    """Size of its largest message. A larger one gets a Reject."""
+    messages_per_s_max: Annotated[int, msgspec.Meta(ge=0, le=10**9)] = 0
+    """Application messages per second, and in one burst; 0 for no limit. Others get a BusinessMessageReject."""
+    cancel_on_disconnect_s: Annotated[float, msgspec.Meta(ge=0, le=86_400)] | None = None
+    """Log time after a logout or a lost connection until `Mapping.on_disconnect`, unless it logs on again."""
+    clock_tolerance_s: Annotated[int, msgspec.Meta(ge=1, le=86_400)] = 120
+    """Largest difference between its SendingTime and the gateway's clock."""
+    unknown_tags: Literal["reject", "ignore"] = "reject"
+    """What happens to a field that the dictionary does not have for its message."""
+    allow_reset: bool = True
+    """Whether its Logon may have ResetSeqNumFlag, which discards the reports that it has not received."""
+
+    def __repr__(self) -> str:
+        """Leave out the password."""
+        return f"CounterpartyConfig(comp_id={self.comp_id!r}, ...)"
+
+
+class FixConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A running gateway reads its file again when it changes. Only `host` and `port` need a restart."""
+
+    port: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
+    """Port for all counterparties."""
+    comp_id: str
+    """SenderCompID of the gateway's messages."""
+    host: str = "127.0.0.1"
+    """Address on which the gateway listens; `0.0.0.0` for all."""
+    tls: TlsConfig | None = None
+    """TLS for all connections."""
+    counterparties: dict[str, CounterpartyConfig] = {}
+    """Sessions by name. A name has up to 64 letters, digits, dots, dashes and underscores."""

@@ -1,0 +1,276 @@
+"""The connection of an admitted counterparty: moves its messages to the log, and stored messages to its socket.
+
+Neither way has a queue. The socket is not read while the log has no room. While the socket has no room, the session's
+cursor stays behind, and the files hold the rest.
+"""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from sequencer._native import FixSession
+from sequencer.errors import RejectedError, StorageError
+from sequencer.fix._entries import Entry
+from sequencer.fix._mapping import Encoded, encode
+from sequencer.fix._message import NOT_AVAILABLE, OTHER, FixMessage, Refuse
+from sequencer.fix._records import Mark, Step
+from sequencer.fix._setup import Party
+from sequencer.fix._state import SessionState
+from sequencer.fix._store import storage_errors
+
+if TYPE_CHECKING:
+    from sequencer.fix._acceptor import Acceptor
+
+_LOG = logging.getLogger(__name__)
+ENTRIES_PER_STEP: Final = 32
+RESEND_PAUSE_S: Final = 0.001
+"""A resend leaves the event loop and the CPU to the other sessions between its steps."""
+_PAUSED_NS_MAX: Final = 10 * 10**9
+"""While the gateway cannot speak, as in an election, a connection stays open for this long."""
+_LINGER_S: Final = 2.0
+
+
+class SessionSettings(NamedTuple):
+    """The fields of `Settings` in the crate `sequencer-fix`."""
+
+    ids: tuple[str, str, str]
+    application_version: str
+    message_bytes_max: int
+    messages_per_s_max: int
+    clock_tolerance_ns: int
+    ignores_unknown_tags: bool
+    allows_reset: bool
+    restored_ns: int
+    restored_below: int
+
+
+class Connection(asyncio.Protocol):
+    """See the module's description.
+
+    Attributes:
+        id: Random number that its records carry.
+        address: Address of the counterparty.
+        party: What the files said about it at its logon.
+        terms: What the log said then.
+    """
+
+    def __init__(
+        self,
+        acceptor: "Acceptor",
+        transport: asyncio.Transport,
+        address: str,
+        party: Party,
+        state: SessionState,
+    ) -> None:
+        self.id, self.address, self.party, self.terms = secrets.randbits(63), address, party, state.terms
+        self._acceptor, self._transport, self._state, self._name = acceptor, transport, state, state.name
+        self._publisher, self._clocks = acceptor.publisher, acceptor.clocks
+        config, counterparty = party.config, party.counterparty
+        settings = SessionSettings(
+            (counterparty.version, counterparty.our_comp_id, counterparty.comp_id),
+            config.appl_ver_id if counterparty.version == "FIXT.1.1" else "",
+            config.message_bytes_max,
+            config.messages_per_s_max,
+            config.clock_tolerance_s * 10**9,
+            config.unknown_tags == "ignore",
+            config.allow_reset,
+            state.restored_ns,
+            state.restored_below,
+        )
+        self._dictionary = acceptor.state.dictionary(state.terms)
+        self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
+        self._paused_ns: int | None = None
+        self._silenced_ns: int | None = None
+        self._is_full = self._is_closed = self._has_garbled = False
+        self._next_step: asyncio.Handle | None = None
+
+    @property
+    def unsent(self) -> int:
+        """Number of outgoing numbers from the one that must be written next."""
+        wanted = self._session.wanted(self._state.next_out)
+        return self._state.next_out - wanted if wanted else 0
+
+    # Events of the socket.
+
+    def data_received(self, data: bytes) -> None:
+        if not self._is_closed:
+            self._session.feed(data)
+            self.work()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.close(self._session.ending or "The connection was lost.")
+
+    def pause_writing(self) -> None:
+        self._is_full = True
+
+    def resume_writing(self) -> None:
+        self._is_full = False
+        self._continue_in(0)
+
+    # Events of the gateway.
+
+    def tick(self, *, may_speak: bool) -> None:
+        """Check the timeouts, and continue whatever waits."""
+        clocks = self._clocks()
+        if self._paused_ns is not None:
+            self._session.excuse(clocks[1] - self._paused_ns, clocks)
+            self._paused_ns = clocks[1]
+        if may_speak:
+            self._silenced_ns = None
+            self._session.tick(self._state.next_out, clocks)
+        elif self._silenced_ns is None:
+            self._silenced_ns = clocks[1]
+        elif clocks[1] - self._silenced_ns > _PAUSED_NS_MAX:
+            self.close("The gateway cannot reach the log.")
+        self.work()
+
+    def on_opened(self, number: int) -> None:
+        """The answer to its Logon is in the log, with this number."""
+        self._session.open(number)
+        self._acceptor.waiting[self] = None
+
+    def on_entry(self, entry: Entry) -> None:
+        """Write a new message, unless earlier ones wait. `send` follows at the end of the batch."""
+        if not self._is_full and self._silenced_ns is None:
+            self._session.write(entry, self._clocks())
+
+    def rewind(self) -> None:
+        """Return to the log's incoming number, and ask for what it lacks."""
+        self._session.rewind(self._state.next_in)
+        self._acceptor.waiting[self] = None
+
+    def log_out(self, text: str) -> None:
+        """Ask the counterparty to log out. A second call has no effect."""
+        self._session.log_out(text, self._clocks())
+        self._acceptor.waiting[self] = None
+
+    def close(self, why: str, *, is_orderly: bool = False) -> None:
+        """End the connection. If orderly, what was written still leaves."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        self._acceptor.on_closed(self, why)
+        if not is_orderly:
+            self._transport.abort()
+            return
+        # Closing a socket with unread input resets it, and the counterparty may then lose our Logout.
+        self._transport.resume_reading()
+        with contextlib.suppress(OSError):
+            self._transport.write_eof() if self._transport.can_write_eof() else self._transport.close()
+        self._acceptor.linger(self._transport, _LINGER_S)
+
+    # To the log.
+
+    def work(self) -> None:
+        """Publish what the session has for the log, as far as there is room, and send what is due."""
+        session, name, clocks = self._session, self._name, self._clocks()
+        while not self._is_closed:
+            if not self._publisher.has_room(name):
+                self._acceptor.waiting[self] = None
+                self._pause(clocks[1])
+                break
+            if self._paused_ns is not None and not session.is_opening:
+                session.excuse(clocks[1] - self._paused_ns, clocks)
+                self._paused_ns = None
+                self._transport.resume_reading()
+            if (event := session.poll(clocks)) is None:
+                if session.is_opening:
+                    self._pause(clocks[1])
+                break
+            if event[0] == "message":
+                self._on_message(event[1] + 1, event[2], event[3])
+            elif event[0] == "step":
+                self._publisher.publish(Step(name, self.id, event[1], event[2], event[3], event[4], event[5]))
+            else:
+                self._on_garbled(event[1])
+        self.send()
+
+    def _pause(self, now_ns: int) -> None:
+        if self._paused_ns is None:
+            self._paused_ns = now_ns
+            self._transport.pause_reading()
+
+    def _on_message(self, next_in: int, received: bytes, message: FixMessage) -> None:
+        terms, publisher = self._state.terms, self._publisher
+        replies: list[Encoded]
+        try:
+            translator = self._acceptor.translators[terms.mapping]
+            result = translator.receive(message, terms.counterparty)
+            if result is None or isinstance(result, FixMessage):
+                replies = encode(result, self._dictionary)
+            elif publisher.refusal_of(result, self._clocks()[1]):
+                replies = [
+                    self._session.refusal(NOT_AVAILABLE, "The service does not accept this message now.")
+                ]
+            else:
+                publisher.publish(Mark(self._name, translator.schema_id(result), next_in, received), result)
+                return
+            publisher.publish(Step(self._name, self.id, "plain", 0, next_in, received, tuple(replies)))
+            return
+        except Refuse as refusal:
+            reject = self._session.refusal(abs(refusal.reason), str(refusal))
+        except Exception as error:  # noqa: BLE001  # the application's code; the message has had no effect
+            self._acceptor.on_mapping_error(self._name, next_in - 1, error)
+            is_value = isinstance(error, RejectedError)
+            text = (
+                "A value is outside the range of the service."
+                if is_value
+                else "The gateway has failed on this message."
+            )
+            reject = self._session.refusal(OTHER, f"{text} It has no effect.")
+        publisher.publish(Step(self._name, self.id, "plain", 0, next_in, received, (reject,)))
+
+    def _on_garbled(self, why: str) -> None:
+        self._acceptor.counts[self._name, "garbled"] += 1
+        if not self._has_garbled:
+            self._has_garbled = True
+            _LOG.warning("A message of the FIX session %s is ignored, because %s.", self._name, why)
+
+    # To the socket.
+
+    def send(self) -> None:
+        """Send what is written, and one step of what the cursor is behind."""
+        if self._is_closed or not self._acceptor.link.may_speak:
+            return
+        session = self._session
+        if self._next_step is None and not self._is_full and (number := session.wanted(self._state.next_out)):
+            self._write_stored(number)
+        if output := session.take_output():
+            self._transport.write(output)
+        if (why := session.ending) is not None:
+            self.close(why, is_orderly=True)
+
+    def _write_stored(self, number: int) -> None:
+        files, clocks = self._acceptor.store.days[self._name], self._clocks()
+        try:
+            with storage_errors(files.directory):
+                entries = files.read(number, ENTRIES_PER_STEP)
+        except StorageError as error:
+            self._acceptor.fail(error)
+            return
+        for entry in entries:
+            if not self._session.write(entry, clocks):
+                break
+        if not entries:
+            self._on_missing(number, files.trouble)
+        elif self._session.wanted(self._state.next_out):
+            self._continue_in(RESEND_PAUSE_S if self._session.is_resending else 0)
+
+    def _on_missing(self, number: int, trouble: str) -> None:
+        """Invariant: no gap fill passes over a message that is unavailable. The session waits, or ends."""
+        if trouble:
+            self._acceptor.counts[self._name, "failed_resends"] += 1
+            self._session.give_up(f"Message {number} cannot be resent. Please contact us.", self._clocks())
+            self._acceptor.waiting[self] = None
+        else:
+            self._acceptor.repair()
+
+    def _continue_in(self, delay_s: float) -> None:
+        def step() -> None:
+            self._next_step = None
+            self.send()
+
+        if self._next_step is None:
+            self._next_step = asyncio.get_running_loop().call_later(delay_s, step)

@@ -1,0 +1,168 @@
+"""The files with the messages of one session's day. They are a cache of the log, so nothing here is synced.
+
+A day is a directory of *parts*, each named after the point at which it begins. Invariant: a part is read only after
+its chain of digests was followed up to the session's state. So a file of a lost history, of other code, or with a torn
+end is never resent.
+"""
+
+import bisect
+import contextlib
+import os
+from pathlib import Path
+from typing import Final
+
+from sequencer.fix._entries import Entry, Point, decode_entries
+
+PART_BYTES: Final = 512 << 10
+"""A part is checked, or searched for a number, in one step of the event loop."""
+_READ_BYTES: Final = 16 << 10
+BEGINNING: Final = Point(0, 1, 0)
+
+
+class DayFiles:
+    """See the module's description. All methods may raise `OSError`.
+
+    Args:
+        head: The point behind the session's last entry. Parts behind it are deleted, and parts in front of it are not
+            trusted yet.
+
+    Attributes:
+        trusted: The point from which all entries can be read.
+        unwritten: Entries that wait for `flush`.
+        trouble: Why the entries in front of `trusted` cannot be rebuilt; empty while that is still tried.
+    """
+
+    def __init__(self, directory: Path, head: Point) -> None:
+        self.directory = directory
+        self.trusted = self._written = head
+        self.unwritten = bytearray()
+        self.trouble = ""
+        self._head: tuple[int, int, int] = head
+        self._parts: list[Point] = []
+        self._part_bytes = PART_BYTES
+        self._bookmark = (head, 0, head.number)
+        """Part, offset and number at which the last read has ended."""
+
+    def drop_from(self, position: int) -> None:
+        """Delete the parts that begin at this position or later."""
+        for part in self._list():
+            if part.position >= position:
+                self._path(part).unlink()
+
+    def append(self, data: bytes, position: int, next_out: int, digest: int) -> None:
+        """Add an encoded entry, with the session's state behind it."""
+        self.unwritten += data
+        self._head = position + 1, next_out, digest
+
+    def flush(self) -> None:
+        """Write the entries. Call it only between two frames of the log."""
+        if not self.unwritten:
+            return
+        is_new = self._part_bytes >= PART_BYTES
+        if is_new:
+            self._parts.append(self._written)
+            self._part_bytes = 0
+        path = self._path(self._parts[-1])
+        try:
+            file = path.open("wb" if is_new else "ab")
+        except FileNotFoundError:
+            self.directory.mkdir(parents=True, exist_ok=True)
+            file = path.open("wb")
+        with file:
+            file.write(self.unwritten)
+        self._part_bytes += len(self.unwritten)
+        self._written, self.unwritten = Point(*self._head), bytearray()
+
+    def read(self, number: int, limit: int) -> list[Entry]:
+        """Return outgoing entries from the one with this number on. The session must have used that number.
+
+        Returns:
+            At least one entry; none if it lies in front of `trusted`, also because this call has found damage.
+        """
+        self.flush()
+        if number < self.trusted.number:
+            return []
+        index = bisect.bisect_right(self._parts, number, key=lambda part: part.number) - 1
+        part = self._parts[index]
+        is_marked = self._bookmark[0] == part and self._bookmark[2] <= number
+        offset = self._bookmark[1] if is_marked else 0
+        # The second attempt is for a number far behind the offset, and for a large entry.
+        for size in (_READ_BYTES, -1):
+            if entries := self._read_part(part, offset, size, number, limit):
+                return entries
+        del self._parts[: index + 1]
+        self.trusted, self._bookmark = (
+            (self._parts[0] if self._parts else self._written),
+            (self._written, 0, 0),
+        )
+        if not self._parts:
+            self._part_bytes = PART_BYTES
+        return []
+
+    def _read_part(self, part: Point, offset: int, size: int, number: int, limit: int) -> list[Entry]:
+        entries: list[Entry] = []
+        with contextlib.suppress(FileNotFoundError), self._path(part).open("rb", buffering=0) as file:
+            file.seek(offset)
+            for entry, _, _, _, end in decode_entries(file.read(size)):
+                if entry[1] and entry[0] + entry[1] > number:
+                    if entry[0] > number or len(entries) == limit:
+                        break
+                    entries.append(entry)
+                    number = entry[0] + entry[1]
+                    self._bookmark = part, offset + end, number
+        return entries
+
+    def extend_trust(self) -> Point | None:
+        """Check the part in front of `trusted`, and trust it if it leads there.
+
+        Returns:
+            None if it does. Otherwise the point from which entries must be computed from the log; the files then end
+            there.
+        """
+        for part in sorted(
+            (one for one in self._list() if one.position < self.trusted.position), reverse=True
+        ):
+            if (resume := self._follow(part)) != part:
+                return resume
+        return BEGINNING
+
+    def _follow(self, part: Point) -> Point | None:
+        """As `extend_trust`, for one part. If it has no whole frame, it is deleted, and the result is its own point."""
+        path, start, resume, kept, last = self._path(part), 0, part, 0, (0, part.digest)
+        for (number, count, *_), position, before, digest, end in decode_entries(path.read_bytes()):
+            if before != last[1] or position >= self.trusted.position:
+                break
+            if (number + count, digest) == self.trusted[1:]:
+                os.truncate(path, end)
+                self._parts.insert(0, part)
+                self.trusted = part
+                return None
+            if start and position > last[0]:
+                resume, kept = Point(position, number, before), start
+            start, last = end, (position, digest)
+        if kept:
+            os.truncate(path, kept)
+        else:
+            path.unlink()
+        return resume
+
+    def distrust_older(self) -> None:
+        """Delete the parts in front of `trusted`."""
+        for part in self._list():
+            if part.position < self.trusted.position:
+                self._path(part).unlink()
+
+    def _path(self, part: Point) -> Path:
+        return self.directory / f"{part.position:020d}-{part.number}-{part.digest}"
+
+    def _list(self) -> list[Point]:
+        return list_parts(self.directory)
+
+
+def list_parts(directory: Path) -> list[Point]:
+    """Return the parts of a day, in no order."""
+    try:
+        names = [name.split("-") for name in os.listdir(directory)]  # noqa: PTH208  # thousands of names
+    except FileNotFoundError:
+        return []
+    return [Point(*map(int, name)) for name in names if len(name) == 3 and all(map(str.isdecimal, name))]

@@ -1,0 +1,69 @@
+"""Dictionaries in QuickFIX's format, as files and as one value in the log."""
+
+import hashlib
+import re
+import zlib
+from collections.abc import Iterable
+from functools import cache, lru_cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from sequencer._native import PAYLOAD_BYTES_MAX, FixDictionary
+from sequencer._text_files import marked_encoding
+from sequencer.fix._message import FixMessage
+
+_SESSION_FILE: Final = Path(__file__).with_name("session.xml")
+_PACKED_BYTES_MAX: Final = PAYLOAD_BYTES_MAX - (64 << 10)
+"""The rest of a frame is for the other terms of a counterparty."""
+_DECLARED_ENCODING: Final = re.compile(rb"<\?xml[^>]*encoding=[\"']([\w-]+)")
+
+
+class Packed(NamedTuple):
+    """The files of a dictionary as the log has them, with the session layer's own file in front."""
+
+    digest: str
+    data: bytes
+
+
+def pack(paths: Iterable[Path]) -> Packed:
+    """Read and check the files of a dictionary.
+
+    Raises:
+        OSError: A file cannot be read.
+        ValueError: A file is invalid; the message has its name and the line.
+    """
+    plain = msgspec.msgpack.encode([(path.name, _read(path)) for path in (_SESSION_FILE, *paths)])
+    packed = Packed(hashlib.blake2b(plain, digest_size=12).hexdigest(), zlib.compress(plain))
+    if len(packed.data) > _PACKED_BYTES_MAX:
+        raise ValueError(
+            "the dictionary does not fit into a frame of the log; remove the messages that are not used"
+        )
+    unpack(packed.data)
+    return packed
+
+
+@lru_cache(maxsize=32)
+def unpack(data: bytes) -> FixDictionary:
+    """Return the dictionary that `pack` has read."""
+    return FixDictionary(
+        msgspec.msgpack.decode(zlib.decompress(data), type=list[tuple[str, str]]), FixMessage
+    )
+
+
+@cache
+def session_dictionary() -> FixDictionary:
+    """Return the dictionary for the first message of a connection, whose counterparty is not known yet."""
+    return unpack(pack(()).data)
+
+
+def _read(path: Path) -> str:
+    data = path.read_bytes()
+    declared = _DECLARED_ENCODING.match(data)
+    try:
+        text = data.decode(marked_encoding(data) or (declared[1].decode() if declared else "utf-8"))
+    except (UnicodeError, LookupError):
+        # Such bytes stand in comments and descriptions, which are not read.
+        text = data.decode("latin-1")
+    return text.removeprefix("\ufeff")

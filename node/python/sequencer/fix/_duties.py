@@ -1,0 +1,151 @@
+"""What the active gateway publishes by itself: terms, the end of a period, lost connections, cancels and checks.
+
+Each duty follows from the state, so the next gateway continues where this one stops. A session's duties wait until its
+state includes everything that was published for it.
+"""
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Terms
+from sequencer.fix._setup import Party, identity_of
+from sequencer.fix._state import SessionState
+
+if TYPE_CHECKING:
+    from sequencer.fix._acceptor import Acceptor
+
+_LOG = logging.getLogger(__name__)
+CHECK_EVERY_NS: Final = 10**9
+
+
+class Duties:
+    """See the module's description."""
+
+    def __init__(self, acceptor: "Acceptor") -> None:
+        self._acceptor = acceptor
+        self._unagreed: dict[str, Party] = {}
+        self._checked_ns = 0
+        self._failed_cancels: dict[str, int] = {}
+
+    def review(self) -> None:
+        """Compare all terms again, because the configuration or the active gateway has changed."""
+        self._unagreed = dict(self._acceptor.setup.parties)
+
+    def has_terms(self, party: Party, session: SessionState) -> bool:
+        """Return whether a counterparty may log on: the log has its ids, and no change of its terms is due."""
+        is_same = identity_of(party.counterparty) == identity_of(session.terms.counterparty)
+        return is_same and not self._is_news(party, session)
+
+    def run(self) -> None:
+        """Publish what is due."""
+        acceptor = self._acceptor
+        wall_ns, steady_ns = acceptor.clocks()
+        for name, session in acceptor.state.sessions.items():
+            connection = acceptor.connections.get(name)
+            if 0 < session.ends_ns <= wall_ns and self._has_come(session.ends_ns):
+                if connection is not None:
+                    connection.log_out("The period of the session has ended.")
+                elif acceptor.publisher.is_idle(name):
+                    self.begin_day(session)
+            elif connection is None and (session.is_logged_on or session.left_ns is not None):
+                self._see_off(session)
+        self.agree()
+        if steady_ns >= self._checked_ns + CHECK_EVERY_NS and acceptor.publisher.is_idle(""):
+            self._checked_ns = steady_ns
+            self._check()
+
+    def begin_day(self, session: SessionState) -> None:
+        """Reset the numbers of a session that has no connection."""
+        schedule, now_ns = session.terms.schedule, self._acceptor.state.facts.time_ns
+        self._acceptor.publisher.publish(
+            NewDay(session.name, 0 if schedule is None else schedule.end_after(now_ns))
+        )
+
+    def agree(self) -> None:
+        """Publish the terms that differ from the log's, unless these come from a newer file."""
+        acceptor = self._acceptor
+        sessions, wall_ns = acceptor.state.sessions, acceptor.clocks()[0]
+        # A dictionary stays in the state only while a session uses it. So it is left out only for a session that does,
+        # or directly behind a record that has it.
+        sent: set[str] = set()
+        for name, party in list(self._unagreed.items()):
+            session = sessions.get(name)
+            if not acceptor.publisher.is_idle(name) or (
+                session is not None and 0 < session.ends_ns <= wall_ns
+            ):
+                continue
+            terms = self._terms(party, session)
+            if session is not None and not self._is_news(party, session):
+                del self._unagreed[name]
+                if terms != session.terms:
+                    _LOG.warning(
+                        "The log has other terms for the FIX session %s, from a newer file, and they stay in force. "
+                        "Copy that file to this gateway, or save this one again to replace them.",
+                        name,
+                    )
+                continue
+            is_known = terms.dictionary in sent or (
+                session is not None and session.terms.dictionary == terms.dictionary
+            )
+            sent.add(terms.dictionary)
+            ends_ns = 0 if terms.schedule is None else terms.schedule.end_after(wall_ns)
+            dictionary = b"" if is_known else party.dictionary.data
+            acceptor.publisher.publish(Agreed(name, terms, party.written_ns, ends_ns, dictionary))
+
+    def _terms(self, party: Party, session: SessionState | None) -> Terms:
+        mapping = party.config.mapping
+        if mapping is None:
+            mapping = max(self._acceptor.translators) if session is None else session.terms.mapping
+        return Terms(party.counterparty, party.dictionary.digest, mapping, party.config.schedule)
+
+    def _is_news(self, party: Party, session: SessionState) -> bool:
+        return party.written_ns >= session.written_ns and self._terms(party, session) != session.terms
+
+    def _has_come(self, time_ns: int) -> bool:
+        """Return whether the log has reached a time. If only this host's clock has, ask the log."""
+        acceptor = self._acceptor
+        if acceptor.state.facts.time_ns >= time_ns:
+            return True
+        wall_ns, steady_ns = acceptor.clocks()
+        if wall_ns >= time_ns:
+            acceptor.publisher.probe(steady_ns)
+        return False
+
+    def _see_off(self, session: SessionState) -> None:
+        acceptor, name = self._acceptor, session.name
+        party = acceptor.setup.parties.get(name)
+        grace_s = None if party is None else party.config.cancel_on_disconnect_s
+        if session.is_logged_on:
+            if acceptor.publisher.is_idle(name):
+                acceptor.publisher.publish(Left(name))
+        elif (
+            grace_s is not None
+            and session.left_ns is not None
+            and self._failed_cancels.get(name) != session.left_ns
+            and self._has_come(session.left_ns + int(grace_s * 1e9))
+            and acceptor.publisher.is_idle(name)
+        ):
+            self._cancel(session, session.left_ns)
+
+    def _cancel(self, session: SessionState, left_ns: int) -> None:
+        acceptor, name = self._acceptor, session.name
+        try:
+            translator = acceptor.translators[session.terms.mapping]
+            if (command := translator.on_disconnect(session.terms.counterparty)) is None:
+                raise ValueError(
+                    f"cancel_on_disconnect_s is set, but {translator.name}.on_disconnect returns no command"
+                )
+            if not acceptor.publisher.refusal_of(command, acceptor.clocks()[1]):
+                acceptor.publisher.publish(Mark(name, translator.schema_id(command), 0, b""), command)
+        except Exception:  # noqa: BLE001  # the application's code
+            # The next active gateway tries again.
+            self._failed_cancels[name] = left_ns
+            acceptor.counts[name, "mapping_errors"] += 1
+            _LOG.exception("The orders of the FIX session %s are not cancelled.", name)
+
+    def _check(self) -> None:
+        state = self._acceptor.state
+        sure = [one for name, one in state.sessions.items() if name not in state.doubts]
+        if any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure):
+            digests = {one.name: one.checked_digest for one in sure if one.is_unconfirmed}
+            self._acceptor.publisher.publish(Check(state.facts.checked_at, digests))

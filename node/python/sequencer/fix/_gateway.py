@@ -1,0 +1,150 @@
+"""The base class of FIX gateways."""
+
+import asyncio
+import logging
+import tempfile
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import ClassVar, Final
+
+import msgspec
+
+from sequencer.client import Restore
+from sequencer.errors import ConfigError
+from sequencer.fix._acceptor import Acceptor
+from sequencer.fix._config import FixConfig
+from sequencer.fix._handshake import Handshake
+from sequencer.fix._mapping import Mapping, Translator, translators_of
+from sequencer.fix._setup import Setup, Stamps, read_stamps
+from sequencer.fix._state import Facts
+from sequencer.gateway import DemoteReason, Gateway, LogMessage, Note
+from sequencer.gateway.loader import read_config
+from sequencer.state_machine import MisuseError
+
+_LOG = logging.getLogger(__name__)
+RELOAD_EVERY_S: Final = 0.5
+_BACKLOG: Final = 1024
+
+
+class FixGateway(Gateway):
+    """A FIX acceptor. Derive a class that lists its mappings, and run it with `sequencer gateway`.
+
+    Class attributes:
+        mappings: The versions of the mapping that this code has. The log says which one each session uses.
+
+    Attributes:
+        config_trouble: Why the changed configuration is not in use; empty if it is.
+    """
+
+    mappings: ClassVar[Sequence[type[Mapping]]] = ()
+    config_type = FixConfig
+    _translators: ClassVar[dict[int, Translator]] = {}
+
+    def __init_subclass__(cls) -> None:
+        cls._translators = translators_of(cls.mappings, f"{cls.__qualname__}.mappings")
+        cls.messages = (Note, *dict.fromkeys(one for it in cls._translators.values() for one in it.classes))
+
+    def __init__(self, config: msgspec.Struct | None = None) -> None:
+        super().__init__(config)
+        if not self._translators:
+            raise MisuseError("list at least one class in `mappings`", path=type(self).__qualname__)
+        if not isinstance(config, FixConfig):
+            raise MisuseError("the configuration must be a FixConfig", path=type(self).__qualname__)
+        self._first_config, self._facts = config, Facts()
+        self._stamps: Stamps = {}
+        self._temporary: tempfile.TemporaryDirectory[str] | None = None
+        self.config_trouble = ""
+
+    @staticmethod
+    def clocks() -> tuple[int, int]:
+        """Return the wall clock and a steady clock, in nanoseconds. A test may replace this method."""
+        return time.time_ns(), time.monotonic_ns()
+
+    async def on_start(self) -> None:
+        """Read the files, and open the port."""
+        setup = self._read_setup()
+        listener = self.link.listen(setup.config.host, setup.config.port, active_only=True)
+        if (directory := self.link.directory) is None:
+            self._temporary = tempfile.TemporaryDirectory(prefix="sequencer-fix-")
+            directory = Path(self._temporary.name)
+        self._acceptor = Acceptor(
+            self.link, self._facts, self._translators, setup, directory / "fix", self.clocks
+        )
+        self._server = await asyncio.get_running_loop().create_server(
+            lambda: Handshake(self._acceptor), sock=listener, backlog=_BACKLOG
+        )
+        if self.config_path is not None:
+            self.link.spawn(self._keep_reloading())
+
+    def on_log_message(self, message: LogMessage) -> None:
+        """Apply a record, a command or an output."""
+        self._acceptor.state.apply(message)
+
+    def on_batch_end(self) -> None:
+        """Send the new messages."""
+        self._acceptor.on_batch_end()
+
+    def on_cluster_restored(self, restore: Restore) -> None:
+        """Hold all sessions."""
+        self._acceptor.state.on_restore(restore)
+
+    def on_promote(self, role_epoch: int) -> None:
+        """Accept logons, and continue the connections that have outlasted an election."""
+        self._acceptor.on_promote(role_epoch)
+
+    def on_demote(self, reason: DemoteReason) -> None:
+        """Close the connections if another gateway takes over."""
+        self._acceptor.on_demote(reason)
+
+    def on_tick(self) -> None:
+        """Check heartbeats, schedules and grace periods."""
+        self._acceptor.tick()
+
+    async def on_stop(self) -> None:
+        """Close the port, and write the remaining messages."""
+        self._server.close()
+        self._acceptor.close_all("The gateway stops.")
+        if self._temporary is None:
+            self._acceptor.store.flush()
+        else:
+            self._temporary.cleanup()
+
+    def snapshot(self) -> bytes | None:
+        """Return the sessions; None while one is in doubt, so that corrected code starts from an earlier snapshot."""
+        return None if self._acceptor.state.doubts else msgspec.msgpack.encode(self._facts)
+
+    def restore(self, state: bytes) -> None:
+        """Restore the sessions."""
+        self._facts = msgspec.msgpack.decode(state, type=Facts)
+
+    def _read_setup(self) -> Setup:
+        config: msgspec.Struct = self._first_config
+        # Each stamp is taken before its file is read, so a change in between is seen at the next look.
+        stamps = self._stamps = read_stamps([] if self.config_path is None else [self.config_path])
+        if self.config_path is not None:
+            config = read_config(self.config_path, FixConfig)
+        assert isinstance(config, FixConfig)  # noqa: S101  # for the type checker
+        return Setup(config, self.config_path, self._translators, stamps, self.clocks()[0])
+
+    async def _keep_reloading(self) -> None:
+        seen = self._stamps
+        while True:
+            await asyncio.sleep(RELOAD_EVERY_S)
+            before, seen = seen, await asyncio.to_thread(read_stamps, self._stamps)
+            # Half of a file may be valid, and would end sessions. So it must have rested for one look.
+            if seen == self._stamps or seen != before:
+                continue
+            try:
+                setup = await asyncio.to_thread(self._read_setup)
+            except ConfigError as error:
+                self.config_trouble = str(error)
+                _LOG.error("The FIX gateway keeps its earlier configuration. %s", error)
+                continue
+            self.config_trouble = ""
+            if (setup.config.host, setup.config.port) != (self._first_config.host, self._first_config.port):
+                _LOG.warning("The new host and port of the FIX gateway apply after a restart.")
+            _LOG.info(
+                "the configuration was read again", extra={"facts": {"counterparties": len(setup.parties)}}
+            )
+            self._acceptor.use(setup)

@@ -1,0 +1,139 @@
+"""The facts that the active gateway writes to the log, each as one note of its group.
+
+Records are MessagePack arrays that begin with their tag. Add fields only at the end, and with a default.
+"""
+
+from typing import Final, Literal
+
+import msgspec
+
+from sequencer.errors import UnsupportedError
+from sequencer.fix._mapping import Encoded
+from sequencer.fix._message import Counterparty
+from sequencer.fix._schedule import Schedule
+from sequencer.gateway import Note
+from sequencer.types import Position
+
+StepKind = Literal["plain", "logon", "reset", "refusal"]
+
+
+class _Record(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    pass
+
+
+class Terms(_Record, frozen=True):
+    """Everything that decides which messages a session gets, and their content."""
+
+    counterparty: Counterparty
+    dictionary: str
+    """Digest of the dictionary."""
+    mapping: int
+    schedule: Schedule | None
+
+
+class Agreed(_Record, frozen=True, tag=1):
+    """A session begins, or gets new terms."""
+
+    name: str
+    terms: Terms
+    written_ns: int
+    """When the file with these terms was written."""
+    ends_ns: int
+    """End of the current or next period; 0 without a schedule."""
+    dictionary: bytes
+    """The packed dictionary, unless the log has it."""
+
+
+class Removed(_Record, frozen=True, tag=2):
+    """A session ends for good."""
+
+    name: str
+
+
+class Step(_Record, frozen=True, tag=3):
+    """The session layer has received a message that needs no command, or sends messages of its own."""
+
+    name: str
+    connection: int
+    """Random number of the connection."""
+    kind: StepKind
+    logon_number: int
+    next_in: int
+    """0 if it stays."""
+    received: bytes
+    replies: tuple[Encoded, ...]
+
+
+class Mark(_Record, frozen=True, tag=4):
+    """Announces the command directly behind it. It counts only together with that command."""
+
+    name: str
+    schema_id: int
+    next_in: int
+    """0 for the command of `Mapping.on_disconnect`."""
+    received: bytes
+
+
+class Left(_Record, frozen=True, tag=5):
+    """A counterparty that was logged on has no connection."""
+
+    name: str
+
+
+class NewDay(_Record, frozen=True, tag=6):
+    """Both numbers return to 1, and the earlier messages can no longer be resent."""
+
+    name: str
+    ends_ns: int
+
+
+class Hold(_Record, frozen=True, tag=7):
+    """A person holds or releases a session, and may correct its numbers."""
+
+    name: str
+    is_held: bool
+    next_in: int = 0
+    """0 if it stays."""
+    next_out: int = 0
+    """It can only rise."""
+
+
+class Check(_Record, frozen=True, tag=8):
+    """States the digests of the sessions' messages at the check before, so that each gateway can compare its own."""
+
+    before: Position
+    digests: dict[str, int]
+
+
+class Probe(_Record, frozen=True, tag=9):
+    """Has no effect. It shows the log's time, and that all earlier messages of the gateway are admitted or dropped."""
+
+    token: int = 0
+
+
+Record = Agreed | Removed | Step | Mark | Left | NewDay | Hold | Check | Probe
+
+_ENCODE: Final = msgspec.msgpack.Encoder().encode
+_DECODE: Final = msgspec.msgpack.Decoder(Record).decode
+
+
+def encode_record(record: Record) -> Note:
+    """Encode a record."""
+    return Note(_ENCODE(record))
+
+
+def decode_record(note: Note, position: Position) -> Record:
+    """Decode a record.
+
+    Raises:
+        UnsupportedError: This release does not know it. Skipping it might shift the numbers of a session.
+    """
+    try:
+        record: Record = _DECODE(note.data)
+    except msgspec.DecodeError as error:
+        raise UnsupportedError(
+            f"The FIX gateway cannot read the record of its group at position {position} ({error}). Upgrade it to the "
+            "release of the other gateways, or give it a group of its own.",
+            position=position,
+        ) from error
+    return record

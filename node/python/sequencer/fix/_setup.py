@@ -1,0 +1,186 @@
+"""A checked configuration, with the contents of all files that it names."""
+
+import ipaddress
+import logging
+import re
+import ssl
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from sequencer._text_files import read_text_file
+from sequencer.errors import ConfigError
+from sequencer.fix._config import CounterpartyConfig, FixConfig, TlsConfig
+from sequencer.fix._dictionary import Packed, pack, unpack
+from sequencer.fix._mapping import Translator
+from sequencer.fix._message import Counterparty
+
+_LOG = logging.getLogger(__name__)
+_NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,63}", re.ASCII)
+_COMP_ID: Final = re.compile(r"[!-~]([ -~]{0,126}[!-~])?")
+
+Identity = tuple[str, str, str]
+"""BeginString, SenderCompID and TargetCompID of a counterparty's messages."""
+Stamps = dict[Path, tuple[int, int, int] | None]
+"""Time of change, size and inode of files; None for a missing one."""
+
+
+class Party(NamedTuple):
+    """A counterparty according to the files of this gateway."""
+
+    config: CounterpartyConfig
+    counterparty: Counterparty
+    dictionary: Packed
+    written_ns: int
+    """When its terms were last written. Terms never replace those of a newer file."""
+    password: bytes
+    networks: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...] | None
+
+
+def identity_of(counterparty: Counterparty) -> Identity:
+    """Return what a Logon of a counterparty begins with."""
+    return counterparty.version, counterparty.comp_id, counterparty.our_comp_id
+
+
+def read_stamps(paths: Iterable[Path]) -> Stamps:
+    """Return what shows a change of these files."""
+    stamps: Stamps = {}
+    for path in paths:
+        try:
+            found = path.stat()
+            stamps[path] = found.st_mtime_ns, found.st_size, found.st_ino
+        except OSError:
+            stamps[path] = None
+    return stamps
+
+
+class Setup:
+    """See the module's description.
+
+    Args:
+        path: File of the configuration; None if it has none.
+        stamps: Gets the stamp of each file before it is read, also if the configuration is invalid.
+        now_ns: Time of the reading, in nanoseconds since the Unix epoch.
+
+    Attributes:
+        parties: Counterparties by name.
+        identities: The same, by what their Logon begins with.
+        tls: Context for new connections; None for none.
+
+    Raises:
+        ConfigError: A setting or a file is invalid.
+    """
+
+    def __init__(
+        self,
+        config: FixConfig,
+        path: Path | None,
+        translators: Mapping[int, Translator],
+        stamps: Stamps,
+        now_ns: int,
+    ) -> None:
+        self.config, self._path, self._translators, self._stamps = config, path, translators, stamps
+        self._now_ns = now_ns
+        self._dictionaries: dict[tuple[Path, ...], Packed] = {}
+        self.parties: dict[str, Party] = {}
+        self.identities: dict[Identity, Party] = {}
+        place = "tls"
+        try:
+            self.tls = None if config.tls is None else self._read_tls(config.tls)
+            for name, one in config.counterparties.items():
+                place = f"counterparties.{name}"
+                party = self.parties[name] = self._read_party(name, one)
+                if (other := self.identities.setdefault(identity_of(party.counterparty), party)) is not party:
+                    raise ValueError(f"it has the same version and ids as {other.counterparty.name}")
+        except (OSError, ValueError) as error:
+            is_file = isinstance(error, OSError) and error.filename
+            why = (
+                f"{error.filename} cannot be read: {error.strerror}"
+                if isinstance(error, OSError) and is_file
+                else error
+            )
+            raise ConfigError(f"{path or 'The configuration'}: {place}: {why}.", path=place) from error
+        self._warn_of_unknown_messages()
+
+    def _file(self, name: str) -> Path:
+        # The path is not resolved, because Kubernetes replaces a link to change a file.
+        path = Path(name) if self._path is None else self._path.parent / name
+        if path not in self._stamps:
+            self._stamps.update(read_stamps([path]))
+        return path
+
+    def _read_party(self, name: str, one: CounterpartyConfig) -> Party:
+        ours = one.our_comp_id or self.config.comp_id
+        if not _NAME.fullmatch(name):
+            raise ValueError("a name has up to 64 letters, digits, dots, dashes and underscores")
+        if not (_COMP_ID.fullmatch(one.comp_id) and _COMP_ID.fullmatch(ours)):
+            raise ValueError("a CompID has 1 to 128 printable ASCII characters, and no space at either end")
+        if one.mapping is not None and one.mapping not in self._translators:
+            versions = ", ".join(map(str, self._translators))
+            raise ValueError(
+                f"this gateway has no mapping {one.mapping}, only {versions}; deploy the code first"
+            )
+        if one.certificate_name and not (self.config.tls and self.config.tls.client_ca):
+            raise ValueError("certificate_name needs tls.client_ca")
+        if one.schedule is not None:
+            one.schedule.check()
+        files = tuple(
+            map(self._file, [one.dictionary] if isinstance(one.dictionary, str) else one.dictionary)
+        )
+        if files not in self._dictionaries:
+            self._dictionaries[files] = pack(files)
+        stamps = [self._stamps.get(file) for file in (self._path, *files)] if self._path else []
+        counterparty = Counterparty(
+            name=name,
+            version=one.version,
+            comp_id=one.comp_id,
+            our_comp_id=ours,
+            account=str(one.account) or name,
+            options=dict(sorted(one.options.items())),
+        )
+        return Party(
+            one,
+            counterparty,
+            self._dictionaries[files],
+            min(self._now_ns, max((stamp[0] for stamp in stamps if stamp), default=self._now_ns)),
+            self._read_password(one),
+            None
+            if one.allow is None
+            else tuple(ipaddress.ip_network(text, strict=False) for text in one.allow),
+        )
+
+    def _read_password(self, one: CounterpartyConfig) -> bytes:
+        if not one.password_file:
+            return one.password.encode()
+        if one.password:
+            raise ValueError("it has both password and password_file; keep one")
+        if not (password := read_text_file(self._file(one.password_file)).rstrip("\n")):
+            raise ValueError(f"{one.password_file} is empty; write the password into it")
+        return password.encode()
+
+    def _read_tls(self, tls: TlsConfig) -> ssl.SSLContext:
+        files = [self._file(name) for name in (tls.certificate, tls.key, tls.client_ca) if name]
+        for file in files:
+            # The errors of `ssl` name no file.
+            file.open().close()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        try:
+            # With a password, OpenSSL never asks on the terminal.
+            context.load_cert_chain(files[0], files[1], password="")
+            if tls.client_ca:
+                context.load_verify_locations(files[2])
+                context.verify_mode = ssl.CERT_REQUIRED
+        except ssl.SSLError as error:
+            raise ValueError(
+                f"the files must be in PEM, and the key must match the certificate and have no passphrase ({error})"
+            ) from error
+        return context
+
+    def _warn_of_unknown_messages(self) -> None:
+        dictionaries = [unpack(packed.data) for packed in self._dictionaries.values()]
+        for translator in self._translators.values():
+            for name in translator.receivers:
+                if dictionaries and not any(one.find_message(name) for one in dictionaries):
+                    _LOG.warning(
+                        "%s receives %s, but no dictionary has such a message.", translator.name, name
+                    )

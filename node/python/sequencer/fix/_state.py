@@ -1,0 +1,365 @@
+"""The sessions of a group, as a function of the log.
+
+Invariants 1 to 3 of docs/internals/fix.md are kept here: an outgoing message gets its number from its place in the log,
+an incoming number counts with its command, and a gateway that cannot compute a session's messages says so.
+"""
+
+import logging
+from collections.abc import Mapping
+from typing import Final, Protocol, assert_never
+
+import msgspec
+
+from sequencer._native import FixDictionary
+from sequencer.client import Restore
+from sequencer.errors import FailedError
+from sequencer.fix._dictionary import unpack
+from sequencer.fix._entries import Entry, encode_entry
+from sequencer.fix._mapping import Sender, Translator, encode
+from sequencer.fix._records import (
+    Agreed,
+    Check,
+    Hold,
+    Left,
+    Mark,
+    NewDay,
+    Probe,
+    Record,
+    Removed,
+    Step,
+    Terms,
+    decode_record,
+)
+from sequencer.gateway import LogMessage, Note
+from sequencer.state_machine import schema_of
+from sequencer.types import FrameKind, Position
+
+_LOG = logging.getLogger(__name__)
+RESTORE_SKIP: Final = 1_000_000
+RESTORE_SKIP_PER_S: Final = 1000
+RESTORE_SKIP_MAX: Final = 1_000_000_000
+"""A restore skips more outgoing numbers than the lost history can have used, also that of an earlier restore to the
+same point. Many engines keep a number in 31 bits."""
+_POSS_RESEND: Final = b"97=Y\x01"
+
+
+class Change(msgspec.Struct, frozen=True, array_like=True):
+    """What decides the messages of a session from a position on, besides the records of that session."""
+
+    position: Position
+    terms: Terms
+    restored_at: int = 0
+    """Position of the last restore."""
+    skipped: int = 0
+    """Outgoing numbers that a restore skips here."""
+    time_ns: int = 0
+
+
+class SessionState(msgspec.Struct, kw_only=True):
+    """One session."""
+
+    name: str
+    day: Position
+    """Position at which the numbers were last reset."""
+    previous_day: int = 0
+    changes: list[Change]
+    """The terms at that position, and each change since."""
+    written_ns: int = 0
+    ends_ns: int = 0
+    next_in: int = 1
+    next_out: int = 1
+    digest: int = 0
+    last_position: int = 0
+    """Position of the day's last entry."""
+    checked_digest: int = 0
+    """The digest at the last `Check`."""
+    is_unconfirmed: bool = False
+    """Whether the next `Check` must state that digest."""
+    is_logged_on: bool = False
+    left_ns: int | None = None
+    """When the counterparty left, until it returns or its orders are cancelled."""
+    is_held: bool = False
+    restored_ns: int = 0
+    restored_below: int = 0
+    """Number of the first Logon since the restore."""
+
+    @property
+    def terms(self) -> Terms:
+        """The current terms."""
+        return self.changes[-1].terms
+
+
+class Facts(msgspec.Struct, kw_only=True):
+    """The content of a snapshot."""
+
+    sessions: dict[str, SessionState] = {}
+    dictionaries: dict[str, bytes] = {}
+    announced: tuple[Mark, int, int, int] | None = None
+    """A mark that waits for its command, with the source, epoch and sequence that this must have."""
+    checked_at: Position = Position(0)
+    time_ns: int = 0
+    """Time of the last frame that concerned the gateway."""
+
+
+class Listener(Protocol):
+    """Is told of each change while the log is applied."""
+
+    def on_day(self, session: SessionState) -> None:
+        """A session has begun, or its numbers were reset."""
+
+    def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
+        """A message was received or numbered. The session has its new numbers."""
+
+    def on_record(self, record: Record) -> None:
+        """A record has taken effect; a mark, together with its command."""
+
+
+class FixState:
+    """See the module's description.
+
+    Attributes:
+        doubts: Why this gateway cannot compute the messages of a session, by name. It must not serve these sessions,
+            nor save a snapshot. A reset ends the doubt.
+    """
+
+    def __init__(self, facts: Facts, translators: Mapping[int, Translator], listener: Listener) -> None:
+        self.facts, self.sessions = facts, facts.sessions
+        self.doubts: dict[str, str] = {}
+        self._translators, self._listener = translators, listener
+        self._schemas = {
+            schema_of(one, it.name).schema_id for it in translators.values() for one in it.classes
+        }
+        self._dictionaries: dict[str, FixDictionary] = {}
+        self._routes: dict[int, list[tuple[Sender, dict[str, list[SessionState]]]]] | None = None
+        for session in self.sessions.values():
+            self._check_mapping(session)
+
+    def dictionary(self, terms: Terms) -> FixDictionary:
+        """Return the dictionary of a session."""
+        if (found := self._dictionaries.get(terms.dictionary)) is None:
+            found = self._dictionaries[terms.dictionary] = unpack(self.facts.dictionaries[terms.dictionary])
+        return found
+
+    def apply(self, message: LogMessage) -> None:
+        """Apply the next message of the log.
+
+        Raises:
+            FailedError: It may be for a counterparty, and cannot be decoded.
+            UnsupportedError: It is a record of a newer release.
+        """
+        facts, value = self.facts, message.value
+        facts.time_ns = message.timestamp_ns
+        if type(value) is Note:
+            self.apply_record(decode_record(value, message.position), message)
+            return
+        if (announced := facts.announced) is not None and message.kind is FrameKind.MESSAGE:
+            mark = announced[0]
+            if announced == (mark, message.source_id, message.epoch, message.sequence):
+                facts.announced = None
+                if message.schema_id == mark.schema_id:
+                    self._count(mark)
+        self.route(message)
+
+    def route(self, message: LogMessage) -> None:
+        """Number the FIX messages for a message of the service."""
+        routes = self._routes if self._routes is not None else self._find_routes()
+        for sender, recipients in routes.get(message.schema_id, ()):
+            if (value := message.value) is None:
+                raise FailedError(
+                    f"The FIX gateway cannot decode the message of schema {message.schema_id} at position "
+                    f"{message.position}. Skipping it would shift the numbers of a session. Deploy a gateway with "
+                    "the service's current classes; it continues here."
+                )
+            for session in recipients.get(str(getattr(value, sender.to)), ()):
+                if session.name not in self.doubts:
+                    self._send(session, sender, message)
+
+    def _send(self, session: SessionState, sender: Sender, message: LogMessage) -> None:
+        change = session.changes[-1]
+        try:
+            encoded = encode(
+                sender.method(message.value, change.terms.counterparty), self.dictionary(change.terms)
+            )
+        except Exception as error:  # noqa: BLE001  # the application's code; other sessions continue
+            self._doubt(
+                session,
+                f"{sender.method.__qualname__} has failed at position {message.position}: {error!r}. Correct the "
+                "mapping, and restart the gateways",
+                error,
+            )
+            return
+        # A restored service answers its last inputs again. The counterparty may have these under other numbers.
+        may_be_known = 0 < message.cause < change.restored_at
+        for code, body in encoded:
+            is_marked = may_be_known and b"\x0197=" not in b"\x01" + body
+            self._add(
+                session,
+                1,
+                code,
+                _POSS_RESEND + body if is_marked else body,
+                message.position,
+                message.timestamp_ns,
+            )
+
+    def _find_routes(self) -> dict[int, list[tuple[Sender, dict[str, list[SessionState]]]]]:
+        self._routes = {}
+        for version, translator in self._translators.items():
+            indexes: dict[str, dict[str, list[SessionState]]] = {"account": {}, "name": {}}
+            for session in (one for one in self.sessions.values() if one.terms.mapping == version):
+                for by, index in indexes.items():
+                    index.setdefault(getattr(session.terms.counterparty, by), []).append(session)
+            for schema_id, senders in translator.senders.items() if indexes["name"] else ():
+                self._routes.setdefault(schema_id, []).extend((one, indexes[one.by]) for one in senders)
+        return self._routes
+
+    def apply_record(self, record: Record, message: LogMessage) -> None:
+        """Apply a record, which `message` contains."""
+        if isinstance(record, Mark):
+            self._announce(record, message)
+            return
+        if isinstance(record, Agreed):
+            self._agree(record, message.position)
+        elif isinstance(record, Check):
+            self._check(record, message.position)
+        elif not isinstance(record, Probe) and (session := self.sessions.get(record.name)) is not None:
+            self._apply_to(session, record, message.position, message.timestamp_ns)
+        self._listener.on_record(record)
+
+    def _apply_to(
+        self,
+        session: SessionState,
+        record: Step | Left | NewDay | Hold | Removed,
+        position: Position,
+        time_ns: int,
+    ) -> None:
+        match record:
+            case Step():
+                if record.kind == "reset":
+                    self._begin_day(session, position)
+                if record.logon_number:
+                    session.is_logged_on, session.left_ns = True, None
+                    session.restored_below = session.restored_below or record.logon_number
+                session.next_in = record.next_in or session.next_in
+                if record.received:
+                    self._add(session, 0, b"", record.received, position, time_ns)
+                for code, body in record.replies:
+                    self._add(session, 1, code, body, position, time_ns)
+            case Left():
+                session.is_logged_on, session.left_ns = False, time_ns
+            case NewDay():
+                session.ends_ns = record.ends_ns
+                self._begin_day(session, position)
+            case Hold():
+                session.is_held, session.next_in = record.is_held, record.next_in or session.next_in
+                if record.next_out > session.next_out:
+                    self._add(session, record.next_out - session.next_out, b"", b"", position, time_ns)
+            case Removed():
+                del self.sessions[session.name]
+                self.doubts.pop(session.name, None)
+                self._routes = None
+            case _:
+                assert_never(record)
+
+    def _announce(self, mark: Mark, message: LogMessage) -> None:
+        self.facts.announced = mark, message.source_id, message.epoch, message.sequence + 1
+        if (session := self.sessions.get(mark.name)) is None:
+            return
+        if mark.schema_id not in self._schemas:
+            why = f"another gateway has published a command of schema {mark.schema_id}, which this one does not know"
+            self._doubt(session, f"{why}. Deploy the code of that gateway")
+        if mark.received:
+            self._add(session, 0, b"", mark.received, message.position, message.timestamp_ns)
+
+    def _count(self, mark: Mark) -> None:
+        if (session := self.sessions.get(mark.name)) is not None:
+            if mark.next_in:
+                session.next_in = mark.next_in
+            else:
+                session.left_ns = None
+        self._listener.on_record(mark)
+
+    def _agree(self, record: Agreed, position: Position) -> None:
+        if record.dictionary:
+            self.facts.dictionaries[record.terms.dictionary] = record.dictionary
+        if (session := self.sessions.get(record.name)) is None:
+            session = SessionState(name=record.name, day=position, changes=[Change(position, record.terms)])
+            self.add_session(session)
+            self._listener.on_day(session)
+        else:
+            self.change(session, Change(position, record.terms, session.changes[-1].restored_at))
+        session.written_ns, session.ends_ns = record.written_ns, record.ends_ns
+        # The active gateway publishes a dictionary again unless a session uses it now; see `Duties`.
+        used = {change.terms.dictionary for one in self.sessions.values() for change in one.changes}
+        for digest in self.facts.dictionaries.keys() - used:
+            del self.facts.dictionaries[digest]
+            self._dictionaries.pop(digest, None)
+
+    def add_session(self, session: SessionState) -> None:
+        """Follow a session from here on."""
+        self.sessions[session.name], self._routes = session, None
+        self._check_mapping(session)
+
+    def change(self, session: SessionState, change: Change) -> None:
+        """Apply new terms, or a restore."""
+        session.changes.append(change)
+        self._routes = None
+        self._check_mapping(session)
+        if change.skipped:
+            self._add(session, change.skipped, b"", b"", change.position, change.time_ns)
+
+    def on_restore(self, restore: Restore) -> None:
+        """Hold all sessions, and skip the outgoing numbers that the lost history may have used."""
+        lost_s = max(0, restore.timestamp_ns - self.facts.time_ns) // 10**9
+        skipped = min(RESTORE_SKIP + RESTORE_SKIP_PER_S * lost_s, RESTORE_SKIP_MAX)
+        self.facts.announced = None
+        for session in self.sessions.values():
+            session.is_held, session.restored_ns, session.restored_below = True, restore.timestamp_ns, 0
+            self.change(
+                session,
+                Change(restore.position, session.terms, restore.position, skipped, restore.timestamp_ns),
+            )
+
+    def _begin_day(self, session: SessionState, position: Position) -> None:
+        session.previous_day, session.day = session.day, position
+        session.changes = [Change(position, session.terms, session.changes[-1].restored_at)]
+        session.next_in = session.next_out = 1
+        session.digest = session.last_position = session.checked_digest = session.restored_ns = 0
+        session.is_unconfirmed = False
+        self.doubts.pop(session.name, None)
+        self._check_mapping(session)
+        self._listener.on_day(session)
+
+    def _check(self, record: Check, position: Position) -> None:
+        is_next = record.before == self.facts.checked_at
+        for session in self.sessions.values():
+            stated = record.digests.get(session.name) if is_next and session.day < record.before else None
+            if stated not in (None, session.checked_digest):
+                self._doubt(
+                    session,
+                    f"the active gateway has computed other messages in front of position {record.before}. The "
+                    "mapping has changed without a new version, or is not deterministic. Deploy the earlier code",
+                )
+            session.is_unconfirmed = session.digest != session.checked_digest
+            session.checked_digest = session.digest
+        self.facts.checked_at = position
+
+    def _add(
+        self, session: SessionState, count: int, code: bytes, body: bytes, position: Position, time_ns: int
+    ) -> None:
+        if session.name not in self.doubts:
+            entry = session.next_out, count, time_ns, code, body
+            data, session.digest = encode_entry(entry, position, session.digest)
+            session.next_out += count
+            session.last_position = position
+            self._listener.on_entry(session, entry, data, position)
+
+    def _check_mapping(self, session: SessionState) -> None:
+        if (version := session.terms.mapping) not in self._translators:
+            self._doubt(
+                session, f"it uses version {version} of the mapping. Deploy code that has it in `mappings`"
+            )
+
+    def _doubt(self, session: SessionState, why: str, error: Exception | None = None) -> None:
+        if session.name not in self.doubts:
+            self.doubts[session.name] = why
+            _LOG.error("This gateway cannot serve the FIX session %s: %s.", session.name, why, exc_info=error)

@@ -1,0 +1,104 @@
+"""The days of all sessions on this gateway's disk: `DIRECTORY/SESSION/POSITION OF THE RESET/PART`.
+
+The day before the current one is kept for people to read.
+"""
+
+import contextlib
+import itertools
+from collections import deque
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from sequencer.errors import StorageError
+from sequencer.fix._day_files import BEGINNING, DayFiles
+from sequencer.fix._entries import Point
+from sequencer.fix._state import SessionState
+from sequencer.types import Position
+
+_UNWRITTEN_BYTES_MAX: Final = 64 << 10
+_FILES_PER_TICK: Final = 8
+"""Files that are written in one tick, and as many that are deleted, so that no tick delays an order for long."""
+
+
+class Store:
+    """See the module's description. Methods raise `StorageError` if the disk fails.
+
+    Attributes:
+        days: The current day of each session, by name.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.days: dict[str, DayFiles] = {}
+        self._dirty: dict[DayFiles, None] = {}
+        self._full: set[DayFiles] = set()
+        self._trash: deque[Path] = deque()
+
+    def open(self, session: SessionState) -> None:
+        """Continue or begin the day of a session. The log is applied behind its state, so later entries are deleted."""
+        head = (
+            Point(session.last_position + 1, session.next_out, session.digest)
+            if session.last_position
+            else BEGINNING
+        )
+        folder = self.directory / session.name
+        files = self.days[session.name] = DayFiles(folder / str(session.day), head)
+        with storage_errors(folder):
+            files.drop_from(head.position)
+            for day in folder.glob("[0-9]*"):
+                if day.name.isdecimal() and int(day.name) < (session.previous_day or session.day):
+                    self._trash += [*day.iterdir(), day]
+
+    def remove(self, name: str) -> None:
+        """Delete the days of a session."""
+        if (files := self.days.pop(name, None)) is not None:
+            files.unwritten.clear()
+            with storage_errors(files.directory):
+                for day in files.directory.parent.glob("[0-9]*"):
+                    self._trash += [*day.iterdir(), day]
+
+    def append(self, session: SessionState, data: bytes, position: Position) -> None:
+        """Add an encoded entry."""
+        files = self.days[session.name]
+        files.append(data, position, session.next_out, session.digest)
+        self._dirty[files] = None
+        if len(files.unwritten) >= _UNWRITTEN_BYTES_MAX:
+            self._full.add(files)
+
+    def flush_full(self) -> None:
+        """Write the entries of sessions that have many."""
+        while self._full:
+            self._flush(self._full.pop())
+
+    def tick(self) -> None:
+        """Write the entries that have waited longest, and delete some old files."""
+        for files in list(itertools.islice(self._dirty, _FILES_PER_TICK)):
+            self._flush(files)
+        for _ in range(min(_FILES_PER_TICK, len(self._trash))):
+            # The next reset finds what is left.
+            with contextlib.suppress(OSError):
+                path = self._trash.popleft()
+                path.rmdir() if path.is_dir() else path.unlink()
+
+    def flush(self) -> None:
+        """Write all entries."""
+        for files in list(self._dirty):
+            self._flush(files)
+
+    def _flush(self, files: DayFiles) -> None:
+        self._dirty.pop(files, None)
+        with storage_errors(files.directory):
+            files.flush()
+
+
+@contextlib.contextmanager
+def storage_errors(path: Path) -> Iterator[None]:
+    """Turn a failure of the disk into an error that ends the gateway, so that another one takes over."""
+    try:
+        yield
+    except OSError as error:
+        raise StorageError(
+            f"The FIX gateway cannot keep its messages in {path}: {error.strerror}. Free space there or correct the "
+            "permissions, and start it again. It rebuilds missing files from the log."
+        ) from error
