@@ -64,6 +64,7 @@ def test_a_port_that_refuses_connections_stays_reserved_and_keeps_those_that_it_
                     socket.create_connection(port.address)
                 with pytest.raises(OSError, match="in use"):
                     open_port(*port.address)
+                assert served.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
                 served.send(b"still here")
                 assert client.recv(100) == b"still here"
         port.close()

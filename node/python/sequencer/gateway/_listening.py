@@ -118,6 +118,9 @@ class Port:
                 self._loop.call_later(_NO_ROOM_S, self._watch)
             return
         connection.setblocking(False)
+        with contextlib.suppress(OSError):
+            # The server cannot set this for a relayed client, whose host may be gone without a word.
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._take(connection, address)
 
 
