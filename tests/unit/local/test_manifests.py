@@ -19,6 +19,7 @@ from sequencer_operator.plan.service.command import METRICS_PORT
 MORE = """
 import msgspec
 from cash_book import Booked, CashBook, Transfer
+from sequencer.fix import FixGateway, Mapping
 from sequencer.gateway import Gateway
 from sequencer.state_machine import StateMachine, handles, message, migrates
 
@@ -60,6 +61,15 @@ class Door(Gateway):
         self.link.publish(Transfer("a", "b", "c", 1))
 
 class Feed(Gateway): ...
+
+class Orders(Mapping):
+    commands = (Transfer,)
+
+class MoreOrders(Mapping):
+    version, commands = 2, (Close,)
+
+class Fix(FixGateway):
+    mappings = (Orders, MoreOrders)
 """
 DOOR = 'entrypoints = ["more:Door"]\nconfigFile = "door.toml"\n'
 
@@ -94,6 +104,9 @@ def printed(capsys):
 def specs(text):
     found = {}
     for one in yaml.safe_load_all(text):
+        if one["kind"] == "ConfigMap":
+            found[one["metadata"]["name"]] = one["data"]
+            continue
         model = SequencerClusterSpec if one["kind"] == "SequencerCluster" else StateMachineServiceSpec
         model.model_validate(one["spec"], extra="forbid")
         found[one["metadata"]["name"]] = one["spec"]
@@ -127,6 +140,56 @@ def test_the_cluster_and_secrets_are_there_on_request(printed):
     assert found["door"]["envFrom"] == [{"configMapRef": {"name": "a"}}, *secrets]
     add("cluster", "replicas = 1")
     assert specs(printed().out)["main"] == {"replicas": 1}
+
+
+def add_fix(lines='dictionary = "orders.xml"', table=""):
+    add("services.fix", f'entrypoints = ["more:Fix"]\nconfigFile = "fix.toml"\n{table}')
+    Path("orders.xml").write_text('<fix major="4">\n\t</fix>')
+    Path("fix.toml").write_text(
+        f'host = "0.0.0.0"\nport = 9878\ncomp_id = "US"\n[counterparties.acme]\ncomp_id = "ACME"\n{lines}\n'
+    )
+
+
+def test_a_fix_gateway_gets_its_commands_and_its_files_and_keeps_its_spec_when_they_change(printed):
+    secret = {"secret": "keys", "path": "/etc/fix"}
+    add_fix(
+        'dictionary = ["./orders.xml", "/app/large.xml"]\npassword_file = "/etc/fix/acme"\nallow = ["192.0.2.1"]',
+        "args = ['--log-level=debug']\nmounts = [{secret = 'keys', path = '/etc/fix'}]\nnetwork = {type = 'NodePort'}",
+    )
+    out, err = printed()
+    found = specs(out)
+    assert found["fix-files"] == {
+        "gateway.toml": Path("fix.toml").read_text(),
+        "orders.xml": Path("orders.xml").read_text(),
+    }
+    assert found["fix"]["mounts"] == [
+        {"configMap": "fix-files", "path": "/etc/gateway", "live": True},
+        secret,
+    ]
+    assert found["fix"]["args"] == ["--config", "/etc/gateway/gateway.toml", "--log-level=debug"]
+    assert (found["fix"]["publish"], found["fix"]["network"]["port"]) == ([101, 201], 9878)
+    assert 'externalTrafficPolicy = "Local"' in err
+    Path("fix.toml").write_text(Path("fix.toml").read_text().replace("ACME", "BOLT"))
+    assert specs(printed().out)["fix"] == found["fix"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "said"),
+    [
+        ('dictionary = "orders.xml"\npassword = "swordfish"', "would be in the manifest"),
+        ('dictionary = "orders.xml"\npassword_file = "acme"', "names a secret file"),
+        ('dictionary = "orders.xml"\n[tls]\ncertificate = "both.pem"\nkey = "/etc/fix/key"', "a private key"),
+        ('dictionary = "../orders.xml"', "a pod would lack"),
+        ('dictionary = "missing.xml"', "cannot be read"),
+        ('dictionary = "large.xml"', "too large"),
+    ],
+)
+def test_files_of_a_fix_gateway_that_cannot_be_in_a_config_map_are_refused(printed, lines, said):
+    add_fix(lines)
+    Path("both.pem").write_text("-----BEGIN PRIVATE KEY-----\nswordfish")
+    Path("large.xml").write_text("<a/>" * 20_000)
+    out, err = printed(code=ExitCode.CONFIGURATION)
+    assert said in " ".join(err.split()) and "swordfish" not in out + err
 
 
 def test_clients_get_no_schema_that_a_service_emits(printed):

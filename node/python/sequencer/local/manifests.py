@@ -1,7 +1,7 @@
 """Derives the Kubernetes resources of a project from its code and from `tool.sequencer` in its pyproject.toml.
 
 Each table in `tool.sequencer.services` is the spec of one resource. The code adds what nobody should repeat by hand:
-the kind, the schemas of clients, and the port of a gateway.
+the kind, the schemas of clients, the port of a gateway, and the commands and files of a FIX gateway.
 
 Invariant: equal files and arguments give equal text. All that must last from one deployment to the next is in the
 files, because a forgotten option would be a change: a missing version, for example, would roll the service back.
@@ -19,9 +19,11 @@ import msgspec
 from sequencer._text_files import parse_toml, read_text_file
 from sequencer._yaml_text import Commented, yaml_text
 from sequencer.errors import ConfigError
+from sequencer.fix import FixConfig
 from sequencer.gateway import Gateway
 from sequencer.gateway.loader import read_config
 from sequencer.hosting.loading import load_object
+from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local.project import emitters, project_files
 from sequencer.service.machine_loader import (
     Machines,
@@ -69,6 +71,8 @@ class _Fields(msgspec.Struct, frozen=True, rename="camel"):
     config_file: str | None = None
     network: dict[str, Any] | bool = True
     env_from: list[dict[str, Any]] = []
+    args: list[str] = []
+    mounts: list[dict[str, Any]] = []
 
 
 @dataclass(frozen=True)
@@ -100,7 +104,7 @@ def project_manifests(
     project = _read_project()
     services = [_load(name, table) for name, table in sorted(project.services.items())]
     outputs, notes = _outputs(services), list[str]()
-    resources = []
+    resources: list[str] = []
     if with_cluster or project.cluster is not None:
         resources.append(_resource("SequencerCluster", cluster, project.cluster or {}))
     for service in services:
@@ -109,7 +113,7 @@ def project_manifests(
         if service.gateway is None:
             derived = _machine_fields(service, outputs, notes)
         else:
-            derived = _gateway_fields(service, service.gateway, notes)
+            derived = _gateway_fields(service, service.gateway, notes, resources)
         sources = [*service.fields.env_from, *({"secretRef": {"name": name}} for name in secrets)]
         if sources:
             derived["envFrom"] = [one for at, one in enumerate(sources) if one not in sources[:at]]
@@ -246,7 +250,9 @@ def _machine_fields(service: _Service, outputs: dict[int, str], notes: list[str]
     }
 
 
-def _gateway_fields(service: _Service, gateway: type[Gateway], notes: list[str]) -> dict[str, object]:
+def _gateway_fields(
+    service: _Service, gateway: type[Gateway], notes: list[str], resources: list[str]
+) -> dict[str, object]:
     name, file, network = service.name, service.fields.config_file, service.fields.network
     if (gateway.config_type is None) != (file is None):
         step = (
@@ -259,7 +265,11 @@ def _gateway_fields(service: _Service, gateway: type[Gateway], notes: list[str])
     config = None
     if gateway.config_type is not None and file is not None:
         config = read_config(Path(file), gateway.config_type)
-        fields["config"] = read_text_file(Path(file)) or "\n"
+        if isinstance(config, FixConfig):
+            resources.append(_config_map(name, Path(file), config))
+            fields |= _fix_fields(service, gateway, config, notes)
+        else:
+            fields["config"] = read_text_file(Path(file)) or "\n"
     if network is False:
         return fields
     given = {} if network is True else dict(sorted(network.items()))
@@ -281,6 +291,38 @@ def _gateway_fields(service: _Service, gateway: type[Gateway], notes: list[str])
             name, f'no client reaches {host} in a pod. Set host = "0.0.0.0" in {file}, or network = false.'
         )
     return fields | {"network": {"port": port, **given}}
+
+
+def _config_map(name: str, file: Path, config: FixConfig) -> str:
+    try:
+        data = fix_files(file, config)
+    except ValueError as error:
+        raise _wrong(name, str(error)) from error
+    return yaml_text(
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-files"}, "data": data}
+    )
+
+
+def _fix_fields(
+    service: _Service, gateway: type[Gateway], config: FixConfig, notes: list[str]
+) -> dict[str, object]:
+    name, own = service.name, service.fields
+    network = own.network if isinstance(own.network, dict) else {}
+    is_masked = (
+        network.get("type", "ClusterIP") != "ClusterIP" and network.get("externalTrafficPolicy") != "Local"
+    )
+    if is_masked and any(one.allow is not None for one in config.counterparties.values()):
+        notes.append(
+            f"The allow-lists of {name} would see the addresses of Kubernetes nodes, and not those of clients. Add "
+            f'externalTrafficPolicy = "Local" to its network in {_PROJECT}.'
+        )
+    fields: dict[str, object] = {
+        "args": ["--config", f"{MOUNT_PATH}/{CONFIG_KEY}", *own.args],
+        "mounts": [{"configMap": f"{name}-files", "path": MOUNT_PATH, "live": True}, *own.mounts],
+    }
+    if "publish" not in service.table:
+        fields["publish"] = [Commented(*sent) for sent in sorted(sent_schemas([gateway]).items())]
+    return fields
 
 
 def _is_loopback(host: object) -> bool:

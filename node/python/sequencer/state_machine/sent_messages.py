@@ -1,4 +1,7 @@
-"""Finds the messages that code sends, as far as its source shows them: `emit(Class(...))`, `publish` and `Reject`."""
+"""Finds the messages that code sends, as far as its source shows them: `emit(Class(...))`, `publish` and `Reject`.
+
+A FIX gateway declares them instead, as the `commands` of its `mappings`.
+"""
 
 import contextlib
 import inspect
@@ -16,6 +19,12 @@ _SENDING = re.compile(r"\b(?:emit|publish|Reject)\(\s*([\w.]+)\(")
 def sent_schemas(classes: Iterable[type]) -> dict[int, str]:
     """Return the names of the messages that these classes and their bases send, by schema id."""
     found = {}
+    classes = tuple(classes)
+    for mappings in (getattr(one, "mappings", ()) for one in classes):
+        for mapping in mappings if isinstance(mappings, list | tuple) else ():
+            for command in getattr(mapping, "commands", ()):
+                if isinstance(command, type) and is_message(command):
+                    found[schema_of(command, command.__name__).schema_id] = command.__name__
     for owner in (base for one in classes for base in one.__mro__):
         # Built-in classes have no source.
         with contextlib.suppress(OSError, TypeError):
