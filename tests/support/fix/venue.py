@@ -64,8 +64,9 @@ class Venue:
         settings: Mapping[str, object] | None = None,
         stores: Sequence[str] = (),
         ports: Mapping[str, int] | None = None,
+        finalizes: bool = True,
     ) -> None:
-        self.cluster = cluster
+        self.cluster, self._finalizes = cluster, finalizes
         self.counterparties = {name: dict(terms) for name, terms in counterparties.items()}
         self.gateways: dict[str, GatewayProcess] = {}
         self.ports = dict(zip(names, free_ports(len(names)), strict=True)) | dict(ports or {})
@@ -77,6 +78,8 @@ class Venue:
 
     def __enter__(self) -> Self:
         with self._stack as stack:
+            if self._finalizes:
+                self.cluster.finalize()
             machine = "support.fix.desk:Desk"
             self.replica = stack.enter_context(
                 ReplicaProcess(self.cluster, "desk", 0, *self._stores, machine=machine, schemas=(PLACE,))

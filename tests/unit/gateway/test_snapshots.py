@@ -6,6 +6,7 @@ Input: parts of a log, as a subscription delivers them. Directories, stores and 
 import asyncio
 import contextlib
 import os
+from unittest.mock import ANY
 
 import msgspec
 import pytest
@@ -210,7 +211,7 @@ def test_gateways_and_subscribers_see_a_restore(group):
     kind, _, body = encode_record("store_released", store="s3://old")
     group.log.add(kind, body)
     group.add(0.2, is_word=True)
-    expected = Restore(at, "old", 8, "replacement")
+    expected = Restore(at, "old", 8, "replacement", ANY)
 
     async def story():
         host = group.start("east")

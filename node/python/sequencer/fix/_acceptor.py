@@ -11,7 +11,7 @@ from sequencer.errors import SequencerError
 from sequencer.fix._connection import Connection
 from sequencer.fix._duties import Duties
 from sequencer.fix._entries import Entry
-from sequencer.fix._handshake import Handshake
+from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._publisher import Publisher
 from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
@@ -90,6 +90,8 @@ class Acceptor:
         self.publisher.on_record(record)
         if isinstance(record, Removed):
             self.store.remove(record.name)
+        elif isinstance(record, Agreed) and self.link.may_speak:
+            _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
         if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
             return
         if (connection := self.connections.get(record.name)) is None:
@@ -144,6 +146,8 @@ class Acceptor:
             self._has_stepped_aside = True
             self.link.hand_over()
             return
+        if not self.link.sees_restores:
+            _LOG.warning("%s.", NOT_FINALIZED)
         self.duties.review()
         self.tick()
 

@@ -65,6 +65,9 @@ class Duties:
         """Publish the terms that differ from the log's, unless these come from a newer file."""
         acceptor = self._acceptor
         sessions, wall_ns = acceptor.state.sessions, acceptor.clocks()[0]
+        # Invariant: each restore that brings back a session is recorded, so that it can hold the session.
+        if not acceptor.link.sees_restores:
+            return
         # A dictionary stays in the state only while a session uses it. So it is left out only for a session that does,
         # or directly behind a record that has it.
         sent: set[str] = set()

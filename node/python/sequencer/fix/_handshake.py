@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 LOGON_WITHIN_NS: Final = 10 * 10**9
 _PREDECESSOR_NS: Final = 10**9
 """A counterparty that reconnects at once may arrive before the end of its last connection."""
+NOT_FINALIZED: Final = "FIX sessions need cluster version 4, which records restores. Run `sequencer finalize`"
 _TLS_RECORD: Final = b"\x16\x03"
 
 
@@ -118,7 +119,7 @@ class Handshake(asyncio.Protocol):
     def _lasting_obstacle(self, party: Party, waited_ns: int) -> str:
         acceptor, name = self._acceptor, self._name
         if (session := acceptor.state.sessions.get(name)) is None:
-            return ""
+            return "" if acceptor.link.sees_restores else NOT_FINALIZED
         if name in acceptor.state.doubts:
             return f"this gateway cannot serve the session: {acceptor.state.doubts[name]}"
         if session.is_held:

@@ -63,6 +63,13 @@ class Link(Protocol):
         """Position up to which the log was read."""
 
     @property
+    def sees_restores(self) -> bool:
+        """Whether a restore to this position or a later one will reach `on_cluster_restored`.
+
+        It is true once the gateway, or the one whose snapshot it has, has read the finalization of cluster version 4.
+        """
+
+    @property
     def directory(self) -> Path | None:
         """Place for files of this gateway that outlive its process; None if it has no state directory.
 

@@ -48,6 +48,7 @@ from sequencer.types import FrameKind, Position
 _LOG = logging.getLogger(__name__)
 _NOT_IN_LINE: Final = (GatewayState.STARTING, GatewayState.CANARY)
 _STARTING_TURN_S: Final = 0.1
+_RECORDS_RESTORES: Final = 4
 now_s: Final = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 """Returns seconds, which also advance while the process is stopped or the host sleeps.
 
@@ -131,6 +132,11 @@ class GatewayHost:
     def position(self) -> Position:
         """Position up to which the log was read."""
         return self._reader.position
+
+    @property
+    def sees_restores(self) -> bool:
+        """Whether the log records restores."""
+        return self._role.cluster_version >= _RECORDS_RESTORES
 
     @property
     def directory(self) -> Path | None:
@@ -407,6 +413,7 @@ class GatewayHost:
             else:
                 self._canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
         elif kind == FrameKind.CLUSTER_VERSION:
+            role.cluster_version = max(role.cluster_version, epoch)
             if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:
                 self.gateway.on_cluster_restored(restore)
         else:

@@ -32,6 +32,8 @@ class MemoryLink:
         routes: Position, recipient and number of the routes that it has recorded.
     """
 
+    sees_restores = True
+
     def __init__(self, group: "MemoryGateways[Any]", gateway: Gateway) -> None:
         self._group, self._gateway = group, gateway
         self._decoder = Decoder(gateway.messages, holders=(SESSION,))

@@ -45,6 +45,7 @@ class RoleView:
         key: Key with which other gateways name a client at that address; empty for a holder of release 0.2.0.
         name: Name of the holder in the group; empty until it has announced it.
         versions: Versions that may get the role.
+        cluster_version: Newest cluster version that a frame has finalized.
         holders: Ids of the sessions that have held the role, the latest last. The cluster never uses an id again, and
             admits their messages only while they hold the role.
     """
@@ -57,6 +58,7 @@ class RoleView:
         self.key = b""
         self.name = ""
         self.versions = Versions()
+        self.cluster_version = 1
         self.holders: dict[int, None] = {}
 
     def read(self, kind: int, source: int, epoch: int, payload: bytes) -> None:

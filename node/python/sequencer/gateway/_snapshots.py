@@ -59,6 +59,7 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
     versions: Versions | None = None
     has_routes: bool = False
     holders: tuple[int, ...] = ()
+    cluster_version: int = 1
 
 
 class _Decoded(NamedTuple):
@@ -174,6 +175,7 @@ class GatewaySnapshots:
         role.grant, role.address = start.content.grant, start.content.address
         holders = start.content.holders or (() if role.grant is None else (role.grant.session,))
         role.holders.update(dict.fromkeys(holders))
+        role.cluster_version = start.content.cluster_version
         role.versions = start.content.versions or Versions(RELEASED, [RELEASED])
         self.position = max(self.position, start.position)
         # Tests that mix releases look for this text in the logs of both.
@@ -232,7 +234,14 @@ class GatewaySnapshots:
                 return None
             digest = None if is_last and len(state) > _LAST_DIGEST_BYTES_MAX else state_digest(state)
             content = _Content(
-                role.grant, role.address, state, self._code, role.versions, has_routes, tuple(role.holders)
+                role.grant,
+                role.address,
+                state,
+                self._code,
+                role.versions,
+                has_routes,
+                tuple(role.holders),
+                role.cluster_version,
             )
             return msgspec.structs.replace(
                 saved.head(position).anchored(anchor), digest=digest

@@ -1,0 +1,25 @@
+"""A cluster below version 4 does not record restores, so a FIX session must not begin in it."""
+
+from support.fix.quickfix import Terms
+from support.fix.venue import counterparties, run_venue
+from support.fix.wire import Peer, order
+
+
+def test_sessions_begin_after_the_finalization_and_continue_from_a_snapshot(tmp_path):
+    with run_venue(tmp_path, counterparties(Terms("ACME")), names=("a",), finalizes=False) as venue:
+        gateway = venue.active()
+        with Peer(venue.port, "ACME") as peer:
+            assert peer.log_on() is None
+        gateway.wait_for_text("was refused: FIX sessions need cluster version 4")
+
+        venue.cluster.finalize()
+        gateway.wait_for_text("FIX session acme: has new terms")
+        gateway.stop()
+        venue.counterparties |= counterparties(Terms("LATE"))
+        venue.rewrite()
+        venue.restart(gateway)
+        assert "a snapshot was taken up" in gateway.text()
+        with Peer(venue.port, "LATE") as peer:
+            assert peer.log_on().type == "A"
+            peer.send(order("first"))
+            assert peer.receive()[11] == "first"
