@@ -1,4 +1,4 @@
-"""Runs an exchange for users: nodes, services, two gateways with a web page, and two trading accounts.
+"""Runs an exchange for users: nodes, services, pairs of gateways for a web page and for FIX, and two trading accounts.
 
 `sequencer dev --example exchange` runs it until Ctrl-C. If any of its processes is killed, trading continues: the page
 switches to the other gateway, and the killed process is restarted.
@@ -24,6 +24,7 @@ from sequencer.local import Process, free_ports
 from sequencer.node import Timing
 
 from exchange.fault_driver import NODES
+from exchange.fix.processes import COMP_ID, COUNTERPARTIES, fix_gateway
 from exchange.opening import ACCOUNTS, open_for_trade
 from exchange.processes import running, start, wait_for
 from exchange.ws.config import token_hash
@@ -105,8 +106,16 @@ def serve(directory: Path, wishes: argparse.Namespace, stopping: threading.Event
     """
     with running(directory, NODES, TIMING) as (cluster, replicas):
         asyncio.run(open_exchange(directory))
-        ports = [wishes.port, wishes.port + 1] if wishes.port else free_ports(len(NAMES))
+        free = free_ports(3 * len(NAMES))
+        ports = [wishes.port, wishes.port + 1] if wishes.port else free[:2]
+        fix_ports, probes = [wishes.fix_port, wishes.fix_port + 1] if wishes.fix_port else free[2:4], free[4:]
         gateways = [gateway(directory, number, ports) for number in range(len(NAMES))]
+        # With the relay, a FIX client that knows only one of the ports reaches the active gateway too.
+        options = ("--relay-host", "127.0.0.1", "--takeover-after", str(TIMEOUT_S))
+        gateways += [
+            fix_gateway(directory, name, port, (*options, "--metrics", f"127.0.0.1:{probe}"))
+            for name, port, probe in zip(NAMES, fix_ports, probes, strict=True)
+        ]
         bots = [bot(directory, account, wishes.rate, ports) for account in BOTS] if wishes.rate else []
         processes = [
             *cluster.nodes.values(),
@@ -116,18 +125,19 @@ def serve(directory: Path, wishes: argparse.Namespace, stopping: threading.Event
         ]
         try:
             wait_for_all(ports, processes)
-            _tell(wishes, directory, ports, processes)
+            wait_for_all(probes, processes, "/role")
+            _tell(wishes, directory, ports, fix_ports, processes)
             _restart_ended(processes, stopping)
         finally:
             for child in (*bots, *gateways):
                 child.stop()
 
 
-def state_at(port: int) -> str | None:
+def state_at(port: int, path: str = "/healthz") -> str | None:
     """Return the state of a gateway; None if it does not answer."""
     connection = HTTPConnection("127.0.0.1", port, timeout=ANSWER_S)
     try:
-        connection.request("GET", "/healthz")
+        connection.request("GET", path)
         return str(json.loads(connection.getresponse().read())["state"])
     except (OSError, HTTPException):
         return None
@@ -135,7 +145,7 @@ def state_at(port: int) -> str | None:
         connection.close()
 
 
-def wait_for_all(ports: Sequence[int], children: Sequence[Process]) -> None:
+def wait_for_all(ports: Sequence[int], children: Sequence[Process], path: str = "/healthz") -> None:
     """Wait until one gateway is active and the other one is warm."""
 
     def check() -> None:
@@ -143,7 +153,7 @@ def wait_for_all(ports: Sequence[int], children: Sequence[Process]) -> None:
             child.check()
 
     def look() -> bool | None:
-        return True if {state_at(port) for port in ports} == {"active", "warm"} else None
+        return True if {state_at(port, path) for port in ports} == {"active", "warm"} else None
 
     wait_for(look, "one active and one warm gateway", check)
 
@@ -162,18 +172,28 @@ def _restart_ended(processes: Sequence[Process], stopping: threading.Event) -> N
 
 
 def _tell(
-    wishes: argparse.Namespace, directory: Path, ports: Sequence[int], processes: Sequence[Process]
+    wishes: argparse.Namespace,
+    directory: Path,
+    ports: Sequence[int],
+    fix_ports: Sequence[int],
+    processes: Sequence[Process],
 ) -> None:
     pages = [f"http://127.0.0.1:{port}/" for port in ports]
     tokens = [token(account) for account in ACCOUNTS if account not in BOTS]
     pids = {one.name: one.pid for one in processes}
     if wishes.output == "json":
-        event = {"event": "serving", "pages": pages, "tokens": tokens, "pids": pids}
+        fix = {"ports": fix_ports, "comp_id": COMP_ID, "counterparties": COUNTERPARTIES}
+        event = {"event": "serving", "pages": pages, "tokens": tokens, "fix": fix, "pids": pids}
         sys.stdout.write(json.dumps(event) + "\n")
     else:
         sys.stdout.write(
             f"The exchange is open at {pages[0]} and {pages[1]}. Log in with the token {' or '.join(tokens)}.\n"
-            "You can kill any of these processes (kill -9): trading continues. Ctrl-C stops the exchange.\n"
+            f"FIX clients connect to 127.0.0.1, port {fix_ports[0]} or {fix_ports[1]}, with TargetCompID {COMP_ID}:\n"
+            + "".join(
+                f"  {one['version']:<8}  SenderCompID {one['comp_id']}  account {one['account']}\n"
+                for one in COUNTERPARTIES.values()
+            )
+            + "You can kill any of these processes (kill -9): trading continues. Ctrl-C stops the exchange.\n"
             + "".join(f"  {pid:>8}  {name}\n" for name, pid in pids.items())
             + f"Their logs are in {directory}.\n"
         )
@@ -194,6 +214,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         default=0,
         help="port of the first gateway; the second one uses the next port. 0 for any free ports",
     )
+    parser.add_argument("--fix-port", type=int, default=0, help="the same for the FIX gateways")
     parser.add_argument(
         "--rate",
         type=float,

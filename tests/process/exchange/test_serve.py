@@ -1,7 +1,8 @@
 """`sequencer dev --example exchange` as a new user runs it: pages, tokens, killed processes, Ctrl-C.
 
-Input: the command, one client, and a page in a browser. Everything is real. The command starts nodes, services,
-gateways and trading accounts once for all tests.
+Input: the command, one client, a page in a browser, and QuickFIX/J, which validates each message with its
+standard dictionaries. Everything is real. The command starts nodes, services, gateways and trading accounts
+once for all tests.
 """
 
 import asyncio
@@ -15,7 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from exchange.fix.messages import ListSymbol
+from exchange.messages import BookDepth, Deposit, Depth, OpenInstrument
 from exchange.serve import state_at
+from exchange.wire import publish
 from exchange.ws.client import WsClient
 from exchange.ws.direct import LogClient
 from exchange.ws.load import WsLoad
@@ -24,6 +28,8 @@ from sequencer.cli.exits import ExitCode
 from sequencer.client import Client
 from support.exchange.browser import chromium_running, log_in, shot
 from support.exchange.processes import until
+from support.fix.quickfix import Initiator, Session, Terms
+from support.fix.wire import timestamp
 from support.processes.dev_cluster import WAIT_S, wait_for
 
 
@@ -145,3 +151,95 @@ def test_who_trades_without_a_gateway_is_decided_alike(served: Served) -> None:
             await until(lambda: set(keys) <= through.decisions.keys(), "its account hears of them", through)
 
     asyncio.run(story())
+
+
+def request(kind: str, client_id: str, fields: str, side: int = 1) -> str:
+    """Return a request for the symbol XYZ that is valid in all versions."""
+    return f"35={kind}|11={client_id}|{'' if kind == 'F' else '21=1|'}55=XYZ|54={side}|60={timestamp()}|{fields}|"
+
+
+def expect_answers(session: Session, requests: list[str], *expected: str) -> None:
+    """Send requests, and compare the next messages that QuickFIX/J has validated with some of their fields."""
+    session.send(*requests)
+    session.wait(lambda: len(session.delivered) >= len(expected), f"the answers {expected}")
+    for fields in expected:
+        answer, wanted = session.delivered.pop(0), [field.split("=") for field in fields.split("|")]
+        assert [[tag, answer.get(int(tag))] for tag, _ in wanted] == wanted, answer
+
+
+def test_quickfix_trades_in_three_versions_and_through_a_kill(served: Served, tmp_path: Path) -> None:
+    async def open_instrument() -> None:
+        # The automatic accounts do not trade this one.
+        async with (
+            Client.from_directory(served.directory) as client,
+            await client.open_session("xyz") as session,
+        ):
+            for command in (
+                OpenInstrument(2, "XYZ", 1000),
+                ListSymbol(2, "XYZ"),
+                Deposit(3, 2, 99),
+                Deposit(4, 2, 99),
+            ):
+                await publish(session, command)
+
+    asyncio.run(open_instrument())
+    fix = served.said["fix"]
+    terms = [Terms(one["comp_id"], one["version"], fix["comp_id"]) for one in fix["counterparties"].values()]
+    with Initiator(tmp_path, fix["ports"], terms) as initiator:
+        v44, v42, v50 = sessions = [initiator[one.comp_id] for one in terms]
+        for session in sessions:
+            session.log_on()
+        for buyer, seller, ids in (v44, v42, "ABCDEFGH"), (v42, v50, "IJKLMNOP"), (v50, v42, "QRSTUVWX"):
+            a, b, c, d, e, f, g, h = ids
+            part, fill = ("1", "2") if buyer is v42 else ("F", "F")
+            expect_answers(
+                buyer, [request("D", a, "38=10|40=2|44=10.25")], f"11={a}|150=0|39=0|14=0|151=10|44=10.25"
+            )
+            expect_answers(
+                buyer,
+                [request("G", b, f"41={a}|38=12|40=2|44=10.26")],
+                f"11={b}|41={a}|150=5|39={5 if buyer is v42 else 0}|151=12|44=10.26",
+            )
+            expect_answers(
+                seller, [request("D", a, "38=4|40=1", side=2)], "150=0", "39=2|32=4|31=10.26|151=0"
+            )
+            expect_answers(buyer, [], f"11={b}|150={part}|39=1|32=4|31=10.26|14=4|151=8|6=10.26")
+            expect_answers(
+                buyer,
+                [
+                    request("D", b, "97=Y|38=10|40=2|44=10.25"),
+                    request("D", c, "38=1|40=2|44=10.255"),
+                    request("D", d, "38=1.5|40=2|44=10"),
+                    request("F", e, "41=unknown|38=1"),
+                    request("G", f, f"41={b}|38=12|40=2|44=0.001"),
+                    request("F", g, f"41={b}|38=12"),
+                ],
+                f"11={b}|150=8|39=1|103=6|14=4",
+                f"11={c}|150=8|39=8|37=NONE",
+                f"11={d}|150=8|39=8|103={0 if buyer is v42 else 13}",
+                f"35=9|11={e}|39=8|434=1|102=1",
+                f"35=9|11={f}|41={b}|39=1|434=2|102={2 if buyer is v42 else 99}",
+                f"11={g}|41={b}|150=4|39=4|14=4|151=0",
+            )
+            expect_answers(buyer, [request("D", h, "38=1|40=2|44=10")], f"11={h}|150=0")
+            expect_answers(
+                seller, [request("D", h, "38=3|40=2|44=10|59=3", side=2)], "150=0", "39=1", "150=4|14=1"
+            )
+            expect_answers(buyer, [], f"11={h}|150={fill}|39=2|151=0")
+
+        # Both orders are of account 3, but only one counterparty has cancel on disconnect.
+        for session in v44, v50:
+            expect_answers(session, [request("D", "rests", "38=1|40=2|44=1")], "150=0")
+        v50.log_out()
+        wait_for(lambda: asyncio.run(bids_of(served, 2)) == [(100, 1)] or None, "the cancel on disconnect")
+        for name in "east", "west":
+            served.kill(f"FIX gateway {name}")
+        v50.log_on()
+        expect_answers(v50, [], "11=rests|150=4|39=4")
+        expect_answers(v44, [request("F", "last", "41=rests|38=1")], "11=last|41=rests|150=4")
+        assert not [it for session in sessions for it in session.of("out") if b"\x0135=3\x01" in it.data]
+
+
+async def bids_of(served: Served, instrument: int) -> list[tuple[int, int]]:
+    async with Client.from_directory(served.directory) as client:
+        return (await client.query("matching", BookDepth(instrument, 10), Depth)).value.bids
