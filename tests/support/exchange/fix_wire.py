@@ -12,6 +12,7 @@ OURS = unpack(pack([DICTIONARY]).data)
 
 
 def to_wire(event, version="FIX.4.4") -> bytes:
+    """Return the whole message for a report, or for the refusal of a cancel."""
     method = Orders().report if isinstance(event, FixReport) else Orders().cancel_refused
     message = method(event, Counterparty(name="acme", version=version))
     code, body = OURS.encode(message.type, message)
