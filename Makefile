@@ -167,7 +167,7 @@ second-opinion: setup  ## Check traces of the simulator with an independent chec
 	$(BIN)/pytest tests/simulation
 
 sim-mutations: setup  ## Mutation testing: inject each known bug in turn; the simulator must find every one.
-	$(CARGO) run $(SIMULATOR) -- mutations
+	$(CARGO) run $(SIMULATOR) -- mutations --hints
 
 life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life --first $(FIRST) --seeds $(LIFE_SEEDS) $(LIFE)

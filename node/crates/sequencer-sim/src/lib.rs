@@ -27,7 +27,7 @@ mod world;
 
 pub use crate::checker::Violation;
 #[cfg(feature = "mutations")]
-pub use crate::mutation_run::{MutationOutcome, run_mutation};
+pub use crate::mutation_run::{MutationOutcome, run_mutation, run_mutation_with_hint};
 pub use crate::profile::Profile;
 pub use crate::report::print_report;
 pub use crate::seeds::{Outcome, Totals, Which, run_seed, run_seeds};

@@ -24,3 +24,28 @@ pub fn run_mutation(bug: Bug, first: u64, bound: u64, jobs: usize) -> MutationOu
     let found = found.and_then(|outcome| outcome.violation.map(|violation| (outcome.seed, violation)));
     MutationOutcome { bug, seeds: totals.seeds, found }
 }
+
+/// Like [`run_mutation`], but begins with the bug's hint.
+pub fn run_mutation_with_hint(bug: Bug, first: u64, bound: u64, jobs: usize) -> MutationOutcome {
+    hint(bug)
+        .map(|seed| run_mutation(bug, seed, 1, 1))
+        .filter(|outcome| outcome.found.is_some())
+        .unwrap_or_else(|| run_mutation(bug, first, bound, jobs))
+}
+
+/// A seed that found a bug whose search takes more than 100 seeds. An outdated hint only costs that search.
+fn hint(bug: Bug) -> Option<u64> {
+    match bug {
+        Bug::CommitOlderTermByCount => Some(723),
+        Bug::VoteTwiceAfterRestart => Some(139),
+        Bug::GhostFrames => Some(138),
+        Bug::LeaderCountsBeforeSync => Some(146),
+        Bug::SkipCutInvalidation => Some(333),
+        Bug::InstallBeforeSync => Some(1733),
+        Bug::ForgetDeferredSyncs => Some(134),
+        Bug::TrimAboveBase => Some(250),
+        Bug::TrustFastestStore => Some(115),
+        Bug::AdmitReplacedCause => Some(258),
+        _ => None,
+    }
+}

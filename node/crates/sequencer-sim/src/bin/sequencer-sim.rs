@@ -66,6 +66,9 @@ enum Command {
         /// Maximum number of seeds for each bug.
         #[arg(long, default_value_t = 5000)]
         bound: u64,
+        /// Begin with a seed that found the bug before, if its search is long.
+        #[arg(long)]
+        hints: bool,
         /// Only this bug.
         #[arg(long)]
         bug: Option<sequencer_wire::mutations::Bug>,
@@ -109,7 +112,7 @@ fn main() -> ExitCode {
             replay(world, seed, Some(TraceFormat::Json), bug.as_deref())
         }
         #[cfg(feature = "mutations")]
-        Command::Mutations { bound, bug, common } => mutations(bound, bug, &common),
+        Command::Mutations { bound, hints, bug, common } => mutations(bound, hints, bug, &common),
     }
 }
 
@@ -154,15 +157,21 @@ fn switch_on(bug: Option<&str>) -> Result<(), String> {
 }
 
 #[cfg(feature = "mutations")]
-fn mutations(bound: u64, bug: Option<sequencer_wire::mutations::Bug>, common: &Common) -> ExitCode {
-    use sequencer_sim::run_mutation;
+fn mutations(
+    bound: u64,
+    hints: bool,
+    bug: Option<sequencer_wire::mutations::Bug>,
+    common: &Common,
+) -> ExitCode {
+    use sequencer_sim::{run_mutation, run_mutation_with_hint};
     use sequencer_wire::mutations::Bug;
 
     std::panic::set_hook(Box::new(|_| {}));
     let bugs = bug.map_or_else(|| Bug::ALL.to_vec(), |bug| vec![bug]);
+    let search = if hints { run_mutation_with_hint } else { run_mutation };
     let mut missed = Vec::new();
     for bug in &bugs {
-        let outcome = run_mutation(*bug, common.first, bound, common.jobs());
+        let outcome = search(*bug, common.first, bound, common.jobs());
         match &outcome.found {
             Some((seed, violation)) => {
                 println!(
