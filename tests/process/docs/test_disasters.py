@@ -173,10 +173,10 @@ def the_store_without_state_directories(site):
     upload = upload.partition(" -- ")[2].replace("/var/lib/sequencer/", "")
     site.variables["NEW"] = (site.folder / str(uuid4())).as_uri()
     assert "--wait 0" in site.run(upload, "replica").stdout
-    assert "Leave out --gateway" in site.run(f"{upload} --gateway", "replica").stdout
+    assert "Leave out --of-gateway" in site.run(f"{upload} --of-gateway", "replica").stdout
     assert site.run(snapshot.removeprefix("kubectl ")).returncode == 0
     wait_for(lambda: site.run(upload, "replica").returncode == 0 or None, "the upload")
-    assert site.run(f"{upload} --gateway", "gateway").returncode == 0
+    assert site.run(f"{upload} --of-gateway", "gateway").returncode == 0
     site.lose(*PROGRAMS)
     lost, site.variables["SEQUENCER_STORE"] = site.variables["SEQUENCER_STORE"], site.variables["NEW"]
     site.start_programs()

@@ -65,11 +65,11 @@ def test_upload_takes_only_a_snapshot_that_its_process_would_store(tmp_path, is_
         assert run(upload) == ExitCode.FAILED
         if not is_gateway:
             directory.note_marker_time(1)
-            assert run([*upload, "--gateway"]) == ExitCode.CONFIGURATION
+            assert run([*upload, "--of-gateway"]) == ExitCode.CONFIGURATION
             os.link(directory.marked_path(64), state / f"upload-{64:020d}-v2-{9:016x}")
         before = sorted(state.iterdir())
         for _ in range(2):
-            assert run([*upload, *["--gateway"] * is_gateway]) == ExitCode.OK
+            assert run([*upload, *["--of-gateway"] * is_gateway]) == ExitCode.OK
         assert sorted(state.iterdir()) == before
     store = SnapshotStore(ObjectStore(url), cluster=OLD, service=7, is_gateway=is_gateway)
     (stored,) = store.newest()

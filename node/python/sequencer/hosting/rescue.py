@@ -26,7 +26,7 @@ def rescue_snapshot(directory: Path, urls: Sequence[str], *, is_gateway: bool) -
     if not urls:
         raise ConfigError("No object store is given: use --store.", path="store")
     if is_gateway and SnapshotDirectory(directory).marker_time_ns() is not None:
-        raise ConfigError(f"{directory} belongs to a replica. Leave out --gateway.", path="gateway")
+        raise ConfigError(f"{directory} belongs to a replica. Leave out --of-gateway.", path="gateway")
     path, head = _newest(directory, is_gateway=is_gateway)
     stores = [
         SnapshotStore(ObjectStore(url), cluster=head.cluster, service=head.service, is_gateway=is_gateway)
@@ -56,7 +56,7 @@ def _newest(directory: Path, *, is_gateway: bool) -> tuple[Path, SnapshotHead]:
         f"{directory} has no snapshot of a gateway. Try another gateway of the group."
         if is_gateway
         else f"{directory} has no snapshot that a replica is trying to store. Request one with `sequencer service "
-        "snapshot NAME --wait 0`, and repeat this command. For a gateway, add --gateway."
+        "snapshot NAME --wait 0`, and repeat this command. For a gateway, add --of-gateway."
     )
 
 

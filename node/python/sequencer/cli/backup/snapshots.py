@@ -91,7 +91,7 @@ def upload(
     *,
     state: Annotated[Path, typer.Argument(help="State directory of a replica or gateway, which may run.")],
     is_gateway: Annotated[
-        bool, typer.Option("--gateway", help="The directory is that of a gateway.")
+        bool, typer.Option("--of-gateway", help="The directory is that of a gateway.")
     ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
