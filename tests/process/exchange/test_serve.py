@@ -231,9 +231,9 @@ def test_quickfix_trades_in_three_versions_and_through_a_kill(served: Served, tm
         for session in v44, v50:
             expect_answers(session, [request("D", "rests", "38=1|40=2|44=1")], "150=0")
         v50.log_out()
-        wait_for(lambda: asyncio.run(bids_of(served, 2)) == [(100, 1)] or None, "the cancel on disconnect")
         for name in "east", "west":
             served.kill(f"FIX gateway {name}")
+        wait_for(lambda: asyncio.run(bids_of(served, 2)) == [(100, 1)] or None, "the cancel on disconnect")
         v50.log_on()
         expect_answers(v50, [], "11=rests|150=4|39=4")
         expect_answers(v44, [request("F", "last", "41=rests|38=1")], "11=last|41=rests|150=4")

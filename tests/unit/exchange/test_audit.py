@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from exchange.answers import Answers, Seen, Sent, key_of, percentiles_us
 from exchange.audit import MACHINES, audit
+from exchange.fix.messages import FixOrder, ListSymbol, Terms
 from exchange.ledger import FAULTS_KEPT, Ledger
 from exchange.market_data import MarketData
 from exchange.matching import Matching
@@ -93,6 +94,24 @@ def test_a_log_as_it_is_has_no_faults(frames: list[LoggedFrame], seen: Seen, tmp
     assert found.outputs.keys() == {RISK, MATCHING}
     assert found.reports < found.outputs[MATCHING]
     assert "no money or lots created or lost" in found.lines()[-1]
+
+
+def test_fix_orders_are_audited_with_the_others(tmp_path: Path) -> None:
+    log = MemoryLog()
+    log.start(Risk, service=service_id(RISK))
+    log.start(Matching, MarketData, service=service_id(MATCHING))
+    order = FixOrder(2, "acme", "A", Terms("ABC", "2", "2", "0", 5, 100))
+    for command in (
+        *opening(ACCOUNTS),
+        ListSymbol(1, "ABC"),
+        NewOrder(1, 1, 1, Side.BUY, Kind.LIMIT, 3, 100),
+        order,
+        order,
+    ):
+        log.publish(command)
+    found = audit(write(log.frames, tmp_path / "whole"))
+    assert (found.faults, found.commands, found.rejected, found.trades, found.open_orders) == ([], 3, 1, 1, 1)
+    assert "1 FIX requests have no answer" in " ".join(audit(write(log.frames[:-1], tmp_path / "cut")).faults)
 
 
 def one_more(frame: LoggedFrame) -> LoggedFrame:
