@@ -32,6 +32,8 @@ pub enum Reason {
     MisplacedInGroup = 15,
     #[error("differs from the number of entries in its group")]
     WrongCount = 16,
+    #[error("is not the version of this session")]
+    WrongVersion = 18,
 }
 
 /// The first fault of a message.

@@ -32,6 +32,7 @@ pub const BUSINESS_REJECT_REASON: u32 = 380;
 pub const USERNAME: u32 = 553;
 pub const PASSWORD: u32 = 554;
 pub const NEXT_EXPECTED_MSG_SEQ_NUM: u32 = 789;
+pub const APPL_VER_ID: u32 = 1128;
 pub const DEFAULT_APPL_VER_ID: u32 = 1137;
 
 /// The fields that only the session layer may write.

@@ -10,6 +10,8 @@ use crate::{Fault, Item, Message, Reason, check, tag};
 
 /// Higher numbers are refused, so that no sum overflows.
 const NUMBER_MAX: u64 = 1 << 62;
+/// EndSeqNo for "all" before FIX 4.2, whose engines may still send it. After a restore, our numbers are higher.
+const OLD_INFINITY: u64 = 999_999;
 /// BusinessRejectReason (380) for a cause that has no value of its own in all versions.
 const OTHER: u64 = 0;
 
@@ -100,16 +102,13 @@ impl Session {
         }
         let items = match self.validate(&message, excess) {
             Ok(items) => items,
-            Err(reject) => return self.step(next, Some(&message), vec![reject]),
+            Err(reject) => return self.step(self.counted(&message, number), Some(&message), vec![reject]),
         };
         let reply = match message.code() {
             b"0" => None,
             b"1" => Some(Reply::heartbeat(message.get(tag::TEST_REQ_ID))),
             b"2" => self.resend(&message).err(),
-            b"4" => match self.new_number(&message, next) {
-                Ok(new) => return self.step(new, Some(&message), vec![]),
-                Err(reject) => Some(reject),
-            },
+            b"4" => return self.reset_sequence(&message, excess),
             b"A" => Some(Reply::reject(
                 &message,
                 Reason::WrongValue.at(tag::MSG_TYPE),
@@ -147,6 +146,10 @@ impl Session {
                 format!("The message has {bytes} bytes; the limit is {}.", self.settings.message_bytes_max);
             return Err(Reply::reject(message, Reason::WrongValue.at(tag::BODY_LENGTH), &text));
         }
+        let agreed = self.settings.application_version.as_slice();
+        if !agreed.is_empty() && message.get(tag::APPL_VER_ID).is_some_and(|found| found != agreed) {
+            return Err(self.reject(message, Reason::WrongVersion.at(tag::APPL_VER_ID)));
+        }
         check(message, &self.dictionary, self.settings.ignores_unknown_tags)
             .map_err(|it| self.reject(message, it))
     }
@@ -159,7 +162,7 @@ impl Session {
             self.reject_and_fail(message, number, Reason::WrongTime.at(tag::ORIG_SENDING_TIME), text);
         } else if message.get(tag::ORIG_SENDING_TIME).is_none() && message.code() != b"4" {
             let reject = self.reject(message, Reason::MissingTag.at(tag::ORIG_SENDING_TIME));
-            self.step(self.counted(number), Some(message), vec![reject]);
+            self.step(self.counted(message, number), Some(message), vec![reject]);
         } else {
             return true;
         }
@@ -175,21 +178,27 @@ impl Session {
         };
         match request.count(tag::END_SEQ_NO) {
             Some(0) => self.writer.resend(first, written),
+            Some(OLD_INFINITY) if self.settings.route.version == b"FIX.4.2" => {
+                self.writer.resend(first, written)
+            }
             Some(last) if last >= first => self.writer.resend(first, last.min(written)),
             _ => return Err(self.reject(request, Reason::WrongValue.at(tag::END_SEQ_NO))),
         }
         Ok(())
     }
 
-    /// Processes a SequenceReset that is no gap fill. Its own number means nothing.
+    /// Processes a SequenceReset: a gap fill in its turn, or another one at once.
+    ///
+    /// NewSeqNo may be the expected number. QuickFIX/J ends a resend for NextExpectedMsgSeqNum with such a gap fill.
     fn reset_sequence(&mut self, message: &Message, excess: Option<usize>) {
-        match self.validate(message, excess).and_then(|_| self.new_number(message, self.expected)) {
+        match self.validate(message, excess).and_then(|_| self.new_number(message)) {
             Ok(new) => self.step(new, Some(message), vec![]),
             Err(reject) => self.step(0, Some(message), vec![reject]),
         }
     }
 
-    fn new_number(&self, message: &Message, least: u64) -> Result<u64, Reply> {
+    fn new_number(&self, message: &Message) -> Result<u64, Reply> {
+        let least = self.expected;
         message.count(tag::NEW_SEQ_NO).filter(|new| (least..=NUMBER_MAX).contains(new)).ok_or_else(|| {
             let text = format!("NewSeqNo (36) must be at least {least}.");
             Reply::reject(message, Reason::WrongValue.at(tag::NEW_SEQ_NO), &text)
@@ -202,12 +211,14 @@ impl Session {
 
     fn reject_and_fail(&mut self, message: &Message, number: u64, fault: Fault, text: String) {
         let reject = Reply::reject(message, fault, &text);
-        self.fail(text, self.counted(number), Some(message), Some(reject));
+        self.fail(text, self.counted(message, number), Some(message), Some(reject));
     }
 
     /// Returns `Step::next_in` for a rejected message: it uses up its number only in its turn.
-    fn counted(&self, number: u64) -> u64 {
-        if number == self.expected { number + 1 } else { 0 }
+    ///
+    /// A SequenceReset uses up none. It may only borrow the number of an order, which would then pass for a duplicate.
+    fn counted(&self, message: &Message, number: u64) -> u64 {
+        if number == self.expected && message.code() != b"4" { number + 1 } else { 0 }
     }
 
     pub(super) fn untimely_text(&self) -> String {
