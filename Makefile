@@ -123,6 +123,7 @@ gen: $(UV) $(RUST_READY)  ## Regenerate uv.lock, test vectors, resource definiti
 	cd node && REGENERATE_VECTORS=1 cargo test -p sequencer-wire --locked --test suite vectors::
 	$(BIN)/python scripts/generate_reference.py
 	$(BIN)/python scripts/generate_operator.py
+	PYTHONPATH=.:tests $(BIN)/python -m support.fix.cases
 
 unit: setup  ## Run the unit tests of both languages, in seconds once built.
 	$(CARGO) test --quiet $(RUST_PACKAGES) --lib --locked

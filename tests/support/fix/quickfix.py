@@ -321,7 +321,10 @@ def tls_settings(
 
 
 def _section(terms: Terms, sender: str, target: str) -> dict[str, object]:
-    files = jars.dictionaries(terms.version)
+    files = [str(path) for path in jars.dictionaries(terms.version)]
+    if any(key.startswith(("Validate", "AllowUnknown")) for key in terms.settings):
+        # QuickFIX/J keeps these settings in the dictionary, which all sessions with the same path share.
+        files = [f"/.{path}" for path in files]
     dictionaries = (
         {"TransportDataDictionary": files[0], "AppDataDictionary": files[1], "DefaultApplVerID": "FIX.5.0SP2"}
         if terms.version == "FIXT.1.1"

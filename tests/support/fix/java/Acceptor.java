@@ -1,8 +1,11 @@
 import java.io.OutputStream;
 import java.util.ArrayList;
 import java.util.List;
+import org.apache.mina.core.filterchain.IoFilterAdapter;
+import org.apache.mina.core.session.IoSession;
 import quickfix.*;
 import quickfix.field.*;
+import quickfix.mina.SessionConnector;
 
 /**
  * A QuickFIX/J acceptor that acknowledges each order as `desk.py` does. Its argument is a file of settings.
@@ -21,10 +24,24 @@ public final class Acceptor extends ApplicationAdapter {
         MessageStoreFactory stores =
                 settings.isSetting("FileStorePath") ? new FileStoreFactory(settings) : new MemoryStoreFactory();
         LogFactory logs = settings.isSetting("FileLogPath") ? new FileLogFactory(settings) : new SLF4JLogFactory(settings);
-        new SocketAcceptor(new Acceptor(settings), stores, settings, logs, new DefaultMessageFactory()).start();
+        SocketAcceptor acceptor = new SocketAcceptor(new Acceptor(settings), stores, settings, logs, new DefaultMessageFactory());
+        acceptor.setIoFilterChainBuilder(chain -> chain.addLast("old connections", new OldConnections()));
+        acceptor.start();
         System.out.println("listening");
         System.in.transferTo(OutputStream.nullOutputStream());
         Runtime.getRuntime().halt(0);
+    }
+
+    /** QuickFIX/J may take the end of a connection that it has closed for the end of the next one, if that comes at once. */
+    private static final class OldConnections extends IoFilterAdapter {
+        @Override
+        public void sessionClosed(NextFilter next, IoSession connection) {
+            Session session = (Session) connection.getAttribute(SessionConnector.QF_SESSION);
+            if (session != null && !String.valueOf(connection.getRemoteAddress()).equals(session.getRemoteAddress())) {
+                connection.removeAttribute(SessionConnector.QF_SESSION);
+            }
+            next.sessionClosed(connection);
+        }
     }
 
     @Override
