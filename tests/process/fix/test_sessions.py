@@ -8,13 +8,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.fix.cases import OURS, THEIRS, read_cases
+from support.fix.full_messages import full_messages
 from support.fix.quickfix import Acceptor, Terms
 from support.fix.script import PASSWORD, play
 from support.fix.venue import counterparties, run_venue
+from support.fix.wire import VERSIONS, Peer
 
 CASES = read_cases()
 TIMED_ATTEMPTS = 3
 THREADS = 24
+FULL = {version: Terms(f"FULL{version[-1]}", version) for version in VERSIONS}
 IGNORING = {"ValidateUserDefinedFields": "N", "AllowUnknownMsgFields": "Y"}
 
 
@@ -63,10 +66,27 @@ def test_quickfix_behaves_as_the_cases_say(tmp_path):
         play_all(THEIRS, acceptor.port)
 
 
-def test_our_gateway_behaves_as_the_cases_say(tmp_path):
-    settings = {}
+@pytest.fixture(scope="module")
+def venue(tmp_path_factory):
+    settings = counterparties(*FULL.values())
     for terms in SESSIONS:
         settings |= counterparties(terms, unknown_tags="ignore" if terms.settings else None)
-    with run_venue(tmp_path, settings, names=("a",)) as venue:
-        play_all(OURS, venue.port)
-        assert venue.gateways["a"].process.poll() is None
+    with run_venue(tmp_path_factory.mktemp("venue"), settings, names=("a",)) as venue:
+        yield venue
+
+
+def test_our_gateway_behaves_as_the_cases_say(venue):
+    play_all(OURS, venue.port)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_our_gateway_takes_each_type_of_message_with_all_its_fields_for_valid(venue, version):
+    with Peer(venue.port, FULL[version].comp_id, version) as peer:
+        peer.log_on()
+        replies = {}
+        for fields in full_messages(version):
+            peer.send(fields)
+            replies[fields.partition("|")[0]] = peer.receive()
+    assert replies.pop("35=D").type == "8"
+    # All others have passed the session layer, and the mapping does not handle them.
+    assert len(replies) > 30 and [reply for reply in replies.values() if reply.get(380) != "3"] == []

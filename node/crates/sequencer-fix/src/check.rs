@@ -99,19 +99,20 @@ impl Walk<'_> {
 }
 
 fn check_value(field: &FieldType, value: &[u8]) -> Result<(), Reason> {
+    let is_listed = |word: &[u8]| field.values.binary_search_by_key(&word, Vec::as_slice).is_ok();
     let is_well_formed = match field.kind {
         _ if value.is_empty() => return Err(Reason::EmptyValue),
         Kind::Int => read_int(value).is_some(),
         Kind::Count => read_count(value).is_some(),
         Kind::Decimal => is_decimal(value),
-        Kind::Char => value.len() == 1,
+        // FIX 4.4 lists values of two digits for some fields of this type, such as MiscFeeType.
+        Kind::Char => value.len() == 1 || is_listed(value),
         Kind::Bool => matches!(value, b"Y" | b"N"),
         Kind::Timestamp => Timestamp::read(value).is_some(),
         Kind::Date => read_date(value).is_some(),
         Kind::Time => read_time(value).is_some(),
         Kind::Words | Kind::Data | Kind::Text => true,
     };
-    let is_listed = |word: &[u8]| field.values.binary_search_by_key(&word, Vec::as_slice).is_ok();
     let is_allowed = match field.kind {
         _ if !is_well_formed => return Err(Reason::WrongFormat),
         _ if field.values.is_empty() || is_listed(value) => true,
