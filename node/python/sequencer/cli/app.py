@@ -30,6 +30,7 @@ _GROUPS = {
     "member": "member",
     "backup": "backup.app",
     "log": "log",
+    "fix": "fix.app",
     "profile": "profile",
 }
 """Commands with subcommands, and their modules."""

@@ -153,10 +153,15 @@ class DayFiles:
                 self._path(part).unlink()
 
     def _path(self, part: Point) -> Path:
-        return self.directory / f"{part.position:020d}-{part.number}-{part.digest}"
+        return part_path(self.directory, part)
 
     def _list(self) -> list[Point]:
         return list_parts(self.directory)
+
+
+def part_path(directory: Path, part: Point) -> Path:
+    """Return the file of a part."""
+    return directory / f"{part.position:020d}-{part.number}-{part.digest}"
 
 
 def list_parts(directory: Path) -> list[Point]:

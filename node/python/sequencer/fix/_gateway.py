@@ -13,9 +13,11 @@ import msgspec
 from sequencer.client import Restore
 from sequencer.errors import ConfigError
 from sequencer.fix._acceptor import Acceptor
+from sequencer.fix._answers import answer
 from sequencer.fix._config import FixConfig
 from sequencer.fix._handshake import Handshake
 from sequencer.fix._mapping import Mapping, Translator, translators_of
+from sequencer.fix._requests import KIND
 from sequencer.fix._setup import Setup, Stamps, read_stamps
 from sequencer.fix._state import Facts
 from sequencer.gateway import DemoteReason, Gateway, LogMessage, Note
@@ -39,6 +41,7 @@ class FixGateway(Gateway):
 
     mappings: ClassVar[Sequence[type[Mapping]]] = ()
     config_type = FixConfig
+    request_kind = KIND
     _translators: ClassVar[dict[int, Translator]] = {}
 
     def __init_subclass__(cls) -> None:
@@ -100,6 +103,10 @@ class FixGateway(Gateway):
     def on_tick(self) -> None:
         """Check heartbeats, schedules and grace periods."""
         self._acceptor.tick()
+
+    async def on_request(self, request: bytes) -> bytes | None:
+        """Carry out a request of `FixAdmin`."""
+        return await answer(self._acceptor, request, self.config_trouble)
 
     async def on_stop(self) -> None:
         """Close the port, and write the remaining messages."""

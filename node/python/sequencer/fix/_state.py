@@ -79,6 +79,7 @@ class SessionState(msgspec.Struct, kw_only=True):
     left_ns: int | None = None
     """When the counterparty left, until it returns or its orders are cancelled."""
     is_held: bool = False
+    is_held_by_restore: bool = False
     restored_ns: int = 0
     restored_below: int = 0
     """Number of the first Logon since the restore."""
@@ -250,6 +251,7 @@ class FixState:
                 session.ends_ns = record.ends_ns
                 self._begin_day(session, position)
             case Hold():
+                session.is_held_by_restore = False
                 session.is_held, session.next_in = record.is_held, record.next_in or session.next_in
                 if record.next_out > session.next_out:
                     self._add(session, record.next_out - session.next_out, b"", b"", position, time_ns)
@@ -313,6 +315,7 @@ class FixState:
         skipped = min(RESTORE_SKIP + RESTORE_SKIP_PER_S * lost_s, RESTORE_SKIP_MAX)
         self.facts.announced = None
         for session in self.sessions.values():
+            session.is_held_by_restore = True
             session.is_held, session.restored_ns, session.restored_below = True, restore.timestamp_ns, 0
             self.change(
                 session,

@@ -176,6 +176,7 @@ class Gateway:
         state_version: Version of the state that `snapshot` returns. Snapshots of other versions are skipped, and the
             log is read from the beginning. A canary compares its state only with one of the same version.
         config_type: Struct with the fields of the `--config` file; None for no configuration.
+        request_kind: Name by which commands find the groups of a protocol, such as `FIX`; empty for no requests.
 
     Attributes:
         link: Interface to the log and the group; set before `on_start`.
@@ -185,6 +186,7 @@ class Gateway:
     messages: ClassVar[Sequence[type[msgspec.Struct]]] = ()
     state_version: ClassVar[int] = 1
     config_type: ClassVar[type[msgspec.Struct] | None] = None
+    request_kind: ClassVar[str] = ""
 
     link: Link
     config_path: Path | None = None
@@ -233,6 +235,14 @@ class Gateway:
 
     def on_tick(self) -> None:
         """Called periodically; see `GatewaySettings.tick_s`."""
+
+    async def on_request(self, request: bytes) -> bytes | None:
+        """Return the reply to a request of an administrator, or None to let it be repeated. The reply enters the log.
+
+        Only the active gateway of a class with a `request_kind` gets requests, one at a time, and never from old log.
+        It may lose its role meanwhile, and the same request may arrive again.
+        """
+        return None
 
     async def on_stop(self) -> None:
         """Stop the gateway, for example close its port. The role is already handed over."""

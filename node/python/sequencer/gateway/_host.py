@@ -33,6 +33,7 @@ from sequencer.gateway._hours import Hours
 from sequencer.gateway._lifeline import Lifeline
 from sequencer.gateway._member import SIGNS_PER_TIMEOUT, Member, RoleSession
 from sequencer.gateway._relay import Relay
+from sequencer.gateway._requests import Requests
 from sequencer.gateway._role import RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._snapshots import GatewaySnapshots, Reference
@@ -112,6 +113,7 @@ class GatewayHost:
             spawn=self.spawn,
             clock=now_s,
         )
+        self._requests = Requests(settings.group, settings.name, gateway, self.member, self.spawn)
         self._lifeline = Lifeline(settings)
         self.relay = Relay(settings, self._role, self.member, spawn=self.spawn, clock=now_s)
         self._start: Anchor | None = None
@@ -412,6 +414,7 @@ class GatewayHost:
                 self.member.on_sign(sign)
             else:
                 self._canary.read(found[AT], found[PAYLOAD], is_of_holder=role.is_holder(source, epoch))
+                self._requests.read(source, epoch, found[PAYLOAD])
         elif kind == FrameKind.CLUSTER_VERSION:
             role.cluster_version = max(role.cluster_version, epoch)
             if (restore := restore_in(found[AT], found[PAYLOAD], found[TIMESTAMP_NS])) is not None:
@@ -419,6 +422,7 @@ class GatewayHost:
         else:
             # Handle role changes at their position in the log, before the frames after them.
             role.read(kind, source, epoch, found[PAYLOAD])
+            self._requests.role.read(kind, source, epoch, found[PAYLOAD])
             self._look()
 
     def _on_hour(self, time_ns: int) -> None:

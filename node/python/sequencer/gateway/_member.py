@@ -44,7 +44,7 @@ from sequencer.types import Position
 _LOG = logging.getLogger(__name__)
 SIGNS_PER_TIMEOUT: Final = 8
 _SESSION_RETRY_S: Final = 0.2
-_TIMEOUT_REFUSAL: Final = re.compile(r"timeout_ns is \d+\D+(\d+)\D+(\d+)")
+TIMEOUT_REFUSAL: Final = re.compile(r"timeout_ns is \d+\D+(\d+)\D+(\d+)")
 """The leader states the bounds only in the text of its refusal."""
 
 
@@ -248,7 +248,7 @@ class Member:
                 _LOG.warning("the session cannot be opened yet", extra={"facts": {"why": str(error)}})
                 await asyncio.sleep(_SESSION_RETRY_S)
             except RejectedError as error:
-                if (bounds := _TIMEOUT_REFUSAL.search(str(error))) is None:
+                if (bounds := TIMEOUT_REFUSAL.search(str(error))) is None:
                     raise
                 raise ConfigError(
                     f"The takeover timeout is {self._settings.timeout_s:g} s, but this cluster admits "

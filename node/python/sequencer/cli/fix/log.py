@@ -1,0 +1,161 @@
+"""`sequencer fix log`: prints the messages of a session."""
+
+import re
+from collections import deque
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from sequencer._printable import printable
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.fix.options import GroupOptions, NameArgument
+from sequencer.cli.output import Output, OutputOption, print_json, print_note, printing_refusal
+
+if TYPE_CHECKING:
+    from sequencer.fix import LoggedMessage
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_LAST = 100
+_FIX_TIME = re.compile(r"(\d{4})(\d\d)(\d\d)-(\d\d:[\d:.]+)")
+
+
+class Direction(StrEnum):
+    """Sender of a message."""
+
+    IN = "in"
+    """The counterparty."""
+    OUT = "out"
+    """The gateway."""
+
+
+def log(
+    *,
+    name: NameArgument,
+    direction: Annotated[
+        Direction | None,
+        typer.Option(
+            "--direction", help="Only the counterparty's messages (`in`), or the gateway's (`out`)."
+        ),
+    ] = None,
+    first: Annotated[
+        int | None, typer.Option("--from-number", metavar="NUMBER", help="Lowest MsgSeqNum.")
+    ] = None,
+    end: Annotated[
+        int | None, typer.Option("--to-number", metavar="NUMBER", help="Highest MsgSeqNum.")
+    ] = None,
+    since: Annotated[
+        str | None,
+        typer.Option(
+            "--from-time",
+            metavar="TIME",
+            help="Earliest time in the log, such as 2026-05-31T14:30:00Z, or 20260531-14:30:00 in UTC as in FIX.",
+        ),
+    ] = None,
+    until: Annotated[str | None, typer.Option("--to-time", metavar="TIME", help="Time to stop at.")] = None,
+    types: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--msg-type", metavar="MSGTYPE", help="Only this MsgType, such as D or 8; may be repeated."
+        ),
+    ] = None,
+    text: Annotated[
+        str,
+        typer.Option(
+            "--text", metavar="TEXT", help="Only messages with this text, such as a ClOrdID or '|11=a-17|'."
+        ),
+    ] = "",
+    previous: Annotated[
+        bool, typer.Option("--previous-day", help="Read the day before the last reset.")
+    ] = False,
+    last: Annotated[
+        int | None,
+        typer.Option(
+            "--last",
+            metavar="COUNT",
+            help="Only the newest ones.",
+            min=1,
+            show_default=f"{_LAST}; all with --state",
+        ),
+    ] = None,
+    state: Annotated[
+        Path | None,
+        typer.Option(
+            "--state",
+            metavar="DIRECTORY",
+            help="Read the files of a gateway on this host, instead of asking the active one. It need not run.",
+        ),
+    ] = None,
+    gateways: GroupOptions,
+    options: ConnectionOptions,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Print the messages of a session's day in both directions, oldest first, with | for SOH and without passwords.
+
+    An outgoing message is shown once, when it gets its number, also if the counterparty is absent.
+
+    Example: sequencer fix log acme --text order-17
+    """
+    from sequencer.fix import MessageFilter, read_day
+
+    if first is not None and end is not None and first > end:
+        raise typer.BadParameter(f"--from-number {first} lies after --to-number {end}.")
+    for one in types or ():
+        if not re.fullmatch(r"U[0-9A-Z]\w*|[0-9A-Za-z]{1,4}", one):
+            raise typer.BadParameter(
+                f"{one!r} is no MsgType. Give the value of tag 35, such as D or 8.", param_hint=["--msg-type"]
+            )
+    way: Literal["in", "out"] | None = (
+        None if direction is None else "in" if direction is Direction.IN else "out"
+    )
+    wanted = MessageFilter(
+        direction=way,
+        first=first,
+        last=end,
+        since_ns=_time_ns(since, "--from-time"),
+        until_ns=_time_ns(until, "--to-time"),
+        types=tuple(types or ()),
+        text=text,
+    )
+    messages: Iterable[LoggedMessage]
+    if state is not None:
+        messages = read_day(state, name, wanted, previous=previous)
+        messages = messages if last is None else deque(messages, last)
+    else:
+        with printing_refusal(output):
+            messages = gateways.admin(options).log(name, wanted, last=last or _LAST, previous=previous)
+    count = 0
+    for count, message in enumerate(messages, 1):  # noqa: B007  # used behind the loop
+        print_json(message) if output is Output.JSON else typer.echo(_line(message))
+    if not count:
+        print_note("No message of that day matches.")
+    elif state is None and last is None and count == _LAST:
+        print_note(f"These are the newest {_LAST}. For more, use --last or --state.")
+
+
+def _line(message: "LoggedMessage") -> str:
+    time = _EPOCH + timedelta(microseconds=message.time_ns // 1000)
+    when = time.strftime("%Y-%m-%dT%H:%M:%S.%fZ") if message.time_ns else "-"
+    # A bar within a value must not pass for the end of a field.
+    text = printable(message.text.replace("|", "\\u007c").replace("\x01", "|"))
+    return f"{when} {message.direction:3} {text}"
+
+
+def _time_ns(text: str | None, flag: str) -> int | None:
+    if text is None:
+        return None
+    fix = _FIX_TIME.fullmatch(text)
+    try:
+        time = datetime.fromisoformat(text if fix is None else fix.expand(r"\1-\2-\3T\4Z"))
+    except ValueError:
+        raise typer.BadParameter(
+            f"{text!r} is no time. Write it like 2026-05-31T14:30:00Z.", param_hint=[flag]
+        ) from None
+    if time.tzinfo is None:
+        raise typer.BadParameter(
+            f"{text!r} has no time zone. For UTC, write {time.isoformat()}Z.", param_hint=[flag]
+        )
+    return min(max(0, (time - _EPOCH) // timedelta(microseconds=1) * 1000), 2**63 - 1)

@@ -1,0 +1,102 @@
+"""`sequencer fix sessions`: shows the sessions of the active gateway."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.fix.options import GroupOptions
+from sequencer.cli.output import (
+    Output,
+    OutputOption,
+    make_table,
+    print_json,
+    print_table,
+    print_text,
+    printing_refusal,
+)
+
+if TYPE_CHECKING:
+    from sequencer.fix import GatewayStatus, SessionStatus
+
+_NUMBERS = ("NEXT IN", "NEXT OUT", "UNSENT", "MAPPING")
+
+
+def sessions(
+    *,
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[NAME]...", help="Names of counterparties; default: all.")
+    ] = None,
+    gateways: GroupOptions,
+    options: ConnectionOptions,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show the state and the numbers of each session, and why its last connection was refused or has ended.
+
+    The active gateway answers. Without one, the command fails.
+
+    Example: sequencer fix sessions acme
+    """
+    with printing_refusal(output):
+        status = gateways.admin(options).sessions(*names or ())
+    if output is Output.JSON:
+        print_json(status)
+        return
+    print_text(f"Gateway {status.gateway} of the group {status.group} is active.")
+    if status.sessions:
+        columns = ("NAME", "STATE", "ADDRESS", *_NUMBERS, "PERIOD ENDS")
+        print_table(make_table(columns, map(_row, status.sessions), right=_NUMBERS))
+    else:
+        print_text("It has no sessions.")
+    if remarks := list(_remarks(status, gateways.flags(options))):
+        print_text("", *remarks)
+
+
+def _row(one: "SessionStatus") -> tuple[object, ...]:
+    states = {
+        "in doubt": one.doubt,
+        "held": one.held_by,
+        "logged on": one.is_logged_on,
+        "logging on": one.address,
+        "not configured": not one.is_configured,
+        "closed": not one.is_open,
+        "absent": True,
+    }
+    state = next(word for word, applies in states.items() if applies)
+    next_out, unsent = "?" if one.doubt else one.next_out, one.unsent if one.address else "-"
+    ends = _time(one.ends_ns) if one.ends_ns else "-"
+    return one.name, state, one.address or "-", one.next_in, next_out, unsent, one.mapping, ends
+
+
+def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
+    if status.config_trouble:
+        yield f"The gateway keeps its earlier configuration. {status.config_trouble}"
+    if status.pending:
+        yield (
+            f"The log has no session for {', '.join(status.pending)} yet. If that lasts, the cluster is of an earlier "
+            "version; run `sequencer finalize`."
+        )
+    for one in status.sessions:
+        name, release = one.name, f"`sequencer fix release {one.name}{flags}`"
+        if one.doubt:
+            yield f"{name}: This gateway cannot serve the session: {one.doubt}."
+        if one.held_by == "restore":
+            yield f"{name}: The cluster was restored. When the books of both sides agree, run {release}."
+        elif one.held_by:
+            yield f"{name}: An administrator holds it. To let it log on, run {release}."
+        if not one.is_configured:
+            yield f"{name}: The configuration lacks it. To end it for good, run `sequencer fix remove {name}{flags}`."
+        if one.unavailable:
+            yield f"{name}: A resend can fail: {one.unavailable}."
+        elif one.resends_from > 1:
+            yield f"{name}: The messages below number {one.resends_from} are being checked or rebuilt."
+        if one.last_event:
+            yield f"{name}: {_time(one.last_event_ns)} {one.last_event}"
+    if status.last_stranger:
+        yield f"Of no counterparty: {_time(status.last_stranger_ns)} {status.last_stranger}"
+
+
+def _time(time_ns: int) -> str:
+    return datetime.fromtimestamp(time_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,0 +1,131 @@
+"""What the active gateway reports about its sessions."""
+
+from typing import TYPE_CHECKING, Final, Literal
+
+import msgspec
+
+from sequencer.errors import RefusedError
+from sequencer.fix._state import SessionState
+
+if TYPE_CHECKING:
+    from sequencer.fix._acceptor import Acceptor
+
+
+TEXT_MAX: Final = 1000
+"""Characters of a reason, which may quote an exception or a counterparty."""
+
+
+def refusal(kind: str, text: str) -> RefusedError:
+    """Return the error for a request that is not carried out. `kind` names the reason for programs."""
+    return RefusedError(text, body={"kind": kind, "message": text, "is_retryable": False, "facts": {}})
+
+
+class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """One session, as the active gateway knows it. Times are nanoseconds since the Unix epoch, and 0 for none."""
+
+    name: str
+    """Name of the counterparty."""
+    comp_id: str
+    """SenderCompID of its messages."""
+    version: str
+    """BeginString."""
+    mapping: int
+    """Version of the mapping that the session uses."""
+    is_configured: bool
+    """Whether the gateway's file has this name. If not, it cannot log on, but its reports still get numbers."""
+    is_open: bool
+    """Whether its schedule allows a logon now; always without a schedule."""
+    is_logged_on: bool
+    """Whether it is connected, and its Logon was accepted."""
+    address: str
+    """Address from which it is connected; empty if it is not."""
+    next_in: int
+    """MsgSeqNum that its next message must have."""
+    next_out: int
+    """MsgSeqNum of the gateway's next message. It is not kept up to date while the session is in doubt."""
+    unsent: int
+    """Outgoing numbers that wait for its connection; 0 without one."""
+    held_by: Literal["", "restore", "administrator"]
+    """Why its logons are refused until a release; empty if they are not."""
+    doubt: str
+    """Why this gateway cannot compute its messages; empty if it can."""
+    unavailable: str
+    """Why this gateway cannot resend some messages of the day; empty if it can, or still rebuilds them."""
+    resends_from: int
+    """Lowest number that this gateway can resend now."""
+    day: int
+    """Position in the log at which its numbers were last reset."""
+    ends_ns: int
+    """End of the current or next period of its schedule."""
+    last_event: str
+    """Why this gateway has last refused or lost a connection of it; empty if it has not since its start."""
+    last_event_ns: int
+    """Time of that event."""
+
+    def check_absent(self) -> None:
+        """Check that the counterparty is not connected, as a reset, a removal and a release need.
+
+        Raises:
+            RefusedError: It is connected.
+        """
+        if self.address:
+            advice = (
+                "It is being logged out; repeat the command."
+                if self.held_by or not self.is_configured
+                else f"Run `sequencer fix hold {self.name}` first, which logs it out."
+            )
+            raise refusal(
+                "connected", f"The FIX session {self.name} is connected from {self.address}. {advice}"
+            )
+
+
+class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The active gateway of a group, and its sessions."""
+
+    group: str = ""
+    """Name of the group."""
+    gateway: str = ""
+    """Name of the gateway that has replied."""
+    config_trouble: str
+    """Why its changed configuration is not in use; empty if it is."""
+    last_stranger: str
+    """Why it has last refused a connection that belongs to no counterparty; empty if it has not."""
+    last_stranger_ns: int
+    """Time of that refusal, in nanoseconds since the Unix epoch."""
+    pending: tuple[str, ...]
+    """Names in its file that the log has no session for yet."""
+    sessions: tuple[SessionStatus, ...]
+    """The sessions, in the order of their names."""
+
+
+def is_open(session: SessionState, wall_ns: int) -> bool:
+    """Return whether the schedule of a session allows a logon."""
+    return (schedule := session.terms.schedule) is None or schedule.is_open(wall_ns)
+
+
+def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
+    """Describe a session."""
+    name, terms = session.name, session.terms
+    connection, files = acceptor.connections.get(name), acceptor.store.days[name]
+    event_ns, event = acceptor.last_events.get(name, (0, ""))
+    return SessionStatus(
+        name=name,
+        comp_id=terms.counterparty.comp_id,
+        version=terms.counterparty.version,
+        mapping=terms.mapping,
+        is_configured=name in acceptor.setup.parties,
+        is_open=is_open(session, acceptor.clocks()[0]),
+        is_logged_on=connection is not None and session.is_logged_on,
+        address="" if connection is None else connection.address,
+        next_in=session.next_in,
+        next_out=session.next_out,
+        unsent=0 if connection is None else connection.unsent,
+        held_by="" if not session.is_held else "restore" if session.is_held_by_restore else "administrator",
+        doubt=acceptor.state.doubts.get(name, "")[:TEXT_MAX],
+        unavailable=files.trouble,
+        resends_from=files.trusted.number,
+        day=session.day,
+        ends_ns=session.ends_ns,
+        last_event=event[:TEXT_MAX],
+        last_event_ns=event_ns,
+    )

@@ -1,0 +1,258 @@
+"""`sequencer fix ...` and `FixAdmin` against real nodes and gateways, with plain sockets as counterparties.
+
+Each test has counterparties of its own on one shared cluster. A restore is in test_trading.py.
+"""
+
+import asyncio
+import io
+import json
+import re
+import shlex
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import msgspec
+import pytest
+from sequencer.client import Client
+from sequencer.errors import RefusedError
+from sequencer.fix import MessageFilter, read_day
+from sequencer.fix._requests import HoldSessions
+from sequencer.gateway._requests import Request, admin_group, encode_exchange
+from sequencer.gateway._settings import group_id
+from support.fix.operation import (
+    administration,
+    fix,
+    is_refused,
+    log_on,
+    log_out,
+    receive,
+    session,
+    trade,
+    wait_for_session,
+)
+from support.fix.quickfix import Terms
+from support.fix.venue import GROUP, counterparties, run_venue
+from support.fix.wire import Peer, order
+from support.processes.dev_cluster import wait_for
+
+NAMES = ("shown", "held", "numbers", "reset", "late", "read", "large", "forged", "gone", "moved")
+
+
+@pytest.fixture(scope="module")
+def venue(tmp_path_factory):
+    sessions = counterparties(*(Terms(name.upper()) for name in NAMES))
+    sessions["read"] |= {"password": "open-sesame"}
+    with run_venue(tmp_path_factory.mktemp("fix"), sessions) as venue:
+        yield venue
+
+
+def follow(venue, text):
+    """Run the last command that a text recommends."""
+    return fix(venue, *shlex.split(re.findall(r"`sequencer fix ([^`]+)`", text)[-1]))
+
+
+def test_sessions_shows_numbers_addresses_and_refusals_without_being_told_the_group(venue):
+    with log_on(venue, "shown") as peer:
+        trade(peer, "a")
+        assert is_refused(venue, "nobody")
+        shown = fix(venue, "sessions", "--group", "")
+        (one,) = json.loads(fix(venue, "sessions", "shown", "-o", "json").out)["sessions"]
+
+    assert shown.code == 0, shown.error
+    assert re.search(r"^shown +logged on +127.0.0.1 +3 +3 +0 +1 +-", shown.out, re.MULTILINE), shown.out
+    assert re.search(r"^moved +absent +- +1 +1 +- +1 +-", shown.out, re.MULTILINE), shown.out
+    assert "SenderCompID 'NOBODY'" in shown.out
+    assert (one["address"], one["next_in"], one["next_out"], one["is_logged_on"]) == ("127.0.0.1", 3, 3, True)
+
+
+def test_an_unknown_name_changes_no_other_session_and_an_unknown_group_fails(venue):
+    refused = fix(venue, "hold", "shown", "acme", "-o", "json")
+    assert (refused.code, json.loads(refused.out)["kind"]) == (5, "unknown_session")
+    assert not session(venue, "shown").held_by
+
+    missing = fix(venue, "sessions", "--group", "other", "--timeout", 1)
+    assert (missing.code, missing.out) == (4, "")
+    assert "No FIX gateway of the group other is active" in missing.error or "no message" in missing.error
+
+
+def test_a_hold_logs_out_keeps_the_numbers_and_ends_with_the_recommended_release(venue):
+    with log_on(venue, "held") as peer, ThreadPoolExecutor() as pool:
+        trade(peer, "a")
+        holding = pool.submit(administration(venue).hold, ["held"])
+        assert "suspended" in receive(peer, "5")[58]
+        peer.send("35=5")
+        (one,) = holding.result().status.sessions
+    assert (one.held_by, one.address, one.next_in, one.next_out) == ("administrator", "", 4, 4)
+    assert is_refused(venue, "held", next_out=4)
+    assert "held was held already" in fix(venue, "hold", "held").out
+
+    assert (
+        "held is released" in follow(venue, fix(venue, "sessions", "held").out.split("Of no counter")[0]).out
+    )
+
+    with log_on(venue, "held", next_out=4) as peer:
+        assert "held was not held" in fix(venue, "release", "--all").out
+        assert trade(peer, "b").number == 5
+
+
+def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
+    with log_on(venue, "numbers") as peer:
+        trade(peer, "a")
+        log_out(peer)
+    refused = fix(venue, "release", "numbers", "--next-in", 10)
+    assert refused.code == 5
+    assert follow(venue, refused.error).code == 0
+
+    assert "can only rise" in fix(venue, "release", "numbers", "--next-out", 3).error
+    assert (
+        "run twice. If that is intended, add --accept-repeats"
+        in fix(venue, "release", "numbers", "--next-in", 2).error
+    )
+    one = session(venue, "numbers")
+    assert (one.held_by, one.next_in, one.next_out) == ("administrator", 4, 4)
+
+    command = ("release", "numbers", "--next-in", 2, "--next-out", 50, "--accept-repeats")
+    assert "2 in and 50 out" in fix(venue, *command).out
+    assert fix(venue, *command).code == 0
+    with log_on(venue, "numbers", next_out=2) as peer:
+        assert trade(peer, "b").number == 51
+        log_out(peer)
+    assert fix(venue, *command).code == 5
+    assert session(venue, "numbers").next_in == 5
+    assert "numbers 4 to 49 were skipped" in fix(venue, "log", "numbers").out
+
+
+def test_a_reset_needs_an_absent_counterparty_and_its_repetition_spares_the_next_day(venue, monkeypatch):
+    monkeypatch.setattr("sys.stdin", io.StringIO(""))
+    with log_on(venue, "reset") as peer:
+        trade(peer, "yesterday")
+        for arguments in ((), ("--day", session(venue, "reset").day)):
+            refused = fix(venue, "reset", "reset", *arguments)
+            assert (refused.code, "is connected from 127.0.0.1" in refused.error) == (5, True)
+        log_out(peer)
+    unconfirmed = fix(venue, "reset", "reset")
+    assert (unconfirmed.code, session(venue, "reset").next_in) == (1, 4)
+
+    assert "reset is reset. Its next numbers are 1 in and 1 out." in follow(venue, unconfirmed.error).out
+    with log_on(venue, "reset") as peer:
+        assert trade(peer, "today").number == 2
+        log_out(peer)
+
+    assert "was reset already. Its next numbers are 4 in" in follow(venue, unconfirmed.error).out
+    days = [fix(venue, "log", "reset", "--msg-type", "D", *more).out for more in ((), ("--previous-day",))]
+    assert [re.findall(r"\|11=(\w+)", day) for day in days] == [["today"], ["yesterday"]]
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
+    assert "1 in and 1 out" in fix(venue, "reset", "reset").out
+
+
+def test_a_delayed_reset_is_refused_after_the_session_has_traded(venue):
+    admin, seen = administration(venue), session(venue, "late")
+    with log_on(venue, "late") as peer:
+        trade(peer, "a")
+        log_out(peer)
+    with pytest.raises(RefusedError) as refusal:
+        admin.reset(seen)
+    assert (refusal.value.kind, session(venue, "late").next_in) == ("has_traded", 4)
+
+    seen = session(venue, "late")
+    assert admin.reset(seen).changed == ("late",)
+    log_out(log_on(venue, "late"))
+    assert (admin.reset(seen).changed, session(venue, "late").next_in) == ((), 3)
+
+
+def test_log_selects_messages_and_shows_neither_passwords_nor_control_characters(venue):
+    with log_on(venue, "read", "554=open-sesame|") as peer:
+        for client_id in ("first", "\x1b[2J\nforged", "third"):
+            trade(peer, client_id)
+
+    def shown(*options):
+        result = fix(venue, "log", "read", *options)
+        assert result.code == 0, result.error
+        return re.findall(r"^\S+Z (in|out) .*?\b35=(\w)\|34=(\d+)\|", result.out, re.MULTILINE)
+
+    whole = fix(venue, "log", "read").out
+    assert len(whole.splitlines()) == len(shown()) == 8
+    assert ("open-sesame" in whole, "554=***" in whole, "11=\\u001b[2J\\nforged|" in whole) == (
+        False,
+        True,
+        True,
+    )
+    assert shown("--text", "|11=third|") == [("in", "D", "4"), ("out", "8", "4")]
+    assert shown("--from-number", 2, "--to-number", 3, "--direction", "out") == [
+        ("out", "8", "2"),
+        ("out", "8", "3"),
+    ]
+    assert shown("--msg-type", "D", "--last", 1) == [("in", "D", "4")]
+    third = whole.splitlines()[6].split()[0]
+    assert shown("--to-time", third) + shown("--from-time", third) == shown()
+    assert shown("--from-time", third)[-2:] == shown("--text", "third")
+    assert shown("--to-time", "20200101-00:00:00") == []
+    assert fix(venue, "log", "read", "--previous-day").code == 5
+    assert fix(venue, "log", "read", "--msg-type", "NewOrderSingle").code == 2
+    state = venue.active().state
+    wait_for(
+        lambda: fix(venue, "log", "read", "--state", state).out == whole or None, "the same from the files"
+    )
+
+
+def test_a_day_of_several_files_and_pages_is_read_whole_and_in_order(venue):
+    count = 2000
+    with log_on(venue, "large") as peer:
+        for start in range(0, count, 100):
+            peer.send(*(order(f"o-{index}-{'x' * 200}") for index in range(start, start + 100)))
+            for _ in range(100):
+                receive(peer, "8")
+    admin = administration(venue)
+
+    messages = admin.log("large", last=10_000)
+
+    for direction in ("in", "out"):
+        assert [one.number for one in messages if one.direction == direction] == list(range(1, count + 2))
+    assert messages == list(read_day(venue.active().state, "large"))
+    assert [one.number for one in admin.log("large", MessageFilter(text="=o-3-"))] == [5, 5]
+
+
+def test_a_request_counts_only_under_the_role_of_the_administrators(venue):
+    payload = encode_exchange(Request(1, msgspec.msgpack.encode(HoldSessions(("forged",)))))
+
+    async def publish():
+        async with Client(list(venue.cluster.addresses.values()), cluster=venue.cluster.name) as client:
+            # This one is never closed, like a command that was killed.
+            await client.open_session("killed", group=group_id(admin_group(GROUP)), idle_timeout_s=1.5)
+            async with await client.open_session(admin_group(GROUP)) as plain:
+                await plain.publish(payload)
+
+    asyncio.run(publish())
+
+    assert not session(venue, "forged").held_by
+    assert not session(venue, "forged").held_by
+
+
+def test_only_a_session_that_has_left_the_file_is_removed(venue):
+    log_out(log_on(venue, "gone"))
+    assert "Delete it from the files" in fix(venue, "remove", "gone").error
+    del venue.counterparties["gone"]
+    venue.rewrite()
+    wait_for_session(venue, "gone", lambda one: not one.is_configured, "has left the file")
+    advice = next(line for line in fix(venue, "sessions", "gone").out.splitlines() if "fix remove" in line)
+
+    assert follow(venue, advice).out == "gone is removed.\n"
+
+    assert "nothing was changed" in follow(venue, advice).out
+    assert "gone" not in [one.name for one in administration(venue).sessions().sessions]
+
+
+def test_a_command_outlasts_a_takeover_and_a_restarted_gateway_repeats_no_request(venue):
+    admin, old = administration(venue), venue.active()
+    admin.hold(["moved"])
+    admin.release(["moved"])
+    old.process.send_signal(signal.SIGSTOP)
+    assert admin.hold(["late"]).status.gateway != old.name
+    old.kill()
+    venue.restart(old)
+    venue.active().process.send_signal(signal.SIGUSR1)
+    wait_for(lambda: venue.active() is old or None, "the role is back")
+
+    assert [one.held_by for one in admin.sessions("late", "moved").sessions] == ["administrator", ""]
+    with Peer(venue.port, "MOVED") as peer:
+        assert peer.log_on().type == "A"

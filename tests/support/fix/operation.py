@@ -1,0 +1,91 @@
+"""What an administrator does with the gateways of a `Venue`, and what a counterparty sees of it."""
+
+import contextlib
+import io
+from typing import NamedTuple
+
+from sequencer.admin import Connection
+from sequencer.cli.app import run
+from sequencer.fix import FixAdmin, SessionStatus
+from support.fix.venue import GROUP, Venue
+from support.fix.wire import Message, Peer, order
+from support.processes.dev_cluster import WAIT_S, wait_for
+
+
+class Result(NamedTuple):
+    """Exit code and output of a command."""
+
+    code: int
+    out: str
+    error: str
+
+
+def fix(venue: Venue, *arguments: object) -> Result:
+    """Run `sequencer fix ...` in this process. It names the group, unless the arguments have `--group`."""
+    cluster = venue.cluster
+    access = ["--connect", ",".join(cluster.addresses.values()), "--cluster", cluster.name]
+    defaults = ["--group", GROUP, "--timeout", str(WAIT_S)]
+    out, error = io.TextIOWrapper(io.BytesIO(), write_through=True), io.StringIO()
+    with contextlib.redirect_stdout(out), contextlib.redirect_stderr(error):
+        code = run(["fix", str(arguments[0]), *defaults, *access, *map(str, arguments[1:])])
+    return Result(code, out.buffer.getvalue().decode(), error.getvalue())
+
+
+def administration(venue: Venue) -> FixAdmin:
+    """Return the Python API for the gateways."""
+    connection = Connection(addresses=list(venue.cluster.addresses.values()), cluster=venue.cluster.name)
+    return FixAdmin(connection, GROUP, timeout_s=WAIT_S)
+
+
+def session(venue: Venue, name: str) -> SessionStatus:
+    """Return what the active gateway says about a session."""
+    return administration(venue).sessions(name).sessions[0]
+
+
+def wait_for_session(venue: Venue, name: str, is_met, what: str) -> SessionStatus:
+    """Wait until a session exists and meets a condition."""
+
+    def look() -> SessionStatus | None:
+        sessions = administration(venue).sessions().sessions
+        return next((one for one in sessions if one.name == name and is_met(one)), None)
+
+    return wait_for(look, f"{name} {what}")
+
+
+def log_on(venue: Venue, name: str, fields: str = "", **options) -> Peer:
+    """Connect the counterparty whose CompID is its name in upper case, and check that it is logged on."""
+    peer = Peer(venue.port, name.upper(), **options)
+    reply = peer.log_on(fields)
+    assert reply is not None, session(venue, name).last_event
+    assert reply.type == "A", reply
+    return peer
+
+
+def is_refused(venue: Venue, name: str, fields: str = "", **options) -> bool:
+    """Return whether a Logon is answered by closing the connection."""
+    with Peer(venue.port, name.upper(), **options) as peer:
+        return peer.log_on(fields) is None
+
+
+def receive(peer: Peer, kind: str) -> Message:
+    """Return the next message of a type. Only messages of the session layer may come in front of it."""
+    while (message := peer.receive()) is not None and message.type != kind:
+        assert message.type in "0124", message
+    assert message is not None, f"the connection was closed in front of a message of type {kind}"
+    return message
+
+
+def trade(peer: Peer, client_id: str, **fields) -> Message:
+    """Send an order, and return its acknowledgement."""
+    peer.send(order(client_id, **fields))
+    report = receive(peer, "8")
+    assert report[11] == client_id
+    return report
+
+
+def log_out(peer: Peer) -> None:
+    """Send a Logout, and wait until the gateway has closed the connection."""
+    with peer:
+        peer.send("35=5")
+        while peer.receive() is not None:
+            pass
