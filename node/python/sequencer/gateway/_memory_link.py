@@ -4,23 +4,41 @@ import asyncio
 import socket
 from collections.abc import AsyncGenerator, Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
 from sequencer.errors import NotActiveError
 from sequencer.gateway._decoding import Decoder, encode_for_group
-from sequencer.gateway._gateway import Gateway, LogMessage
+from sequencer.gateway._gateway import Gateway, LogMessage, Note
 from sequencer.gateway._listening import ChosenConnections, Port
 from sequencer.gateway._states import GatewayState
 from sequencer.state_machine.inputs import AT, END
+from sequencer.testing import MemoryLog
 from sequencer.types import Position
-
-if TYPE_CHECKING:
-    from sequencer.gateway.testing import MemoryGateways
 
 SESSION: Final = 1_000_001
 """Id of the session in which the gateways of a test publish."""
+
+
+class Group(Protocol):
+    """Runs the gateways of a test."""
+
+    log: MemoryLog
+
+    @property
+    def active(self) -> Gateway: ...
+    def port(self) -> int: ...
+    def hand_over(self) -> None: ...
+    def _submit(self, message: msgspec.Struct, cause: int) -> "asyncio.Future[Position]": ...
+    def _fail(self, error: BaseException) -> None: ...
+
+
+def append(log: MemoryLog, message: msgspec.Struct, cause: int) -> Position:
+    """Append a message or a note of the group."""
+    if isinstance(message, Note):
+        return log.publish_raw(encode_for_group(message, 0)[2], schema=(0, 0), session=SESSION, cause=cause)
+    return log.publish(message, session=SESSION, cause=cause)
 
 
 class MemoryLink:
@@ -34,7 +52,7 @@ class MemoryLink:
 
     sees_restores = True
 
-    def __init__(self, group: "MemoryGateways[Any]", gateway: Gateway) -> None:
+    def __init__(self, group: Group, gateway: Gateway) -> None:
         self._group, self._gateway = group, gateway
         self._decoder = Decoder(gateway.messages, holders=(SESSION,))
         self.directory: Path | None = None

@@ -7,9 +7,8 @@ from typing import Generic, Self, TypeVar
 import msgspec
 
 from sequencer.errors import SessionClosedError
-from sequencer.gateway._decoding import encode_for_group
-from sequencer.gateway._gateway import Gateway, Note
-from sequencer.gateway._memory_link import SESSION, MemoryLink
+from sequencer.gateway._gateway import Gateway
+from sequencer.gateway._memory_link import MemoryLink, append
 from sequencer.gateway._states import DemoteReason, GatewayState
 from sequencer.state_machine.state_differences import state_differences
 from sequencer.testing import MemoryLog, ReplayMismatchError
@@ -113,7 +112,7 @@ class MemoryGateways(Generic[G]):
         link.state = GatewayState.LEAVING
         for message, cause, future in pending:
             if commit:
-                self._append(message, cause)
+                append(self.log, message, cause)
             if not future.done():
                 future.set_exception(SessionClosedError("The gateway has crashed."))
                 # A gateway need not look at the result.
@@ -195,13 +194,6 @@ class MemoryGateways(Generic[G]):
         self._wake()
         return future
 
-    def _append(self, message: msgspec.Struct, cause: int) -> Position:
-        if isinstance(message, Note):
-            return self.log.publish_raw(
-                encode_for_group(message, 0)[2], schema=(0, 0), session=SESSION, cause=cause
-            )
-        return self.log.publish(message, session=SESSION, cause=cause)
-
     def _wake(self, *_: object) -> None:
         def turn() -> None:
             try:
@@ -215,7 +207,7 @@ class MemoryGateways(Generic[G]):
     def _settle(self) -> None:
         while self._pending and not self._is_held:
             message, cause, future = self._pending.pop(0)
-            position = self._append(message, cause)
+            position = append(self.log, message, cause)
             if not future.done():
                 future.set_result(position)
         for _, link in self._members:
