@@ -1,0 +1,1 @@
+"""The client and the measurements of `bench.fix`."""
