@@ -1,6 +1,6 @@
 //! Checks a message against a dictionary, and finds its repeating groups.
 
-use crate::values::{is_decimal, read_count, read_time};
+use crate::values::{compare, is_decimal, read_count, read_time};
 use crate::{
     Dictionary, Fault, Field, FieldType, Kind, Layout, Message, Reason, Section, Timestamp, read_date,
     read_int, tag,
@@ -43,7 +43,9 @@ struct Walk<'a> {
 impl Walk<'_> {
     /// Visits the fields of the message, or of one entry of a group.
     fn members(&mut self, layout: &Layout, is_entry: bool) -> Result<(), Fault> {
-        let mut seen = vec![false; layout.members.len()];
+        // `vec!` would call `calloc`, which glibc does not serve from its cache.
+        let mut seen = Vec::new();
+        seen.resize(layout.members.len(), false);
         let (mut section, mut last) = (Section::Header, None);
         while let [field, rest @ ..] = self.fields {
             let (tag, definition) = (field.tag, self.dictionary.field(field.tag));
@@ -99,7 +101,7 @@ impl Walk<'_> {
 }
 
 fn check_value(field: &FieldType, value: &[u8]) -> Result<(), Reason> {
-    let is_listed = |word: &[u8]| field.values.binary_search_by_key(&word, Vec::as_slice).is_ok();
+    let is_listed = |word: &[u8]| field.values.binary_search_by(|listed| compare(listed, word)).is_ok();
     let is_well_formed = match field.kind {
         _ if value.is_empty() => return Err(Reason::EmptyValue),
         Kind::Int => read_int(value).is_some(),

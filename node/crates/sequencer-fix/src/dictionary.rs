@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use crate::values::compare;
+
 /// Tags below this are looked up in an array.
 const DENSE_TAGS: usize = 1 << 16;
+/// The same in a layout, of which a dictionary has hundreds. Most fields of orders and reports lie below it.
+const COMMON_TAGS: usize = 256;
 
 /// The form of a field's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +78,8 @@ pub struct Member {
 #[derive(Clone, Debug, Default)]
 pub struct Layout {
     pub(crate) members: Vec<Member>,
+    /// Place + 1 of the member with each common tag; 0 for none.
+    common: Vec<u32>,
     /// Tag and place of each member, sorted.
     places: Vec<(u32, u32)>,
     /// Places of the required members.
@@ -89,13 +95,20 @@ impl Layout {
             *places.entry(member.tag).or_insert(place) == place
         });
         let required = (0..members.len()).filter(|place| members[*place].is_required).collect();
-        Self { members, places: places.into_iter().collect(), required }
+        let mut common = Vec::new();
+        for (tag, place) in places.range(..COMMON_TAGS as u32) {
+            common.resize(*tag as usize, 0);
+            common.push(place + 1);
+        }
+        Self { members, common, places: places.into_iter().collect(), required }
     }
 
     /// Returns the member with a tag, and its place.
     pub fn find(&self, tag: u32) -> Option<(usize, &Member)> {
-        let found = self.places.binary_search_by_key(&tag, |(tag, _)| *tag).ok()?;
-        let place = self.places[found].1 as usize;
+        let place = match self.common.get(tag as usize) {
+            Some(place) => place.checked_sub(1)?,
+            None => self.places[self.places.binary_search_by_key(&tag, |(tag, _)| *tag).ok()?].1,
+        } as usize;
         Some((place, &self.members[place]))
     }
 
@@ -172,7 +185,7 @@ impl Dictionary {
 
     /// Returns the message with a MsgType.
     pub fn message(&self, code: &[u8]) -> Option<&MessageType> {
-        let index = self.messages.binary_search_by_key(&code, |message| message.code.as_bytes()).ok()?;
+        let index = self.messages.binary_search_by(|message| compare(message.code.as_bytes(), code)).ok()?;
         Some(&self.messages[index])
     }
 

@@ -41,7 +41,7 @@ impl Message {
     fn read_field(&mut self, at: usize, dictionary: &Dictionary) -> usize {
         let rest = &self.bytes[at..];
         let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        let end = at + digits + rest[digits..].iter().take_while(|byte| **byte != SOH).count();
+        let end = at + digits + until_separator(&rest[digits..]);
         let tag = read_count(&rest[..digits]).and_then(|tag| u32::try_from(tag).ok());
         let Some(tag @ 1..) = tag.filter(|_| rest.get(digits) == Some(&b'=')) else {
             self.damage.get_or_insert((Reason::InvalidTag.at(0), self.fields.len()));
@@ -135,5 +135,36 @@ impl Message {
         let end = good.last().map_or(0, |field| self.bytes.len().min(field.end as usize + 1));
         text.extend_from_slice(&self.bytes[copied..end]);
         text
+    }
+}
+
+/// Returns the number of bytes in front of the first SOH; all of them if there is none. It reads eight at a time.
+fn until_separator(bytes: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let mut rest = bytes;
+    while let Some((word, behind)) = rest.split_first_chunk() {
+        // Each SOH becomes 0. The subtraction sets the high bit of the first such byte, and of none in front of it.
+        let word = u64::from_le_bytes(*word) ^ (ONES * u64::from(SOH));
+        if let found @ 1.. = word.wrapping_sub(ONES) & !word & (ONES << 7) {
+            return bytes.len() - rest.len() + found.trailing_zeros() as usize / 8;
+        }
+        rest = behind;
+    }
+    bytes.len() - rest.len() + rest.iter().take_while(|byte| **byte != SOH).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_separator_is_found_at_each_place_among_all_other_bytes() {
+        for (other, length) in
+            (0..=255).filter(|byte| *byte != SOH).flat_map(|byte| (0..20).map(move |it| (byte, it)))
+        {
+            let value = vec![other; length];
+            assert_eq!(until_separator(&value), length);
+            assert_eq!(until_separator(&[&value[..], &[SOH, other, SOH], &value[..]].concat()), length);
+        }
     }
 }

@@ -1,7 +1,14 @@
 //! The text forms of numbers and times.
 
+use std::cmp::Ordering;
+
 const DAY_S: i64 = 86_400;
 const SECOND_NS: i64 = 1_000_000_000;
+
+/// Orders texts as `Ord` does. Most have one byte, for which its call of `memcmp` takes several times as long.
+pub(crate) fn compare(left: &[u8], right: &[u8]) -> Ordering {
+    left.first().cmp(&right.first()).then_with(|| left.iter().cmp(right))
+}
 
 /// Reads an integer with an optional minus sign and any leading zeros.
 pub fn read_int(text: &[u8]) -> Option<i64> {
