@@ -254,6 +254,13 @@ impl Session {
         }
     }
 
+    /// Returns whether nothing is left to poll, to write or to send. Since the last `feed`, `poll` must have returned `None`.
+    pub fn is_idle(&self, next_out: u64) -> bool {
+        let has_gap = self.expected <= self.gap.highest() || self.logout_number.is_some();
+        let has_output = !self.writer.output.is_empty() || self.wanted(next_out).is_some();
+        self.state == State::Active && self.events.is_empty() && !has_gap && !has_output
+    }
+
     /// States that the caller has not read the socket for a while. That time is no silence, and its messages are no burst.
     pub fn excuse(&mut self, paused_ns: u64, now: Now) {
         self.received_ns = now.steady_ns.min(self.received_ns + paused_ns);

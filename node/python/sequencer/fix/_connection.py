@@ -112,14 +112,15 @@ class Connection(asyncio.Protocol):
     # Events of the gateway.
 
     def tick(self, *, may_speak: bool) -> None:
-        """Check the timeouts, and continue whatever waits."""
+        """Check the timeouts, and continue whatever waits. Most of hundreds of connections have nothing to do."""
         clocks = self._clocks()
         if self._paused_ns is not None:
             self._session.excuse(clocks[1] - self._paused_ns, clocks)
             self._paused_ns = clocks[1]
         if may_speak:
             self._silenced_ns = None
-            self._session.tick(self._state.next_out, clocks)
+            if not self._session.tick(self._state.next_out, clocks) and self._paused_ns is None:
+                return
         elif self._silenced_ns is None:
             self._silenced_ns = clocks[1]
         elif clocks[1] - self._silenced_ns > _PAUSED_NS_MAX:

@@ -132,8 +132,9 @@ impl FixSession {
         self.session.open(number);
     }
 
-    fn tick(&mut self, next_out: u64, clocks: Clocks) {
+    fn tick(&mut self, next_out: u64, clocks: Clocks) -> bool {
         self.session.tick(next_out, now(clocks));
+        !self.session.is_idle(next_out)
     }
 
     fn excuse(&mut self, paused_ns: u64, clocks: Clocks) {
