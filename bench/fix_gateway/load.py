@@ -19,6 +19,7 @@ from bench.fix_gateway.figures import Figure, comp_ids, costs, spread, times, us
 WINDOW: Final = 100
 CROWD: Final = 500
 CROWD_RATE: Final = 1000
+WARMUP_ORDERS: Final = 50_000
 GROWTH_MIB_MAX: Final = 1.0
 RESENT: Final = 100_000
 OTHERS: Final = 10
@@ -62,7 +63,9 @@ def sessions(scale: float) -> Iterator[Figure]:
     """500 sessions with HeartBtInt 1, at 1,000 orders/s in all; then with four orders of each session in flight."""
     with venue_for(CROWD) as venue, Client([venue.port], comp_ids(CROWD), ACCEPTOR, heartbeat_s=1) as client:
         crowd, memory_mib = client.sessions, defaultdict[str, list[float]](list)
-        client.offer(crowd, CROWD_RATE, after(10 * scale))
+        # The gateway's session has a ring buffer of 8 MiB, whose pages count as memory from their first use.
+        client.fill_windows(crowd, 1, lambda: len(crowd[0].trips_s) >= WARMUP_ORDERS / CROWD * scale)
+        client.offer(crowd, CROWD_RATE, after(2 * scale))
         trips_s, before_s, heartbeats = [], used_s(venue), sum(one.heartbeats for one in crowd)
         for _ in range(4):
             trips_s += client.offer(crowd, CROWD_RATE, after(10 * scale))
