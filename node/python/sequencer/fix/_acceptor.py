@@ -14,7 +14,7 @@ from sequencer.fix._entries import Entry
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._publisher import Publisher
-from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
+from sequencer.fix._records import Agreed, Hold, Left, NewDay, Record, Removed, Step
 from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup, identity_of
 from sequencer.fix._state import Facts, FixState, SessionState
@@ -61,7 +61,7 @@ class Acceptor:
         self.waiting: dict[Connection, None] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
         self.last_events: dict[str, tuple[int, str]] = {}
-        self._written: set[Connection] = set()
+        self._written: dict[Connection, None] = {}
         self._lingering: dict[asyncio.Transport, int] = {}
         self._logged: dict[tuple[str, str], tuple[int, str]] = {}
         self._repairing: asyncio.Task[None] | None = None
@@ -83,7 +83,7 @@ class Acceptor:
             self.link.record_route(session.name, entry[0], entry[3:])
             if (connection := self.connections.get(session.name)) is not None:
                 connection.on_entry(entry)
-                self._written.add(connection)
+                self._written[connection] = None
 
     def on_record(self, record: Record) -> None:
         """Let the connection of a session follow a record."""
@@ -92,7 +92,7 @@ class Acceptor:
             self.store.remove(record.name)
         elif isinstance(record, Agreed) and self.link.may_speak:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
-        if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
+        if not isinstance(record, Step | Agreed | Hold | Left | NewDay | Removed):
             return
         if (connection := self.connections.get(record.name)) is None:
             return
@@ -116,7 +116,7 @@ class Acceptor:
         for name in self.state.doubts.keys() & self.connections.keys() if self.state.doubts else ():
             self.connections[name].close(f"This gateway cannot serve the session: {self.state.doubts[name]}.")
         while self._written:
-            self._written.pop().send()
+            self._written.popitem()[0].send()
         self.store.flush_full()
         self._wake()
 
@@ -164,6 +164,9 @@ class Acceptor:
             self.repair()
         if link.other_acts:
             self.close_all("Another gateway has taken over.")
+        if self._role_epoch not in (0, link.role_epoch):
+            self._role_epoch = 0
+            self.publisher.forget()
         self.publisher.tick(steady_ns)
         if may_speak := link.may_speak:
             self.duties.run()

@@ -39,6 +39,8 @@ class DayFiles:
         self.trouble = ""
         self._head: tuple[int, int, int] = head
         self._parts: list[Point] = []
+        self._older: list[Point] = []
+        """Parts in front of `trusted` that `extend_trust` has listed, and not checked yet."""
         self._part_bytes = PART_BYTES
         self._bookmark = (head, 0, head.number)
         """Part, offset and number at which the last read has ended."""
@@ -95,6 +97,7 @@ class DayFiles:
             (self._parts[0] if self._parts else self._written),
             (self._written, 0, 0),
         )
+        self.trouble, self._older = "", []
         if not self._parts:
             self._part_bytes = PART_BYTES
         return []
@@ -119,17 +122,24 @@ class DayFiles:
             None if it does. Otherwise the point from which entries must be computed from the log; the files then end
             there.
         """
-        for part in sorted(
-            (one for one in self._list() if one.position < self.trusted.position), reverse=True
-        ):
-            if (resume := self._follow(part)) != part:
+        self._older = self._older or sorted(
+            one for one in self._list() if one.position < self.trusted.position
+        )
+        while self._older:
+            if (resume := self._follow(part := self._older.pop())) != part:
+                if resume is not None:
+                    self._older = []
                 return resume
         return BEGINNING
 
     def _follow(self, part: Point) -> Point | None:
         """As `extend_trust`, for one part. If it has no whole frame, it is deleted, and the result is its own point."""
         path, start, resume, kept, last = self._path(part), 0, part, 0, (0, part.digest)
-        for (number, count, *_), position, before, digest, end in decode_entries(path.read_bytes()):
+        try:
+            data = path.read_bytes()
+        except FileNotFoundError:
+            return part
+        for (number, count, *_), position, before, digest, end in decode_entries(data):
             if before != last[1] or position >= self.trusted.position:
                 break
             if (number + count, digest) == self.trusted[1:]:

@@ -26,6 +26,8 @@ BYTES_MAX: Final = 1 << 20
 RECORDS_PER_SESSION_MAX: Final = 128
 _PROBE_EVERY_NS: Final = 100_000_000
 _REFUSED_FOR_NS: Final = 1_000_000_000
+_REFUSAL_KEPT_NS: Final = 10 * 10**9
+"""A refused class of commands gets rejects for a second from the resent message on, if that comes within this time."""
 
 
 class Publisher:
@@ -47,7 +49,8 @@ class Publisher:
         self._barrier = 0
         """Token of the probes that end a failure; 0 without one."""
         self._probed_ns: int | None = None
-        self._refused: dict[type, tuple[str, int | None]] = {}
+        self._ticked_ns = 0
+        self._refused: dict[type, tuple[str, int]] = {}
 
     @property
     def is_ready(self) -> bool:
@@ -85,8 +88,7 @@ class Publisher:
         """Return why the cluster refuses commands of this class; empty if it is time to try again."""
         if not self._refused or (found := self._refused.get(type(command))) is None:
             return ""
-        # The time counts from the resent message, however long its counterparty has taken.
-        text, until_ns = self._refused[type(command)] = found[0], found[1] or now_ns + _REFUSED_FOR_NS
+        text, until_ns = self._refused[type(command)] = found[0], min(found[1], now_ns + _REFUSED_FOR_NS)
         if now_ns < until_ns:
             return text
         del self._refused[type(command)]
@@ -108,7 +110,7 @@ class Publisher:
         Raises:
             FailedError: The cluster refuses the gateway's own records for good.
         """
-        futures = self._futures
+        futures, self._ticked_ns = self._futures, now_ns
         while futures and futures[0][0].done():
             future, kind = futures.popleft()
             if future.cancelled() or future.exception() is not None:
@@ -127,6 +129,11 @@ class Publisher:
 
     def settle(self) -> None:
         """State that each earlier message was read back or dropped."""
+        self.forget()
+        self._on_settled()
+
+    def forget(self) -> None:
+        """Stop counting what is in flight. `settle` must follow before anything is published."""
         # Later probes may still be in flight. If one is refused, the cluster drops what follows it.
         pending = [one for one in self._futures if not one[0].done()]
         for future, kind in self._futures:
@@ -136,7 +143,6 @@ class Publisher:
         self.in_flight.clear()
         self._sizes.clear()
         self._bytes = self._barrier = 0
-        self._on_settled()
 
     def _is_intact(self) -> bool:
         newest = self._futures[-1][0] if self._futures else None
@@ -165,7 +171,7 @@ class Publisher:
         if kind is Note:
             raise FailedError(f"The cluster refuses the records of the FIX gateway: {error}") from error
         _LOG.error("The cluster refuses %s, so counterparties get a reject: %s", kind.__qualname__, error)
-        self._refused[kind] = str(error), None
+        self._refused[kind] = str(error), self._ticked_ns + _REFUSAL_KEPT_NS
 
 
 def _name_of(record: Record) -> str:

@@ -3,8 +3,9 @@
 1. Follow the files backwards from the session's state, and trust each part that leads to the next.
 2. Where parts are missing, compute their entries from the log again: one pass for all sessions, with the terms that
    each had at the time. Then return to step 1, which checks the result.
-3. If the result does not lead to the trusted part, delete all older parts and compute them from the day's beginning.
-   If that fails too, or the log is gone, the messages stay unavailable, and `DayFiles.trouble` says why.
+3. If the result does not lead to the trusted part, or the files end in a history that the log has lost, delete all
+   older parts and compute them from the day's beginning. If that fails too, or the log is trimmed, the messages stay
+   unavailable, and `DayFiles.trouble` says why.
 """
 
 import asyncio
@@ -52,9 +53,10 @@ async def repair(state: FixState, store: Store, translators: Mapping[int, Transl
         for name, files in broken:
             with storage_errors(files.directory):
                 start = await _extend_trust(files)
+                before = tried.pop(files, None)
                 if start is None or store.days.get(name) is not files:
                     continue
-                if (before := tried.get(files)) is not None and before[1] == files.trusted:
+                if before is not None and before[1] == files.trusted:
                     if before[0] == BEGINNING:
                         _give_up(name, files, "this code computes other messages from the log than were sent")
                         continue
@@ -67,14 +69,12 @@ async def repair(state: FixState, store: Store, translators: Mapping[int, Transl
             try:
                 await _Rebuild(gaps, state.facts.dictionaries, translators).run(link)
                 break
-            except SubscriptionEndedError:
+            except SubscriptionEndedError as error:
                 first = min(gap.begin for gap in gaps)
-                for gap in (one for one in gaps if one.begin == first):
-                    _give_up(
-                        gap.name,
-                        gap.files,
-                        f"neither the nodes nor a store have the log from position {first}",
-                    )
+                for gap in gaps:
+                    if gap.begin == first and (error.reason == "trimmed" or gap.start == BEGINNING):
+                        why = f"neither the nodes nor a store have the log from position {first}"
+                        _give_up(gap.name, gap.files, why)
                 gaps = [gap for gap in gaps if gap.begin != first]
 
 
@@ -100,7 +100,7 @@ class _Rebuild:
         self._gaps = {gap.name: gap for gap in gaps}
         self._state = FixState(Facts(dictionaries=dict(dictionaries)), translators, self)
         self._files = {gap.name: DayFiles(gap.files.directory, gap.start) for gap in gaps}
-        self._full: set[DayFiles] = set()
+        self._full: dict[DayFiles, None] = {}
         events: list[tuple[int, _Gap, Change | None]] = [(gap.begin, gap, None) for gap in gaps]
         events += [
             (it.position, gap, it) for gap in gaps for it in gap.changes if gap.begin <= it.position < gap.end
@@ -117,12 +117,12 @@ class _Rebuild:
                     self._flush()
                     await asyncio.sleep(0)
         self._reach(end)
-        self._full.update(self._files.values())
+        self._full = dict.fromkeys(self._files.values())
         self._flush()
 
     def _flush(self) -> None:
         while self._full:
-            with storage_errors((files := self._full.pop()).directory):
+            with storage_errors((files := self._full.popitem()[0]).directory):
                 files.flush()
 
     def _reach(self, position: int) -> None:
@@ -141,6 +141,9 @@ class _Rebuild:
 
     def _apply(self, message: LogMessage) -> None:
         self._reach(message.position)
+        if message.value is None:
+            # The digests show whether a session has lost a message by this.
+            return
         if not isinstance(message.value, Note):
             self._state.route(message)
         elif isinstance(record := decode_record(message.value, message.position), Step | Mark | Hold):
@@ -151,7 +154,7 @@ class _Rebuild:
             files = self._files[session.name]
             files.append(data, position, session.next_out, session.digest)
             if len(files.unwritten) >= PART_BYTES // 8:
-                self._full.add(files)
+                self._full[files] = None
 
     def on_day(self, session: SessionState) -> None:
         """A Logon with a reset begins its own day, whose files are the ones being written."""

@@ -40,6 +40,7 @@ RESTORE_SKIP_PER_S: Final = 1000
 RESTORE_SKIP_MAX: Final = 1_000_000_000
 """A restore skips more outgoing numbers than the lost history can have used, also that of an earlier restore to the
 same point. Many engines keep a number in 31 bits."""
+_AFTERMATH_NS: Final = 86_400 * 10**9
 _POSS_RESEND: Final = b"97=Y\x01"
 
 
@@ -53,6 +54,16 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     skipped: int = 0
     """Outgoing numbers that a restore skips here."""
     time_ns: int = 0
+
+
+class LastRestore(msgspec.Struct, array_like=True):
+    """The last restore. It also concerns sessions and days whose first record it has lost, and that begin again."""
+
+    position: int = 0
+    time_ns: int = 0
+    skipped: int = 0
+    holds_until_ns: int = 0
+    """A session that begins earlier is held. The first release ends that."""
 
 
 class SessionState(msgspec.Struct, kw_only=True):
@@ -99,7 +110,8 @@ class Facts(msgspec.Struct, kw_only=True):
     """A mark that waits for its command, with the source, epoch and sequence that this must have."""
     checked_at: Position = Position(0)
     time_ns: int = 0
-    """Time of the last frame that concerned the gateway."""
+    """Time of the last record. Which other messages a gateway reads depends on its code."""
+    restore: LastRestore = msgspec.field(default_factory=LastRestore)
 
 
 class Listener(Protocol):
@@ -149,8 +161,8 @@ class FixState:
             UnsupportedError: It is a record of a newer release.
         """
         facts, value = self.facts, message.value
-        facts.time_ns = message.timestamp_ns
         if type(value) is Note:
+            facts.time_ns = message.timestamp_ns
             self.apply_record(decode_record(value, message.position), message)
             return
         if (announced := facts.announced) is not None and message.kind is FrameKind.MESSAGE:
@@ -219,7 +231,7 @@ class FixState:
             self._announce(record, message)
             return
         if isinstance(record, Agreed):
-            self._agree(record, message.position)
+            self._agree(record, message.position, message.timestamp_ns)
         elif isinstance(record, Check):
             self._check(record, message.position)
         elif not isinstance(record, Probe) and (session := self.sessions.get(record.name)) is not None:
@@ -248,11 +260,16 @@ class FixState:
             case Left():
                 session.is_logged_on, session.left_ns = False, time_ns
             case NewDay():
+                has_begun_before = 0 < session.ends_ns <= self.facts.restore.time_ns
                 session.ends_ns = record.ends_ns
                 self._begin_day(session, position)
+                if has_begun_before:
+                    self._skip_lost_history(session, position, time_ns)
             case Hold():
                 session.is_held_by_restore = False
                 session.is_held, session.next_in = record.is_held, record.next_in or session.next_in
+                if not record.is_held:
+                    self.facts.restore.holds_until_ns = 0
                 if record.next_out > session.next_out:
                     self._add(session, record.next_out - session.next_out, b"", b"", position, time_ns)
             case Removed():
@@ -280,15 +297,23 @@ class FixState:
                 session.left_ns = None
         self._listener.on_record(mark)
 
-    def _agree(self, record: Agreed, position: Position) -> None:
+    def _agree(self, record: Agreed, position: Position, time_ns: int) -> None:
         if record.dictionary:
             self.facts.dictionaries[record.terms.dictionary] = record.dictionary
+        restore = self.facts.restore
+        change = Change(position, record.terms, restore.position)
         if (session := self.sessions.get(record.name)) is None:
-            session = SessionState(name=record.name, day=position, changes=[Change(position, record.terms)])
+            # However late a lost session begins again, its old orders are rejected.
+            session = SessionState(
+                name=record.name, day=position, changes=[change], restored_ns=restore.time_ns
+            )
             self.add_session(session)
             self._listener.on_day(session)
+            if time_ns < restore.holds_until_ns:
+                session.is_held = session.is_held_by_restore = True
+                self._skip_lost_history(session, position, time_ns)
         else:
-            self.change(session, Change(position, record.terms, session.changes[-1].restored_at))
+            self.change(session, change)
         session.written_ns, session.ends_ns = record.written_ns, record.ends_ns
         # The active gateway publishes a dictionary again unless a session uses it now; see `Duties`.
         used = {change.terms.dictionary for one in self.sessions.values() for change in one.changes}
@@ -311,16 +336,19 @@ class FixState:
 
     def on_restore(self, restore: Restore) -> None:
         """Hold all sessions, and skip the outgoing numbers that the lost history may have used."""
-        lost_s = max(0, restore.timestamp_ns - self.facts.time_ns) // 10**9
+        time_ns = restore.timestamp_ns
+        lost_s = max(0, time_ns - (self.facts.time_ns or time_ns)) // 10**9
         skipped = min(RESTORE_SKIP + RESTORE_SKIP_PER_S * lost_s, RESTORE_SKIP_MAX)
         self.facts.announced = None
+        self.facts.restore = LastRestore(restore.position, time_ns, skipped, time_ns + _AFTERMATH_NS)
         for session in self.sessions.values():
-            session.is_held_by_restore = True
-            session.is_held, session.restored_ns, session.restored_below = True, restore.timestamp_ns, 0
-            self.change(
-                session,
-                Change(restore.position, session.terms, restore.position, skipped, restore.timestamp_ns),
-            )
+            session.is_held = session.is_held_by_restore = True
+            self._skip_lost_history(session, restore.position, time_ns)
+
+    def _skip_lost_history(self, session: SessionState, position: Position, time_ns: int) -> None:
+        restore = self.facts.restore
+        session.restored_ns, session.restored_below = restore.time_ns, 0
+        self.change(session, Change(position, session.terms, restore.position, restore.skipped, time_ns))
 
     def _begin_day(self, session: SessionState, position: Position) -> None:
         session.previous_day, session.day = session.day, position

@@ -5,7 +5,6 @@ The day before the current one is kept for people to read.
 
 import contextlib
 import itertools
-from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -32,8 +31,8 @@ class Store:
         self.directory = directory
         self.days: dict[str, DayFiles] = {}
         self._dirty: dict[DayFiles, None] = {}
-        self._full: set[DayFiles] = set()
-        self._trash: deque[Path] = deque()
+        self._full: dict[DayFiles, None] = {}
+        self._trash: dict[Path, None] = {}
 
     def open(self, session: SessionState) -> None:
         """Continue or begin the day of a session. The log is applied behind its state, so later entries are deleted."""
@@ -46,17 +45,20 @@ class Store:
         files = self.days[session.name] = DayFiles(folder / str(session.day), head)
         with storage_errors(folder):
             files.drop_from(head.position)
-            for day in folder.glob("[0-9]*"):
-                if day.name.isdecimal() and int(day.name) < (session.previous_day or session.day):
-                    self._trash += [*day.iterdir(), day]
+        self._discard(folder, session.previous_day or session.day)
 
     def remove(self, name: str) -> None:
         """Delete the days of a session."""
         if (files := self.days.pop(name, None)) is not None:
             files.unwritten.clear()
-            with storage_errors(files.directory):
-                for day in files.directory.parent.glob("[0-9]*"):
-                    self._trash += [*day.iterdir(), day]
+            # If the log is read again, later days belong to a session that gets this name later.
+            self._discard(files.directory.parent, int(files.directory.name) + 1)
+
+    def _discard(self, folder: Path, end: int) -> None:
+        with storage_errors(folder):
+            for day in folder.glob("[0-9]*"):
+                if day.name.isdecimal() and int(day.name) < end:
+                    self._trash.update(dict.fromkeys([*day.iterdir(), day]))
 
     def append(self, session: SessionState, data: bytes, position: Position) -> None:
         """Add an encoded entry."""
@@ -64,21 +66,21 @@ class Store:
         files.append(data, position, session.next_out, session.digest)
         self._dirty[files] = None
         if len(files.unwritten) >= _UNWRITTEN_BYTES_MAX:
-            self._full.add(files)
+            self._full[files] = None
 
     def flush_full(self) -> None:
         """Write the entries of sessions that have many."""
         while self._full:
-            self._flush(self._full.pop())
+            self._flush(self._full.popitem()[0])
 
     def tick(self) -> None:
         """Write the entries that have waited longest, and delete some old files."""
         for files in list(itertools.islice(self._dirty, _FILES_PER_TICK)):
             self._flush(files)
-        for _ in range(min(_FILES_PER_TICK, len(self._trash))):
+        for path in list(itertools.islice(self._trash, _FILES_PER_TICK)):
+            del self._trash[path]
             # The next reset finds what is left.
             with contextlib.suppress(OSError):
-                path = self._trash.popleft()
                 path.rmdir() if path.is_dir() else path.unlink()
 
     def flush(self) -> None:
