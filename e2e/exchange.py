@@ -184,13 +184,13 @@ class Exchange:
         """Kill a pod at once, like a crash."""
         self.namespace.run("delete", "pod", pod, "--grace-period=0", "--force", "--wait=false")
 
-    def acting_gateway(self) -> str:
+    def acting_gateway(self, name: str = GATEWAY) -> str:
         """Return the pod of the active gateway."""
         found: set[str] = set()
 
         def look() -> bool:
             found.clear()
-            pods = self.namespace.ready_pods(f"sequencer.dev/service={GATEWAY}")
+            pods = self.namespace.ready_pods(f"sequencer.dev/service={name}")
             found.update(pod for pod in pods if self._is_active(pod))
             return len(found) == 1
 

@@ -1,19 +1,24 @@
 """Tests the exchange from its manifest, with external clients, while one component after another is killed.
 
 All components of `make demo` are real. The test checks that each command has one outcome, the one that its client has
-received, and that a replay of the log through the code of the services gives the same outcomes. Then everything is
-deleted, and the exchange restored from object storage has the same books. On the restored exchange, a faulty version is
-caught and never answers, and a good one is promoted and rolled back.
+received, and that a replay of the log through the code of the services gives the same outcomes. A FIX session survives
+the deletion of its gateway, and a counterparty is added without a restart. Then everything is deleted, and the exchange
+restored from object storage has the same books. On the restored exchange, a faulty version is caught and never answers,
+and a good one is promoted and rolled back.
 """
 
 import functools
 import re
+import time
 from collections.abc import Callable
+from pathlib import Path
 
 from support.processes.cluster import show
 
 from e2e.canaries import try_versions
+from e2e.cluster import KubeNode
 from e2e.exchange import SERVICES, Exchange, Trading
+from e2e.exchange_fix import FixAccess
 from e2e.exchange_loss import lose_and_restore
 from e2e.hardening import check_pods
 from e2e.object_store import ObjectStorage
@@ -22,10 +27,18 @@ RATE_PER_S = 25
 
 
 def test_no_order_is_lost_or_done_twice_whoever_is_killed(
-    exchange: Exchange, storage: ObjectStorage, say: Callable[[str], None]
+    exchange: Exchange,
+    storage: ObjectStorage,
+    kube_nodes: list[KubeNode],
+    tmp_path: Path,
+    say: Callable[[str], None],
 ) -> None:
+    fix = FixAccess(exchange, tmp_path, kube_nodes[0].address)
     trading, proof = exchange.trade(RATE_PER_S, functools.partial(disturb, exchange))
     exchange.wait_until_whole()
+    began_s = time.monotonic()
+    fix.check()
+    show("FIX through a node port", seconds=round(time.monotonic() - began_s))
     audit = exchange.audit()
     assert proof.faults == []
     assert audit["faults"] == []
