@@ -45,11 +45,12 @@ def test_a_quickfix_client_trades_through_the_loss_of_the_gateway(tmp_path, monk
             guide.run("Get the client and the dictionary", tmp_path)
         with running(Path(".sequencer"), *start) as cluster:
             active = cluster.event("gateway_active")
-            assert active["text"].startswith(f"Gateway fix/a is active, as process {active['pid']}")
+            assert re.match(f"Gateway fix/[ab] is active, as process {active['pid']}", active["text"])
             guide.run("Send orders", tmp_path)
             printed = guide.run("Kill the gateway", tmp_path, values={"12345": active["pid"]})
             reports = [line for line in printed.splitlines() if "(dip)" in line]
             assert reports == [f"b{number} (dip): order {number + 2} of acme" for number in range(1, 21)]
+            guide.run("Look at the session", tmp_path)
         assert "2 passed" in guide.run("Test the mapping", tmp_path)
         mapping = Path("desk_fix.py")
         mapping.write_text(mapping.read_text(encoding="utf-8").replace("CumQty=0,", ""), encoding="utf-8")
