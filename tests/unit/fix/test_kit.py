@@ -5,6 +5,7 @@ Input: a small service, and variants of its mapping. Gateway, session logic and 
 
 import asyncio
 import itertools
+import logging
 import os
 import random
 import socket
@@ -139,6 +140,23 @@ def test_an_order_becomes_a_command_and_a_report_without_any_socket(version, ord
         acme, copy = fix.log_on("acme"), fix.log_on("copy")
         assert acme.send(order) == copy.take() == [reported()]
         assert (fix.commands, acme.take()) == ([Place("7", "a", 150)], [])
+
+
+def test_each_counterparty_has_its_version_of_the_mapping_and_may_be_found_by_name():
+    class Second(Orders):
+        version = 2
+
+        @sends(Report, to="client_id", by="name")
+        def report(self, report, counterparty):
+            logging.getLogger(__name__).warning("Logging is no fault.")
+            return [reported(report.client_id, Text=text) for text in "xy"]
+
+    both, terms = type("Both", (FixGateway,), {"mappings": (Orders, Second)}), config()
+    terms.counterparties["acme"] = msgspec.structs.replace(terms.counterparties["acme"], mapping=1)
+    with MemoryFix(book(), both, terms) as fix:
+        acme, copy = fix.log_on("acme"), fix.log_on("copy")
+        assert (acme.send(ORDER), copy.take()) == ([reported()], [])
+        assert copy.send("35=D|11=copy|54=1|44=1") == [reported("copy", Text=text) for text in "xy"]
 
 
 def test_it_works_inside_a_running_event_loop():

@@ -1,7 +1,7 @@
 """Declarations that translate between FIX messages and the messages of a service."""
 
 import inspect
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Final, Literal, NamedTuple, TypeVar
 
 import msgspec
@@ -24,6 +24,10 @@ Encoded = tuple[bytes, bytes]
 _RECEIVES: Final = "__fix_receives__"
 _SENDS: Final = "__fix_sends__"
 _SESSION_CODES: Final = frozenset({b"0", b"1", b"2", b"4", b"5", b"A"})
+_NEVER_RECEIVED: Final = frozenset(
+    {*"012345Aj", "Heartbeat", "TestRequest", "ResendRequest", "Reject", "SequenceReset", "Logout", "Logon"}
+    | {"BusinessMessageReject"}
+)
 
 
 class Mapping:
@@ -52,7 +56,16 @@ def receives(message: str) -> Callable[[F], F]:
 
     Args:
         message: Name or MsgType in the dictionary, such as `NewOrderSingle` or `D`.
+
+    Raises:
+        MisuseError: It is no text, or the session layer keeps such messages to itself.
     """
+    if type(message) is not str:
+        raise MisuseError(
+            'it needs the name of a message, as in `@receives("NewOrderSingle")`', path="receives"
+        )
+    if message in _NEVER_RECEIVED:
+        raise MisuseError(f"the session layer handles {message}, so remove this method", path="receives")
 
     def mark(method: F) -> F:
         setattr(method, _RECEIVES, (*getattr(method, _RECEIVES, ()), message))
@@ -112,18 +125,23 @@ class Translator:
     """
 
     def __init__(self, mapping: type[Mapping]) -> None:
+        _check_class(mapping)
         self.name, self.version, self._mapping = mapping.__qualname__, mapping.version, mapping()
         self._commands = {one: schema_of(one, f"{self.name}.commands").schema_id for one in mapping.commands}
         self.receivers: dict[str, Callable[[FixMessage, Counterparty], object]] = {}
         self.senders: dict[int, list[Sender]] = {}
         self.classes = list(mapping.commands)
-        for name, function in inspect.getmembers(mapping, inspect.isfunction):
+        for name, function in inspect.getmembers(mapping, inspect.isroutine):
             # A method keeps the marks of the one that it overrides, so that a new version can derive from the old one.
             versions = [vars(base)[name] for base in mapping.__mro__ if name in vars(base)]
             marked = next(
                 (one for one in versions if hasattr(one, _RECEIVES) or hasattr(one, _SENDS)), function
             )
             method = getattr(self._mapping, name)
+            if name == "on_disconnect":
+                _check_method(method, f"{self.name}.{name}", "counterparty")
+            elif hasattr(marked, _RECEIVES) or hasattr(marked, _SENDS):
+                _check_method(method, f"{self.name}.{name}", "message", "counterparty")
             for message in getattr(marked, _RECEIVES, ()):
                 if self.receivers.setdefault(message, method) is not method:
                     raise MisuseError(f"two methods receive {message}; keep one", path=f"{self.name}.{name}")
@@ -164,6 +182,31 @@ class Translator:
         )
 
 
+def _check_class(mapping: object) -> None:
+    if not (isinstance(mapping, type) and issubclass(mapping, Mapping)):
+        raise MisuseError(f"{mapping!r} must be a class derived from Mapping", path="mappings")
+    name = mapping.__qualname__
+    if type(mapping.version) is not int or not 0 < mapping.version < 1 << 31:
+        raise MisuseError(f"it must be a positive integer, not {mapping.version!r}", path=f"{name}.version")
+    _check_tuple(mapping.commands, f"{name}.commands")
+
+
+def _check_tuple(classes: object, path: str) -> None:
+    if not isinstance(classes, Sequence):
+        raise MisuseError(
+            "it must be a tuple of classes; a single one needs a comma, as in `(Class,)`", path=path
+        )
+
+
+def _check_method(method: Callable[..., object], path: str, *arguments: str) -> None:
+    if inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
+        raise MisuseError("it must return its result, without `async` or `yield`", path=path)
+    try:
+        inspect.signature(method).bind(*arguments)
+    except TypeError:
+        raise MisuseError(f"it must take the arguments (self, {', '.join(arguments)})", path=path) from None
+
+
 def encode(result: object, dictionary: FixDictionary) -> list[Encoded]:
     """Encode what a method has returned for a counterparty.
 
@@ -182,12 +225,13 @@ def encode(result: object, dictionary: FixDictionary) -> list[Encoded]:
     return encoded
 
 
-def translators_of(mappings: Iterable[type[Mapping]], path: str) -> dict[int, Translator]:
+def translators_of(mappings: Sequence[type[Mapping]], path: str) -> dict[int, Translator]:
     """Return a translator for each version.
 
     Raises:
         MisuseError: Two mappings have one version, or two of their classes have one schema id.
     """
+    _check_tuple(mappings, path)
     found: dict[int, Translator] = {}
     classes: dict[int, type] = {}
     for translator in map(Translator, mappings):

@@ -38,6 +38,10 @@ class Refuse(Exception):
     """
 
     def __init__(self, text: str, *, field: str = "", reason: int = OTHER) -> None:
+        if not (isinstance(reason, int) and 0 <= reason < 1 << 31):
+            raise ValueError(
+                f"`reason` of Refuse must be a value of BusinessRejectReason, such as 0; not {reason!r}"
+            )
         super().__init__(f"{field}: {text}" if field else text)
         self.reason = reason
 
@@ -73,6 +77,17 @@ class FixMessage(dict[str | int, Any]):
     def __init__(self, type: str, /, **fields: object) -> None:  # noqa: A002
         self.type = type
         self.update(fields)
+
+    def copy(self) -> "FixMessage":
+        """Return a message of the same type with the same fields."""
+        return self | {}
+
+    def __or__(self, fields: dict[Any, Any]) -> "FixMessage":
+        """Return a copy with further or other fields."""
+        message = FixMessage(self.type)
+        message.update(self)
+        message.update(fields)
+        return message
 
     def __missing__(self, key: str | int) -> Any:  # noqa: ANN401  # as for present keys
         raise MissingFieldError(key)
