@@ -14,7 +14,7 @@ from sequencer.fix._entries import Entry
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._publisher import Publisher
-from sequencer.fix._records import Agreed, Hold, Left, NewDay, Record, Removed, Step
+from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
 from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup, identity_of
 from sequencer.fix._state import Facts, FixState, SessionState
@@ -92,7 +92,7 @@ class Acceptor:
             self.store.remove(record.name)
         elif isinstance(record, Agreed) and self.link.may_speak:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
-        if not isinstance(record, Step | Agreed | Hold | Left | NewDay | Removed):
+        if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
             return
         if (connection := self.connections.get(record.name)) is None:
             return
@@ -113,6 +113,9 @@ class Acceptor:
 
     def on_batch_end(self) -> None:
         """Send the new messages, and use the room that the batch has made."""
+        # A process that was stopped may get its role back before its next tick. Its connections are stale by then.
+        if (self.connections or self.handshakes) and self.link.other_acts:
+            self.close_all("Another gateway has taken over.")
         for name in self.state.doubts.keys() & self.connections.keys() if self.state.doubts else ():
             self.connections[name].close(f"This gateway cannot serve the session: {self.state.doubts[name]}.")
         while self._written:

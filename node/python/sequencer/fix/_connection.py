@@ -81,6 +81,7 @@ class Connection(asyncio.Protocol):
         )
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
+        self._ticked_ns = self._clocks()[1]
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
         self._is_full = self._is_closed = self._has_garbled = False
@@ -118,7 +119,7 @@ class Connection(asyncio.Protocol):
             self._session.excuse(clocks[1] - self._paused_ns, clocks)
             self._paused_ns = clocks[1]
         if may_speak:
-            self._silenced_ns = None
+            self._silenced_ns, self._ticked_ns = None, clocks[1]
             if not self._session.tick(self._state.next_out, clocks) and self._paused_ns is None:
                 return
         elif self._silenced_ns is None:
@@ -170,7 +171,7 @@ class Connection(asyncio.Protocol):
         while not self._is_closed:
             if not self._publisher.has_room(name):
                 self._acceptor.waiting[self] = None
-                self._pause(clocks[1])
+                self._pause()
                 break
             if self._paused_ns is not None and not session.is_opening:
                 session.excuse(clocks[1] - self._paused_ns, clocks)
@@ -178,7 +179,7 @@ class Connection(asyncio.Protocol):
                 self._transport.resume_reading()
             if (event := session.poll(clocks)) is None:
                 if session.is_opening:
-                    self._pause(clocks[1])
+                    self._pause()
                 break
             if event[0] == "message":
                 self._on_message(event[1] + 1, event[2], event[3])
@@ -188,9 +189,10 @@ class Connection(asyncio.Protocol):
                 self._on_garbled(event[1])
         self.send()
 
-    def _pause(self, now_ns: int) -> None:
+    def _pause(self) -> None:
         if self._paused_ns is None:
-            self._paused_ns = now_ns
+            # The process may have been stopped since the last tick.
+            self._paused_ns = self._ticked_ns
             self._transport.pause_reading()
 
     def _on_message(self, next_in: int, received: bytes, message: FixMessage) -> None:
