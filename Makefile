@@ -56,6 +56,11 @@ OPERATOR_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
 LIFE_OPERATOR_FIRST ?= 1
 LIFE_OPERATOR_SEEDS ?= 80
 SOAK_OPERATOR_SEEDS ?= 5000
+FIX_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
+# The same for histories of FIX sessions.
+LIFE_FIX_FIRST ?= 1
+LIFE_FIX_SEEDS ?= 35
+SOAK_FIX_SEEDS ?= 3000
 SOAK_LIFE_SEEDS ?= 5000
 SOAK_BACKUP_SEEDS ?= 2000
 SOAK_SEEDS ?= 50000
@@ -88,7 +93,7 @@ K ?=
 RUN ?=
 
 .PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations life life-backups life-operator sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
+	second-opinion sim-mutations life life-backups life-operator life-fix sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"
@@ -174,12 +179,16 @@ life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant t
 	PYTHONPATH=.:tests $(BIN)/python -m life --first $(FIRST) --seeds $(LIFE_SEEDS) $(LIFE)
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(LIFE_BACKUP_FIRST) --seeds $(LIFE_BACKUP_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(LIFE_OPERATOR_FIRST) --seeds $(LIFE_OPERATOR_SEEDS) $(LIFE))
+	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(LIFE_FIX_FIRST) --seeds $(LIFE_FIX_SEEDS) $(LIFE))
 
 life-backups: setup  ## Play SEEDS=50 histories of backups and restores against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(FIRST) --seeds $(BACKUP_SEEDS) $(LIFE)
 
 life-operator: setup  ## Play SEEDS=200 histories of clusters on a model of Kubernetes, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(FIRST) --seeds $(OPERATOR_SEEDS) $(LIFE)
+
+life-fix: setup  ## Play SEEDS=200 histories of FIX sessions against a reference counterparty, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
+	PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(FIRST) --seeds $(FIX_SEEDS) $(LIFE)
 
 sim-teeth: sim-mutations  ## Old name of sim-mutations.
 
@@ -197,7 +206,8 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 		cargo run $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test suite fuzz_
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
-	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS) LIFE_BACKUP_FIRST=$(COMMIT_SEED) LIFE_BACKUP_SEEDS=$(SOAK_BACKUP_SEEDS) LIFE_OPERATOR_FIRST=$(COMMIT_SEED) LIFE_OPERATOR_SEEDS=$(SOAK_OPERATOR_SEEDS)
+	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS) LIFE_BACKUP_FIRST=$(COMMIT_SEED) LIFE_BACKUP_SEEDS=$(SOAK_BACKUP_SEEDS) LIFE_OPERATOR_FIRST=$(COMMIT_SEED) LIFE_OPERATOR_SEEDS=$(SOAK_OPERATOR_SEEDS) \
+		LIFE_FIX_FIRST=$(COMMIT_SEED) LIFE_FIX_SEEDS=$(SOAK_FIX_SEEDS)
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \

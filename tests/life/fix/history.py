@@ -1,0 +1,318 @@
+"""The steps of a history. Most begin with a burst of orders, so that the fault meets messages on their way."""
+
+import asyncio
+import shutil
+
+from life.fix import disks
+from life.fix.desk import BAD_SYMBOLS, BREAK_S, CANCEL_ALL, PASSWORD, PLACE, write_config
+from life.fix.ground import dice_of
+from life.fix.ledger import NOTE
+from life.fix.system import System
+from life.fix.wire import Pipe, seal, stamp
+from life.story import require
+from sequencer.fix._requests import HoldSessions, ReleaseSessions, RemoveSession, ResetSession
+from sequencer.types import FrameKind
+
+
+class History(System):
+    """Has one method for each name in `steps.py`, which takes the dice of the step."""
+
+    def __init__(self, ground):
+        super().__init__(ground)
+        self._copies, self._restored_to, self._restores_max = [], None, 0
+        self._resets_at, self._quiet_s = {}, self.setting.period_s + BREAK_S
+
+    async def play(self, steps):
+        """Play the steps. Then end all faults, and check that everything recovers."""
+        self.cluster.readers.append(self._note_resets)
+        await self.begin()
+        dice = self.ground.dice
+        for index, step in enumerate(steps):
+            dice = dice_of(step.dice)
+            self.tell(f"{index}: {step}", depth=0)
+            self.ground.counts[f"step: {step}"] += 1
+            if dice.random() < 0.8:
+                await self._burst(dice)
+                await asyncio.sleep(self.setting.hop_s * dice.uniform(0, 8))
+            await getattr(self, "_" + step.name.replace(" ", "_"))(dice)
+            await asyncio.sleep(dice.choice((0, 0.003, 0.02, 0.1, 0.5, 2)))
+        self.tell("the faults end", depth=0)
+        self.cluster.refuses_in = -1
+        for host in list(self.hosts.values()):
+            if host.code in ("altered", "failing"):
+                await self._replace(host, dice)
+        await asyncio.sleep(max(0, self._quiet_s - self.ground.time()))
+        await self.settle()
+        await self._burst(dice)
+        await self.settle()
+        await self.finish()
+
+    def _peer(self, dice):
+        return self.peers[dice.choice(list(self.peers))]
+
+    def _host(self, dice):
+        other = self.hosts[dice.choice(list(self.hosts))]
+        return (self.active or other) if dice.random() < 0.7 else other
+
+    def _in(self, dice, *seconds):
+        chosen = dice.choice(seconds)
+        self.tell(f"for {chosen} s")
+        return self.ground.time() + chosen
+
+    async def _burst(self, dice):
+        for _ in range(dice.choice((1, 2, 5, 15))):
+            self._peer(dice).order(dice.choice(BAD_SYMBOLS if dice.random() < 0.08 else ("rests", "1", "2")))
+            if dice.random() < 0.3:
+                await asyncio.sleep(self.setting.hop_s)
+
+    async def _wait(self, dice):
+        await asyncio.sleep(dice.choice((1, 3, 6)))
+
+    # Gateways.
+
+    async def _crash(self, dice, way=""):
+        host = self._host(dice)
+        host.kill(is_noticed=dice.random() < 0.6)
+        self._harm_disk(host, dice, way)
+        await asyncio.sleep(dice.choice((0, 0.01, 0.5, 3)))
+        await self.start(host.name, dice)
+
+    async def _stale_files(self, dice):
+        await self._crash(dice, "stale")
+
+    def _harm_disk(self, host, dice, way=""):
+        self.harmed.add(host.name)
+        if host.directory.exists() and not way:
+            self._copies.append(self.ground.directory / f"copy{len(self._copies)}")
+            shutil.copytree(host.directory, self._copies[-1])
+        if way := way or dice.choice((*disks.WAYS, "", "", "")):
+            disks.harm(host.directory, way, dice, self._copies)
+        self.tell(f"{host.name} has ended, and its files are {way or 'intact'}")
+
+    async def _restart(self, dice):
+        await self._replace(self._host(dice), dice)
+
+    async def _replace(self, host, dice, code=""):
+        await host.stop()
+        if host.code in ("altered", "failing"):
+            self.harmed.add(host.name)
+        await self.start(host.name, dice, code)
+
+    async def _hand_over(self, dice):
+        self._host(dice).hand_over()
+
+    async def _stall(self, dice):
+        host, what = self._host(dice), dice.choice(("stopped_until_s", "cut_until_s", "lags_until_s"))
+        self.tell(f"{host.name} {what.split('_')[0]}")
+        setattr(host, what, self._in(dice, 0.3, 1.5, 2, 4, 8))
+
+    async def _interlude(self, dice):
+        """Stop the active gateway, while another one has the role for a moment."""
+        if (host := self.active) is not None and len(self.hosts) > 1:
+            host.stopped_until_s = self.ground.time() + self.setting.timeout_s + 1
+            await asyncio.sleep(self.setting.timeout_s + 0.9)
+            others = [one for one in self.hosts.values() if one is not host]
+            for other in others:
+                other.kill(is_noticed=True)
+                self.harmed.add(other.name)
+            await asyncio.sleep(dice.choice((0.5, 3)))
+            for other in others:
+                await self.start(other.name, dice)
+
+    async def _damage(self, dice):
+        host = self._host(dice)
+        if files := sorted(one for one in host.directory.rglob("*") if one.is_file()):
+            self.harmed.add(host.name)
+            disks.damage(dice.choice(files), dice.choice(("torn", "damaged", "holed")), dice)
+            await self._ask_again(dice)
+
+    async def _altered_code(self, dice):
+        host = self._host(dice)
+        await host.stop()
+        self._harm_disk(host, dice)
+        await self.start(host.name, dice, "altered")
+        for _ in range(3):
+            await asyncio.sleep(0.5)
+            if self.active not in (None, self.hosts[host.name]):
+                self.active.hand_over()
+        await self._ask_again(dice)
+
+    async def _failing_mapping(self, dice):
+        for host in list(self.hosts.values()):
+            if dice.random() < 0.7:
+                await self._replace(host, dice, "failing")
+        await asyncio.sleep(1)
+        self._peer(dice).order("poison")
+
+    # The cluster.
+
+    async def _election(self, dice):
+        self.cluster.is_up = False
+        for _ in range(2):
+            await asyncio.sleep(dice.choice((0.02, 0.1, 0.3, 1, 3)))
+            await self._burst(dice)
+        self.cluster.elect()
+
+    async def _refusal(self, dice):
+        """Refuse one message. The gateway may learn of that long before it has read those in front of it."""
+        if (host := self.active) is not None and dice.random() < 0.3:
+            host.lags_until_s = self._in(dice, 0.2, 0.7)
+        self.cluster.refuses_in = dice.randrange(6)
+        await self._burst(dice)
+
+    async def _full_log(self, dice):
+        self.cluster.full_until_s = self._in(dice, 0.01, 0.3, 2, 5)
+
+    async def _ban(self, dice):
+        self.cluster.banned[dice.choice((PLACE, PLACE, CANCEL_ALL))] = self._in(dice, 0.1, 2, 6)
+
+    async def _slow_service(self, dice):
+        self.service.slow_until_s = self._in(dice, 0.5, 3)
+
+    async def _trim(self, dice):
+        read = min(one.position for one in self.hosts.values())
+        ends = {one.end for one in self.cluster.frames}
+        if usable := [
+            one for one in sorted(self.snapshots) if self.cluster.floor < one <= read and one in ends
+        ]:
+            self.cluster.floor = dice.choice(usable)
+            self.tell(f"the log begins at position {self.cluster.floor}")
+
+    def _note_resets(self, frame):
+        self._resets_at[frame.position] = {
+            name: None if peer.wants_reset else peer.resets - peer.periods
+            for name, peer in self.peers.items()
+        }
+
+    async def _restore(self, dice):
+        cluster = self.cluster
+        first = next(one.end for one in cluster.frames if one.payload.startswith(NOTE))
+        least = sum(one.position < max(first, cluster.floor) for one in cluster.frames)
+        kept = cluster.frames[: max(least, len(cluster.frames) - dice.choice((0, 1, 2, 5, 20, 60, 200)))]
+        if self._restored_to is not None and len(self._restored_to) >= least and dice.random() < 0.5:
+            kept = self._restored_to
+        self._restored_to, cluster.is_up = kept, False
+        for host in self.hosts.values():
+            host.kill()
+            self._harm_disk(host, dice)
+        await asyncio.sleep(dice.choice((1, 3)))
+        self.tell(f"the log is restored up to position {kept[-1].end}")
+        cluster.cut_back(kept)
+        self.audit.start_again()
+        self.service.start_again()
+        cluster.append(FrameKind.CLUSTER_VERSION, cause=kept[-1].end)
+        cluster.close_all()
+        cluster.elect()
+        for name in self.hosts:
+            await self.start(name, dice)
+        await self._wait(dice)
+        await self.until(
+            lambda: len(self.books) == len(self.peers), "the session comes back", "one has no terms"
+        )
+        # One skip cannot pass two, and no number is right after a lost reset outside the schedule.
+        depth = len(self.audit.ledger.restores)
+        is_outrun, self._restores_max = depth < self._restores_max, max(depth, self._restores_max)
+        for name, peer in self.peers.items():
+            if is_outrun or self._resets_at[kept[-1].position].get(name, 0) != peer.resets - peer.periods:
+                self.tell(f"a person resets both sides of {name}")
+                await self._reset_both(peer)
+        await self.request(lambda _: ReleaseSessions(None))
+
+    async def _reset_both(self, peer):
+        peer.away_until_s, name = float("inf"), peer.name
+        peer.drop()
+        book = self.books[name]
+        if end_s := self.terms[name]["end_s"]:
+            await asyncio.sleep(max(0, end_s + BREAK_S + 1 - self.ground.time()))
+        await self.until(
+            lambda: not 0 < book.ends_ns < self.ground.now_ns(), "the session comes back", "no new day"
+        )
+        day = book.days[-1].position
+        await self.request(lambda found: ResetSession(name, day, found[name].next_in))
+        peer.reset()
+        peer.away_until_s = 0.0
+
+    # The configuration and the operator.
+
+    async def _terms(self, dice):
+        terms = self.terms[self._peer(dice).name]
+        versions = (1,) if self.setting.has_old_code else (1, 2, 2)
+        key, values = dice.choice(
+            (("account", "123"), ("mapping", versions), ("desk", "xyz"), ("dictionary", (0, 1, 2)))
+        )
+        terms[key] = dice.choice(values)
+        self.tell(f"{terms}")
+        write_config(self.ground, self.terms)
+        await asyncio.sleep(dice.choice((0, 1)))
+
+    async def _newcomer(self, dice):
+        self.add_peer(dice)
+
+    async def _hold(self, dice):
+        name, skipped = self._peer(dice).name, dice.choice((0, 50))
+        await self.request(lambda _: HoldSessions((name,)))
+        await self._wait(dice)
+        await self.request(
+            lambda found: (
+                ReleaseSessions((name,), next_out=skipped and found[name].next_out + skipped)
+                if found[name].held_by and not found[name].doubt
+                else ReleaseSessions((name,))
+            )
+        )
+
+    async def _removal(self, dice):
+        """Remove a session, and begin a new one with its name."""
+        if not self.terms[name := self._peer(dice).name]["end_s"]:
+            write_config(self.ground, {one: it for one, it in self.terms.items() if one != name})
+            await asyncio.sleep(1.5)
+            await self.request(lambda _: RemoveSession(name))
+            self.peers[name].drop()
+            self.peers[name].reset()
+            write_config(self.ground, self.terms)
+
+    # Counterparties.
+
+    async def _break(self, dice):
+        self._peer(dice).drop(is_noticed=dice.random() < 0.8)
+
+    async def _away(self, dice):
+        peer = self._peer(dice)
+        peer.away_until_s = max(peer.away_until_s, self._in(dice, 1, 2.9, 3.3, 6))
+        peer.drop()
+
+    async def _steady_flow(self, dice):
+        """Send orders for a while, during the next steps."""
+        end_s, peer = self._in(dice, 2, 8), self._peer(dice)
+        self._quiet_s = max(self._quiet_s, end_s)
+        self.ground.every(0.1, lambda: self.ground.time() > end_s or peer.order("rests"))
+
+    async def _log_out(self, dice):
+        self._peer(dice).log_out()
+
+    async def _reset(self, dice):
+        self._peer(dice).log_on_with_reset()
+
+    async def _garble(self, dice):
+        if (peer := self._peer(dice)).pipe is not None:
+            peer.has_stalled = True
+            peer.pipe.garbles, peer.skips = dice.choice(((True, False), (False, True), (True, True)))
+            await self._burst(dice)
+
+    async def _slow_reader(self, dice):
+        peer = self._peer(dice)
+        peer.deaf_until_s, peer.has_stalled = self._in(dice, 0.1, 1, 4), True
+        await self._burst(dice)
+
+    async def _ask_again(self, dice):
+        for peer in self.peers.values():
+            peer.ask_again(dice.choice((1, dice.randint(1, max(1, peer.next_in - 1)))))
+
+    async def _stranger(self, dice):
+        """Log on with the ids of a counterparty and a wrong password, which contains the right one."""
+        if (host := self.active) is not None:
+            name = self._peer(dice).name
+            pipe = Pipe(
+                host, None, lambda data: require(not data, "strangers get nothing", f"one gets {data}")
+            )
+            head = [(35, "A"), (49, name), (56, "DESK"), (34, 1), (52, stamp(self.ground.now_ns()))]
+            pipe.send(seal(self.terms[name]["version"], [*head, (98, 0), (108, 1), (554, f"{PASSWORD}?")]))

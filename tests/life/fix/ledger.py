@@ -1,0 +1,146 @@
+"""The oracle's own reading of the log: which message each number of each session stands for, and what was executed."""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import msgspec
+from life.fix.desk import CANCEL_ALL, NOTICE, PASSWORD, PLACE, REPORT
+from life.fix.wire import fields_of
+from life.story import require
+from sequencer.fix._records import Agreed, Check, Hold, NewDay, Removed, Step, decode_record
+from sequencer.gateway import Note
+from sequencer.types import FrameKind
+
+NOTE = b"seqgwnt1"
+
+
+class Numbered(NamedTuple):
+    """An outgoing message."""
+
+    kind: str
+    fields: dict
+    time_ns: int
+
+    @property
+    def is_resent(self):
+        """Whether a gap fill must not pass it."""
+        return self.kind in "83j"
+
+
+@dataclass
+class Day:
+    """The outgoing messages between two resets, by number."""
+
+    position: int
+    next_out: int = 1
+    messages: dict = field(default_factory=dict)
+
+
+@dataclass
+class Book:
+    """One session.
+
+    Attributes:
+        logons: Number of accepted Logons.
+        cancelled_logon: That number at the last cancel on disconnect.
+        reports: Ids of the last report, of the last one before a `Check`, and of the last one that a `Check` covers.
+    """
+
+    terms: object
+    days: list
+    is_held: bool = False
+    ends_ns: int = 0
+    logons: int = 0
+    cancelled_logon: int = 0
+    reports: tuple = (0, 0, 0)
+
+    def add(self, kind, fields, frame):
+        """Number a message."""
+        day = self.days[-1]
+        day.messages[day.next_out] = Numbered(kind, fields, frame.time_ns)
+        day.next_out += 1
+
+
+class Ledger:
+    """See the module's description.
+
+    Attributes:
+        executed: Time of each order in the log, by ClOrdID.
+        restores: The frames that began a restored log.
+    """
+
+    def __init__(self):
+        self.books, self.executed, self.restores = {}, {}, []
+        self._last_order, self._record_ns, self._skipped, self._holds_new = Counter(), 0, 0, False
+
+    def read(self, frame):
+        """Process the next frame."""
+        require(PASSWORD.encode() not in frame.payload, "secrets stay secret", f"the log has {frame}")
+        if frame.kind is FrameKind.CLUSTER_VERSION:
+            self.restores.append(frame)
+            lost_s = (frame.time_ns - (self._record_ns or frame.time_ns)) // 10**9
+            self._skipped, self._holds_new = 1_000_000 + 1000 * lost_s, True
+            for book in self.books.values():
+                book.is_held = True
+                book.days[-1].next_out += self._skipped
+        elif frame.payload.startswith(NOTE):
+            self._record_ns = frame.time_ns
+            self._on_record(decode_record(Note(frame.payload[len(NOTE) + 4 :]), frame.position), frame)
+        elif frame.schema_id == PLACE:
+            client_id = msgspec.msgpack.decode(frame.payload)[1]
+            name, serial = client_id.split("-")
+            require(client_id not in self.executed, "no order runs twice", f"{client_id} runs again")
+            require(int(serial) > self._last_order[name], "orders keep their order", f"{client_id} runs late")
+            self.executed[client_id], self._last_order[name] = frame.time_ns, int(serial)
+        elif frame.schema_id == CANCEL_ALL:
+            book = self.books[name := msgspec.msgpack.decode(frame.payload)[1]]
+            require(book.cancelled_logon < book.logons, "one cancel after the grace", f"{name} gets another")
+            book.cancelled_logon = book.logons
+        elif frame.schema_id in (REPORT, NOTICE):
+            self._on_output(frame, *msgspec.msgpack.decode(frame.payload)[:2])
+
+    def _on_output(self, frame, account, exec_id):
+        flags = {97: "Y"} if self.restores and frame.cause < self.restores[-1].position else {}
+        for book in self.books.values():
+            terms = book.terms
+            if terms.counterparty.account != account:
+                continue
+            if frame.schema_id == REPORT:
+                book.add(
+                    "8",
+                    {17: str(exec_id), 58: f"{terms.mapping}{terms.counterparty.options['desk']}"} | flags,
+                    frame,
+                )
+                book.reports = exec_id, *book.reports[1:]
+            elif terms.mapping == 2:
+                for more in (0, 1):
+                    book.add("8", {17: str(exec_id + more), 58: "notice"} | flags, frame)
+
+    def _on_record(self, record, frame):
+        if isinstance(record, Agreed):
+            first = Day(frame.position, 1 + self._skipped * self._holds_new)
+            book = self.books.setdefault(record.name, Book(None, [first], self._holds_new))
+            book.terms, book.ends_ns = record.terms, record.ends_ns
+        elif isinstance(record, Check):
+            for name, book in self.books.items():
+                last, marked, covered = book.reports
+                book.reports = last, last, marked if name in record.digests else covered
+        elif isinstance(record, Hold):
+            self.books[record.name].is_held = record.is_held
+            self._holds_new &= record.is_held
+            day = self.books[record.name].days[-1]
+            day.next_out = max(day.next_out, record.next_out)
+        elif isinstance(record, Removed):
+            del self.books[record.name]
+        elif isinstance(record, NewDay):
+            book = self.books[record.name]
+            is_lost = any(0 < book.ends_ns <= one.time_ns for one in self.restores)
+            book.days.append(Day(frame.position, 1 + self._skipped * is_lost))
+            book.ends_ns = record.ends_ns
+        elif isinstance(record, Step):
+            book = self.books[record.name]
+            book.days += [Day(frame.position)] * (record.kind == "reset")
+            book.logons += bool(record.logon_number)
+            for kind, body in record.replies:
+                book.add(kind.decode(), fields_of(body), frame)

@@ -1,0 +1,173 @@
+"""Faults of a FIX gateway, planted in the way of `life.mutations`. A focused history must find each one."""
+
+from functools import partial
+from typing import NamedTuple
+
+from life import mutations
+from life.fix.search import play
+from life.fix.steps import VARIANTS, focused_seed
+
+SEEDS = VARIANTS
+
+_ACCEPTOR = "sequencer.fix._acceptor:Acceptor"
+_CONNECTION = "sequencer.fix._connection:Connection"
+_DUTIES = "sequencer.fix._duties:Duties"
+_FILES = "sequencer.fix._day_files:DayFiles"
+_PUBLISHER = "sequencer.fix._publisher:Publisher"
+_STATE = "sequencer.fix._state:FixState"
+
+
+class Mutation(NamedTuple):
+    """A fault, the history that finds it, and the variant with which the search begins."""
+
+    focus: str
+    hint: int
+    edits: tuple
+
+
+def _mutation(focus, hint, *edits):
+    return Mutation(focus, hint, tuple(mutations.Edit(*one) for one in edits))
+
+
+MUTATIONS = {
+    # Each outgoing number is a frame first.
+    "reply-leaves-before-its-frame": _mutation(
+        "orders",
+        0,
+        (
+            f"{_CONNECTION}._on_message",
+            "",
+            "if message['Symbol'] == 'refused':\n"
+            "    entry = self._state.next_out, 1, self._clocks()[0], *self._session.refusal(0, 'No such symbol.')\n"
+            "    self._session.write(entry, self._clocks())",
+        ),
+    ),
+    "gateway-speaks-without-its-lease": _mutation(
+        "lease", 0, (f"{_CONNECTION}.send", " or not self._acceptor.link.may_speak", "")
+    ),
+    "absent-counterparty-gets-no-numbers": _mutation(
+        "orders", 0, (f"{_STATE}._send", "", "if not session.is_logged_on: return")
+    ),
+    # An incoming number counts with its command.
+    "mark-counts-without-its-command": _mutation(
+        "refusals",
+        1,
+        (f"{_STATE}._announce", "", "if mark.next_in: self.sessions[mark.name].next_in = mark.next_in"),
+    ),
+    "publishing-goes-on-behind-a-refusal": _mutation(
+        "refusals", 0, (f"{_PUBLISHER}._is_intact", "", "return not self._barrier")
+    ),
+    "session-stays-ahead-of-the-log": _mutation("refusals", 1, (f"{_CONNECTION}.rewind", "", "return")),
+    "session-returns-before-the-probe": _mutation(
+        "refusals", 5, (f"{_PUBLISHER}.tick", "self.probe(now_ns)", "self.settle()")
+    ),
+    "cancel-has-no-grace": _mutation("absence", 0, (f"{_DUTIES}._has_come", "", "return True")),
+    "cancel-is-repeated": _mutation("absence", 0, (f"{_STATE}._count", "session.left_ns = None", "pass")),
+    "cancel-never-comes": _mutation("absence", 0, (f"{_DUTIES}._cancel", "", "return")),
+    "connection-outlives-an-interlude": _mutation(
+        "interlude", 0, (f"{_ACCEPTOR}.on_batch_end", "self.link.other_acts", "False")
+    ),
+    "warm-gateway-counts-records-in-flight": _mutation(
+        "lease", 4, (f"{_ACCEPTOR}.tick", "self.publisher.forget()", "pass")
+    ),
+    "stop-of-the-gateway-counts-as-a-burst": _mutation(
+        "stopped gateway", 1, (f"{_CONNECTION}._pause", "self._ticked_ns", "self._clocks()[1]")
+    ),
+    # Everything that decides numbers is in the log.
+    "changed-mapping-is-not-noticed": _mutation(
+        "altered code", 1, (f"{_STATE}._check", "stated not in (None, session.checked_digest)", "False")
+    ),
+    "failed-report-is-skipped": _mutation(
+        "failing mapping", 0, (f"{_STATE}._doubt", "", "if error is not None: return")
+    ),
+    "snapshot-is-saved-in-doubt": _mutation(
+        "failing mapping",
+        1,
+        ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
+    ),
+    "state-depends-on-the-classes-of-the-code": _mutation(
+        "old code", 22, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+    ),
+    # After a restore, no session continues by itself.
+    "restore-skips-no-numbers": _mutation(
+        "restore", 0, (f"{_STATE}._skip_lost_history", "restore.skipped", "0")
+    ),
+    "two-restores-skip-alike": _mutation(
+        "two restores", 0, (f"{_STATE}.on_restore", "RESTORE_SKIP_PER_S * lost_s", "0")
+    ),
+    "restore-holds-no-session": _mutation("restore", 0, (f"{_STATE}.on_restore", "session.is_held = ", "")),
+    "lost-orders-run-again": _mutation(
+        "restore", 2, (f"{_STATE}._skip_lost_history", "restore.time_ns", "0")
+    ),
+    "repeated-report-has-no-flag": _mutation(
+        "restore", 0, (f"{_STATE}._send", "0 < message.cause < change.restored_at", "False")
+    ),
+    "lost-session-begins-anew": _mutation(
+        "lost session", 7, (f"{_STATE}._agree", "self.facts.restore", "LastRestore()")
+    ),
+    "lost-day-begins-anew": _mutation(
+        "lost period", 1, (f"{_STATE}._apply_to", "if has_begun_before", "if False")
+    ),
+    # A resent message has its original content.
+    "gap-fill-passes-missing-messages": _mutation(
+        "lost files",
+        0,
+        (
+            f"{_CONNECTION}._on_missing",
+            "",
+            "self._session.write((number, 1, self._clocks()[0], b'', b''), self._clocks())\n"
+            "return self._continue_in(0)",
+        ),
+    ),
+    "resend-has-the-time-of-now": _mutation(
+        "orders",
+        0,
+        (f"{_CONNECTION}._write_stored", "write(entry, ", "write((*entry[:2], clocks[0], *entry[3:]), "),
+    ),
+    "rebuilt-files-are-not-checked": _mutation(
+        "altered code",
+        1,
+        (
+            f"{_FILES}._follow",
+            "(number + count, digest) == self.trusted[1:]",
+            "number + count == self.trusted.number",
+        ),
+    ),
+    "repair-ignores-changes-of-terms": _mutation(
+        "lost files",
+        0,
+        ("sequencer.fix._repair:_Rebuild._reach", "", "self._state.change = lambda *_: None"),
+    ),
+    "repair-stops-at-a-lost-history": _mutation(
+        "lost history", 1, ("sequencer.fix._repair:repair", 'error.reason == "trimmed"', "True")
+    ),
+    # A slow counterparty has a cursor, not a queue.
+    "slow-reader-gets-a-queue": _mutation("slow reader", 0, (f"{_CONNECTION}.pause_writing", "", "return")),
+    # Passwords and failed logons never enter the log.
+    "password-enters-the-log": _mutation(
+        "orders",
+        0,
+        (
+            f"{_CONNECTION}.data_received",
+            "",
+            "if self._publisher.is_ready: self._publisher.publish(Step(self._name, self.id, 'plain', 0, 0, data, ()))",
+        ),
+    ),
+    "wrong-password-gets-an-answer": _mutation(
+        "stranger", 0, ("sequencer.fix._admission:objection", "", "return ''")
+    ),
+}
+
+planted = partial(mutations.planted, mutations=MUTATIONS)
+
+
+def hunt(name):
+    """Return the first history that breaks a property only with the fault, and whether it is that of the hint."""
+    focus, hint, _ = MUTATIONS[name]
+    for variant in dict.fromkeys((hint, *range(SEEDS))):
+        with planted(name):
+            outcome = play(seed := focused_seed(focus, variant))
+        # An error in the planted code itself proves nothing.
+        if outcome.broken and 'File "mutated' not in outcome.text and not play(seed).broken:
+            return outcome, variant == hint
+    return None, False

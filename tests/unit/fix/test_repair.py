@@ -1,0 +1,136 @@
+"""Day files of the real size, and their repair from a log in memory. `make life-fix` has only days of a few KiB."""
+
+import asyncio
+import itertools
+import os
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+from life.fix.desk import REPORT, gateway_class
+from sequencer.errors import FailedError, SubscriptionEndedError
+from sequencer.fix import Counterparty
+from sequencer.fix._day_files import PART_BYTES
+from sequencer.fix._dictionary import pack
+from sequencer.fix._records import Agreed, Step, Terms, encode_record
+from sequencer.fix._repair import repair
+from sequencer.fix._state import Facts, FixState
+from sequencer.fix._store import Store
+from sequencer.gateway import LogMessage
+from sequencer.types import FrameKind
+
+COUNT = 3000
+
+
+class Gateway:
+    """The state and the files of a gateway, which has read a log or starts from a snapshot at its end."""
+
+    def __init__(self, directory, log, snapshot=None):
+        self.log, self.floor, self.passes, self.sent = log, 0, [], []
+        self.translators = gateway_class("current", {})._translators
+        facts = Facts() if snapshot is None else msgspec.msgpack.decode(snapshot, type=Facts)
+        self.store, self.state = Store(directory), FixState(facts, self.translators, self)
+        for session in facts.sessions.values():
+            self.store.open(session)
+        for message in log if snapshot is None else ():
+            self.state.apply(message)
+            self.store.flush_full()
+        self.store.flush()
+        self.files = self.store.days["acme"]
+
+    def on_day(self, session):
+        self.store.open(session)
+
+    def on_entry(self, session, entry, data, position):
+        self.store.append(session, data, position)
+        self.sent += [entry] * entry[1]
+
+    def on_record(self, record):
+        pass
+
+    async def read_log(self, begin, end):
+        if begin < self.floor:
+            raise SubscriptionEndedError("It is trimmed.", reason="trimmed", position=self.floor)
+        self.passes.append([one for one in self.log if begin <= one.position < end])
+        for message in self.passes[-1]:
+            yield message
+
+    def repair(self):
+        asyncio.run(repair(self.state, self.store, self.translators, self))
+
+    def read(self, number=1):
+        found = []
+        while number <= COUNT and (entries := self.files.read(number, 32)):
+            found += entries
+            number += len(entries)
+        return found
+
+
+def frame(index, value, schema_id=0):
+    return LogMessage(64 * (index + 1), index, FrameKind.MESSAGE, 1, 1, index, 0, schema_id, value)
+
+
+@pytest.fixture
+def day(tmp_path):
+    """A day of several parts. Some messages are larger than one read, and one is larger than a part."""
+    packed = pack(())
+    terms = Terms(Counterparty(name="acme", account="1", options={"desk": "x"}), packed.digest, 1, None)
+    records = [Agreed("acme", terms, 0, 0, packed.data)]
+    for number in range(1, COUNT + 1):
+        size = PART_BYTES + 1 if number == 1000 else 400 if number % 200 else 40_000
+        records.append(
+            Step("acme", 1, "plain", 0, number + 1, b"in", ((b"j", b"58=%0*d\x01" % (size, number)),))
+        )
+    log = [frame(index, encode_record(one)) for index, one in enumerate(records)]
+    first = Gateway(tmp_path, log)
+    parts = sorted(first.files.directory.iterdir())
+    assert len(parts) >= 4
+    snapshot = msgspec.msgpack.encode(first.state.facts)
+    return SimpleNamespace(first=first, parts=parts, restart=lambda: Gateway(tmp_path, log, snapshot))
+
+
+def test_each_number_is_found_in_any_order(day):
+    assert day.first.read() == day.first.sent
+    for number in (COUNT, 1, 1000, 999, 1001, 200, 2345, 201):
+        assert day.first.files.read(number, 1) == [day.first.sent[number - 1]]
+
+
+def test_whole_files_need_no_log_and_one_listing(day, monkeypatch):
+    gateway, listings, listdir = day.restart(), itertools.count(), os.listdir
+    assert gateway.read() == []
+    monkeypatch.setattr(os, "listdir", lambda path: (next(listings), listdir(path))[1])
+    gateway.repair()
+    assert (gateway.read(), gateway.passes, next(listings)) == (day.first.sent, [], 1)
+
+
+@pytest.mark.parametrize("index", [0, 2, -1])
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_only_the_harmed_part_is_rebuilt(day, index, is_deleted):
+    part = day.parts[index]
+    part.unlink() if is_deleted else os.truncate(part, part.stat().st_size // 2)
+    gateway = day.restart()
+    gateway.repair()
+    assert gateway.read() == day.first.sent
+    assert 0 < sum(map(len, gateway.passes)) < COUNT // 2
+
+
+def test_messages_behind_a_hole_stay_available_when_the_log_is_trimmed(day):
+    day.parts[1].unlink()
+    gateway = day.restart()
+    gateway.floor = gateway.log[-1].position
+    gateway.repair()
+    first = gateway.files.trusted.number
+    assert f"below number {first} are not on this disk" in gateway.files.trouble
+    assert (gateway.read(first - 1), gateway.read(first)) == ([], day.first.sent[first - 1 :])
+
+
+def test_an_undecodable_output_stops_the_gateway_but_not_a_repair(day):
+    with pytest.raises(FailedError, match="cannot decode the message of schema"):
+        day.first.state.apply(frame(COUNT + 1, None, REPORT))
+    # The code of that time has decoded it, and has found no recipient.
+    log = day.first.log
+    log.insert(2, log[1]._replace(position=log[1].position + 8, schema_id=REPORT, value=None))
+    day.parts[0].unlink()
+    gateway = day.restart()
+    gateway.repair()
+    assert gateway.read() == day.first.sent
