@@ -99,7 +99,7 @@ def resend(scale: float) -> Iterator[Figure]:
         client.fill_windows([asker], WINDOW, lambda: len(asker.trips_s) >= count)
         client.offer(others, OTHERS_RATE, after(2 * scale))
         during_s, without_s, durations_ms = list[float](), list[float](), list[float]()
-        for _ in range(4):
+        for _ in range(3):
             asker.resent, began_s = 0, time.monotonic()
             # Message 1 is the Logon. The session has been too busy for heartbeats since.
             asker.ask_again(2, count + 1)
