@@ -6,11 +6,13 @@ the order.
 
 import contextlib
 import json
+import os
 import socket
 import statistics
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
 
 from exchange.fix.processes import COMP_ID, fix_gateway
@@ -18,7 +20,7 @@ from exchange.serve import NAMES, TIMEOUT_S, state_at, token, wait_for_all
 from sequencer.local import cpu_s, free_ports
 
 from bench.fix_gateway.client import WAIT_S, Client, after
-from bench.fix_gateway.figures import Figure, times
+from bench.fix_gateway.figures import Figure, costs, times
 from bench.gateway import exchange
 
 _UPGRADE: Final = (
@@ -91,22 +93,28 @@ def trip(scale: float) -> Iterator[Figure]:
         active, acting = [state_at(probe, "/role") for probe in probes].index("active"), pair.acting()
         fix = stack.enter_context(Client([ports[active]], ["TRADER44"], COMP_ID))
         connection = stack.enter_context(socket.create_connection(("127.0.0.1", pair.ports[acting]), WAIT_S))
-        sides: dict[str, tuple[Callable[[Callable[[], bool]], list[float]], int]] = {
-            "FIX": (lambda until: fix.fill_windows(fix.sessions, 1, until), gateways[active].pid),
-            "WebSocket": (WebSocket(connection, 4).one_by_one, pair.gateways[acting].pid),
+        sides: dict[str, Callable[[Callable[[], bool]], list[float]]] = {
+            "FIX": partial(fix.fill_windows, fix.sessions, 1),
+            "WebSocket": WebSocket(connection, 4).one_by_one,
         }
-        for run, _ in sides.values():
+        parts = {
+            "FIX gateways": [one.pid for one in gateways],
+            "WebSocket gateways": [one.pid for one in pair.gateways],
+            "replicas": [one.pid for one in pair.replicas],
+            "nodes": [one.pid for one in pair.cluster.nodes.values()],
+            "client": [os.getpid()],
+        }
+        for run in sides.values():
             run(after(scale))
         trips_s = defaultdict[str, list[float]](list)
-        gateway_s, client_s = defaultdict[str, float](float), defaultdict[str, float](float)
-        for name, (run, pid) in 20 * list(sides.items()):
-            before_s = cpu_s(pid), time.process_time()
+        used_s = {name: dict.fromkeys(parts, 0.0) for name in sides}
+        for name, run in 20 * list(sides.items()):
+            before_s = {part: sum(map(cpu_s, pids)) for part, pids in parts.items()}
             trips_s[name] += run(after(0.5 * scale))
-            gateway_s[name] += cpu_s(pid) - before_s[0]
-            client_s[name] += time.process_time() - before_s[1]
+            for part, pids in parts.items():
+                used_s[name][part] += sum(map(cpu_s, pids)) - before_s[part]
         for name, found in trips_s.items():
-            gateway_us, client_us = (used_s[name] / len(found) * 1e6 for used_s in (gateway_s, client_s))
-            cost = f"CPU time per order in us: active gateway {gateway_us:.0f}, client {client_us:.0f}"
-            yield Figure(f"{name}: {times(found)}; {cost}")
+            yield Figure(f"{name}: {times(found)}")
+            yield Figure(costs(dict.fromkeys(parts, 0.0), used_s[name], len(found)))
         ours, theirs = map(statistics.median, trips_s.values())
         yield Figure(f"ratio of p50: {ours / theirs:.2f}", "at most 1", ours <= theirs)
