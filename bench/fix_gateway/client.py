@@ -276,7 +276,7 @@ def _turns(until: Callable[[], object], what: str) -> Iterator[None]:
     is_late = after(WAIT_S)
     while not until():
         if is_late():
-            raise SystemExit(f"The client has waited {WAIT_S:.0f} s in vain for {what}.")
+            raise TimeoutError(f"The client has waited {WAIT_S:.0f} s in vain for {what}.")
         yield
 
 

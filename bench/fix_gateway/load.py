@@ -61,7 +61,7 @@ def rate(scale: float) -> Iterator[Figure]:
 
 def sessions(scale: float) -> Iterator[Figure]:
     """500 sessions with HeartBtInt 1, at 1,000 orders/s in all; then with four orders of each session in flight."""
-    with venue_for(CROWD) as venue, Client([venue.port], comp_ids(CROWD), ACCEPTOR, heartbeat_s=1) as client:
+    with venue_for(CROWD) as venue, _crowd(venue) as client:
         crowd, memory_mib = client.sessions, defaultdict[str, list[float]](list)
         # The gateway's session has a ring buffer of 8 MiB, whose pages count as memory from their first use.
         client.fill_windows(crowd, 1, lambda: len(crowd[0].trips_s) >= WARMUP_ORDERS / CROWD * scale)
@@ -133,15 +133,16 @@ def takeover(scale: float) -> Iterator[Figure]:
 
 def crowd_takeover(scale: float) -> Iterator[Figure]:
     """The same with the lifeline, for 500 sessions at 1,000 orders/s in all."""
-    with (
-        venue_for(CROWD) as venue,
-        Client(list(venue.ports.values()), comp_ids(CROWD), ACCEPTOR, heartbeat_s=1) as client,
-    ):
+    with venue_for(CROWD) as venue, _crowd(venue) as client:
         for fault in TAKEOVER_MS_MAX:
             runs = [sorted(_fail(venue, client, fault, CROWD_RATE)) for _ in range(max(1, round(5 * scale)))]
             places = {"first": 0, "median": CROWD // 2, "last": -1}
             parts = (f"{name} {spread([run[at] for run in runs], ' ms')}" for name, at in places.items())
             yield Figure(f"{fault}, by session: {', '.join(parts)}")
+
+
+def _crowd(venue: Venue) -> Client:
+    return Client(list(venue.ports.values()), comp_ids(CROWD), ACCEPTOR, heartbeat_s=1)
 
 
 def _fail(venue: Venue, client: Client, fault: str, orders_per_s: float) -> list[float]:
