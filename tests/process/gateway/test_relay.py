@@ -270,8 +270,8 @@ def test_without_a_relay_only_the_active_gateway_listens_at_a_port_that_is_activ
 
 @pytest.fixture(scope="module")
 def pair(cluster):
-    """Run two gateways whose clients stay during elections. Only the second one may open 1,024 files at its start."""
-    group, more = Group(cluster, "pair"), "active_only = true\nstays = true\n"
+    """Run two gateways whose clients stay during elections. The warm one starts with a limit of 1,024 files."""
+    group, more = Group(cluster, "pair"), "active_only = true\nstays = true\nis_quiet = true\n"
     with (
         group.start("east", more=more, timeout_s=PATIENT_S) as east,
         group.start(

@@ -22,6 +22,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     tls: str = ""
     active_only: bool = False
     stays: bool = False
+    is_quiet: bool = False
 
 
 class Crier(Gateway):
@@ -35,7 +36,7 @@ class Crier(Gateway):
         assert isinstance(config, Config)
         self._port, self._active_only = config.port, config.active_only
         self._tls = Tls(config.tls, is_server=True).context if config.tls else None
-        self._stays = config.stays
+        self._stays, self._is_quiet = config.stays, config.is_quiet
         self._number = 0
         self._clients: set[asyncio.StreamWriter] = set()
 
@@ -71,7 +72,7 @@ class Crier(Gateway):
 
     def on_tick(self) -> None:
         """Publish a word while active."""
-        if self.link.may_speak:
+        if self.link.may_speak and not self._is_quiet:
             self._number += 1
             with contextlib.suppress(NotActiveError):
                 self.link.publish(Word(str(os.getpid()), self._number)).add_done_callback(_ignore)
