@@ -4,11 +4,14 @@ import contextlib
 import statistics
 import tempfile
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 from exchange.answers import percentiles_us
 from sequencer.local import cpu_s
+from sequencer.node import Timing
 from support.fix.quickfix import Terms
 from support.fix.venue import Venue, cluster_with_lifelines, counterparties
 from support.processes.cluster import Cluster
@@ -29,12 +32,19 @@ def comp_ids(count: int) -> list[str]:
 
 
 @contextlib.contextmanager
-def venue_for(count: int, *, has_lifeline: bool = True) -> Iterator[Venue]:
-    """Run three nodes that sync, one replica, and an active and a warm gateway; all with their default timing."""
+def venue_for(count: int, *, has_lifeline: bool = True, timing: Timing | None = None) -> Iterator[Venue]:
+    """Run three nodes that sync, one replica, and an active and a warm gateway.
+
+    Args:
+        timing: Timing of the nodes; by default their own. The takeover timeout is the shortest that it allows.
+    """
+    timing = timing or Timing()
+    options = ("--timeout", str(4 * timing.election_timeout_ms / 1000))
+    change = partial(msgspec.structs.replace, timing=timing)
     with (
         tempfile.TemporaryDirectory(prefix="bench-fix-") as name,
-        (cluster_with_lifelines if has_lifeline else Cluster)(Path(name)) as cluster,
-        Venue(cluster, counterparties(*map(Terms, comp_ids(count)))) as venue,
+        (cluster_with_lifelines if has_lifeline else Cluster)(Path(name), change=change) as cluster,
+        Venue(cluster, counterparties(*map(Terms, comp_ids(count))), options=options) as venue,
     ):
         yield venue
 

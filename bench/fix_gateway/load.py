@@ -9,6 +9,7 @@ from typing import Final
 
 from exchange.answers import percentiles_us
 from sequencer.local.processes import rss_kib
+from sequencer.node import Timing
 from support.fix.quickfix import Acceptor, Terms
 from support.fix.venue import IN_LINE, Venue
 from support.fix.wire import ACCEPTOR
@@ -117,16 +118,20 @@ def resend(scale: float) -> Iterator[Figure]:
 
 def takeover(scale: float) -> Iterator[Figure]:
     """From SIGUSR1 or SIGKILL until the answer to an order on a new connection. One session at 200 orders/s."""
-    for has_lifeline, faults in ((True, ("handover", "crash")), (False, ("crash",))):
+    setups = {
+        "with the lifeline": (True, Timing()),
+        "without it, and a takeover timeout of 1.2 s": (False, Timing()),
+        "without it, and one of 0.4 s": (False, Timing(election_timeout_ms=100, heartbeat_ms=20)),
+    }
+    for setup, (has_lifeline, timing) in setups.items():
         with (
-            venue_for(1, has_lifeline=has_lifeline) as venue,
+            venue_for(1, has_lifeline=has_lifeline, timing=timing) as venue,
             Client(list(venue.ports.values()), comp_ids(1), ACCEPTOR, retry_s=0.005) as client,
         ):
-            for fault in faults:
+            for fault in TAKEOVER_MS_MAX if has_lifeline else ("crash",):
                 count = max(1, round((9 if has_lifeline else 5) * scale))
                 waits_ms = [_fail(venue, client, fault, 200)[0] for _ in range(count)]
-                text = f"{fault}, {'with' if has_lifeline else 'without'} the lifeline: {spread(waits_ms, ' ms')}"
-                limit_ms = TAKEOVER_MS_MAX[fault]
+                text, limit_ms = f"{fault}, {setup}: {spread(waits_ms, ' ms')}", TAKEOVER_MS_MAX[fault]
                 is_met = statistics.median(waits_ms) <= limit_ms
                 yield Figure(text, f"at most {limit_ms} ms", is_met) if has_lifeline else Figure(text)
 
