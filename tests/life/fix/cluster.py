@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from sequencer._bodies import encode_body
+from sequencer._native import CoreState
 from sequencer.errors import (
     LogFullError,
     NotActiveError,
@@ -24,7 +25,6 @@ from sequencer.types import FrameKind
 
 GROUP = "fix"
 PAYLOAD_BYTES_MAX = 8192
-_RESTORE_GAP = 1 << 20
 
 
 class Frame(NamedTuple):
@@ -57,6 +57,7 @@ class Cluster:
 
     Attributes:
         floor: Position in front of which the log is trimmed.
+        restores: Number of restores, also the lost ones. The frame of a restore has its own as the epoch.
         readers: Functions that get each new frame.
         refuses_in: Number of messages after which the leader refuses one; negative for never.
         full_until_s: Until then it refuses all.
@@ -66,7 +67,7 @@ class Cluster:
     def __init__(self, ground):
         self.ground, self.frames, self.readers = ground, [], []
         self.end, self.floor, self.term, self.is_up = 4096, 0, 1, True
-        self.holder, self.role_epoch = None, 0
+        self.holder, self.role_epoch, self.restores = None, 0, 0
         self.refuses_in, self.full_until_s, self.banned = -1, 0.0, {}
         self._seats, self._open, self._vacant_until_s = {}, [], 0.0
         ground.every(0.2, self._tick)
@@ -127,9 +128,9 @@ class Cluster:
 
     def cut_back(self, frames):
         """Keep only these frames, as a restore does. Positions stay unique, but epochs and sequences repeat."""
-        self.frames, self.end = list(frames), self.end + _RESTORE_GAP
+        self.frames, self.end = list(frames), CoreState.restored_start(self.end)
         self.role_epoch = max((one.epoch for one in frames if one.kind is FrameKind.ROLE_GRANTED), default=0)
-        self.holder, self._open, self._vacant_until_s = None, [], 0.0
+        self.holder, self._open, self._vacant_until_s, self.restores = None, [], 0.0, self.restores + 1
         sequences = {one.source: one.sequence for one in frames if one.kind is FrameKind.MESSAGE}
         for seat in self._seats.values():
             seat.sequence = sequences.get(seat.id, 0)

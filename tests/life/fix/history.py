@@ -6,7 +6,6 @@ import shutil
 from life.fix import disks
 from life.fix.desk import BAD_SYMBOLS, BREAK_S, CANCEL_ALL, PASSWORD, PLACE, write_config
 from life.fix.ground import dice_of
-from life.fix.ledger import NOTE
 from life.fix.system import System
 from life.fix.wire import Pipe, seal, stamp
 from life.story import require
@@ -19,7 +18,7 @@ class History(System):
 
     def __init__(self, ground):
         super().__init__(ground)
-        self._copies, self._restored_to, self._restores_max = [], None, 0
+        self._copies, self._restored_to = [], []
         self._resets_at, self._quiet_s = {}, self.setting.period_s + BREAK_S
 
     async def play(self, steps):
@@ -186,12 +185,14 @@ class History(System):
 
     async def _restore(self, dice):
         cluster = self.cluster
-        first = next(one.end for one in cluster.frames if one.payload.startswith(NOTE))
-        least = sum(one.position < max(first, cluster.floor) for one in cluster.frames)
+        least = max(1, sum(one.position < cluster.floor for one in cluster.frames))
         kept = cluster.frames[: max(least, len(cluster.frames) - dice.choice((0, 1, 2, 5, 20, 60, 200)))]
-        if self._restored_to is not None and len(self._restored_to) >= least and dice.random() < 0.5:
-            kept = self._restored_to
-        self._restored_to, cluster.is_up = kept, False
+        earlier = [
+            one for one in self._restored_to if one[-1].end >= cluster.floor and one[-1] in cluster.frames
+        ]
+        kept = dice.choice([kept, *earlier])
+        self._restored_to.append(kept)
+        cluster.is_up = False
         for host in self.hosts.values():
             host.kill()
             self._harm_disk(host, dice)
@@ -200,7 +201,7 @@ class History(System):
         cluster.cut_back(kept)
         self.audit.start_again()
         self.service.start_again()
-        cluster.append(FrameKind.CLUSTER_VERSION, cause=kept[-1].end)
+        cluster.append(FrameKind.CLUSTER_VERSION, epoch=cluster.restores, cause=kept[-1].end)
         cluster.close_all()
         cluster.elect()
         for name in self.hosts:
@@ -209,11 +210,9 @@ class History(System):
         await self.until(
             lambda: len(self.books) == len(self.peers), "the session comes back", "one has no terms"
         )
-        # One skip cannot pass two, and no number is right after a lost reset outside the schedule.
-        depth = len(self.audit.ledger.restores)
-        is_outrun, self._restores_max = depth < self._restores_max, max(depth, self._restores_max)
+        # No number is right after a lost reset outside the schedule.
         for name, peer in self.peers.items():
-            if is_outrun or self._resets_at[kept[-1].position].get(name, 0) != peer.resets - peer.periods:
+            if self._resets_at[kept[-1].position].get(name, 0) != peer.resets - peer.periods:
                 self.tell(f"a person resets both sides of {name}")
                 await self._reset_both(peer)
         await self.request(lambda _: ReleaseSessions(None))

@@ -12,7 +12,7 @@ from sequencer.fix._records import Agreed, Check, Hold, NewDay, Removed, Step, d
 from sequencer.gateway import Note
 from sequencer.types import FrameKind
 
-NOTE = b"seqgwnt1"
+_NOTE = b"seqgwnt1"
 
 
 class Numbered(NamedTuple):
@@ -78,15 +78,16 @@ class Ledger:
         """Process the next frame."""
         require(PASSWORD.encode() not in frame.payload, "secrets stay secret", f"the log has {frame}")
         if frame.kind is FrameKind.CLUSTER_VERSION:
+            count = frame.epoch - (self.restores[-1].epoch if self.restores else 0)
             self.restores.append(frame)
             lost_s = (frame.time_ns - (self._record_ns or frame.time_ns)) // 10**9
-            self._skipped, self._holds_new = 1_000_000 + 1000 * lost_s, True
+            self._skipped, self._holds_new = 1_000_000 * count + 1000 * lost_s, True
             for book in self.books.values():
                 book.is_held = True
                 book.days[-1].next_out += self._skipped
-        elif frame.payload.startswith(NOTE):
+        elif frame.payload.startswith(_NOTE):
             self._record_ns = frame.time_ns
-            self._on_record(decode_record(Note(frame.payload[len(NOTE) + 4 :]), frame.position), frame)
+            self._on_record(decode_record(Note(frame.payload[len(_NOTE) + 4 :]), frame.position), frame)
         elif frame.schema_id == PLACE:
             client_id = msgspec.msgpack.decode(frame.payload)[1]
             name, serial = client_id.split("-")

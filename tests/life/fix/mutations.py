@@ -92,8 +92,8 @@ MUTATIONS = {
     "restore-skips-no-numbers": _mutation(
         "restore", 0, (f"{_STATE}._skip_lost_history", "restore.skipped", "0")
     ),
-    "two-restores-skip-alike": _mutation(
-        "two restores", 0, (f"{_STATE}.on_restore", "RESTORE_SKIP_PER_S * lost_s", "0")
+    "lost-restores-are-not-counted": _mutation(
+        "two restores", 2, ("sequencer.fix._facts:last_restore", " * restores", "")
     ),
     "restore-holds-no-session": _mutation("restore", 0, (f"{_STATE}.on_restore", "session.is_held = ", "")),
     "lost-orders-run-again": _mutation(
@@ -103,7 +103,7 @@ MUTATIONS = {
         "restore", 0, (f"{_STATE}._send", "0 < message.cause < change.restored_at", "False")
     ),
     "lost-session-begins-anew": _mutation(
-        "lost session", 7, (f"{_STATE}._agree", "self.facts.restore", "LastRestore()")
+        "lost session", 7, (f"{_STATE}._agree", "self.facts.restore", "Facts().restore")
     ),
     "lost-day-begins-anew": _mutation(
         "lost period", 1, (f"{_STATE}._apply_to", "if has_begun_before", "if False")

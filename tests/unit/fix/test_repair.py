@@ -12,9 +12,10 @@ from sequencer.errors import FailedError, SubscriptionEndedError
 from sequencer.fix import Counterparty
 from sequencer.fix._day_files import PART_BYTES
 from sequencer.fix._dictionary import pack
+from sequencer.fix._facts import Facts
 from sequencer.fix._records import Agreed, Step, Terms, encode_record
 from sequencer.fix._repair import repair
-from sequencer.fix._state import Facts, FixState
+from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
 from sequencer.gateway import LogMessage
 from sequencer.types import FrameKind

@@ -11,13 +11,14 @@ from sequencer.errors import SequencerError
 from sequencer.fix._connection import Connection
 from sequencer.fix._duties import Duties
 from sequencer.fix._entries import Entry
+from sequencer.fix._facts import Facts, SessionState
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._publisher import Publisher
 from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
 from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup, identity_of
-from sequencer.fix._state import Facts, FixState, SessionState
+from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
 from sequencer.gateway import DemoteReason, GatewayState, Link
 from sequencer.types import Position

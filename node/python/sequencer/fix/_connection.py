@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from sequencer._native import FixSession
 from sequencer.errors import RejectedError, StorageError
 from sequencer.fix._entries import Entry
+from sequencer.fix._facts import SessionState
 from sequencer.fix._mapping import Encoded, encode
 from sequencer.fix._message import NOT_AVAILABLE, OTHER, FixMessage, Refuse
 from sequencer.fix._records import Mark, Step
 from sequencer.fix._setup import Party
-from sequencer.fix._state import SessionState
 from sequencer.fix._store import storage_errors
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ state includes everything that was published for it.
 import logging
 from typing import TYPE_CHECKING, Final
 
+from sequencer.fix._facts import SessionState
 from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Terms
 from sequencer.fix._setup import Party, identity_of
-from sequencer.fix._state import SessionState
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor

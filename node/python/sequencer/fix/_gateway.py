@@ -15,11 +15,11 @@ from sequencer.errors import ConfigError
 from sequencer.fix._acceptor import Acceptor
 from sequencer.fix._answers import answer
 from sequencer.fix._config import FixConfig
+from sequencer.fix._facts import Facts
 from sequencer.fix._handshake import Handshake
 from sequencer.fix._mapping import Mapping, Translator, translators_of
 from sequencer.fix._requests import KIND
 from sequencer.fix._setup import Setup, Stamps, read_stamps
-from sequencer.fix._state import Facts
 from sequencer.gateway import DemoteReason, Gateway, LogMessage, Note
 from sequencer.gateway.loader import read_config
 from sequencer.state_machine import MisuseError

@@ -18,9 +18,10 @@ from typing import Final, NamedTuple
 from sequencer.errors import SubscriptionEndedError
 from sequencer.fix._day_files import BEGINNING, PART_BYTES, DayFiles
 from sequencer.fix._entries import Entry, Point
+from sequencer.fix._facts import Change, Facts, SessionState
 from sequencer.fix._mapping import Translator
 from sequencer.fix._records import Hold, Mark, Record, Step, decode_record
-from sequencer.fix._state import Change, Facts, FixState, SessionState
+from sequencer.fix._state import FixState
 from sequencer.fix._store import Store, storage_errors
 from sequencer.gateway import Link, LogMessage, Note
 from sequencer.types import Position

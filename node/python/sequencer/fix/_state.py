@@ -8,13 +8,12 @@ import logging
 from collections.abc import Mapping
 from typing import Final, Protocol, assert_never
 
-import msgspec
-
 from sequencer._native import FixDictionary
 from sequencer.client import Restore
 from sequencer.errors import FailedError
 from sequencer.fix._dictionary import unpack
 from sequencer.fix._entries import Entry, encode_entry
+from sequencer.fix._facts import Change, Facts, SessionState, last_restore
 from sequencer.fix._mapping import Sender, Translator, encode
 from sequencer.fix._records import (
     Agreed,
@@ -35,83 +34,7 @@ from sequencer.state_machine import schema_of
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
-RESTORE_SKIP: Final = 1_000_000
-RESTORE_SKIP_PER_S: Final = 1000
-RESTORE_SKIP_MAX: Final = 1_000_000_000
-"""A restore skips more outgoing numbers than the lost history can have used, also that of an earlier restore to the
-same point. Many engines keep a number in 31 bits."""
-_AFTERMATH_NS: Final = 86_400 * 10**9
 _POSS_RESEND: Final = b"97=Y\x01"
-
-
-class Change(msgspec.Struct, frozen=True, array_like=True):
-    """What decides the messages of a session from a position on, besides the records of that session."""
-
-    position: Position
-    terms: Terms
-    restored_at: int = 0
-    """Position of the last restore."""
-    skipped: int = 0
-    """Outgoing numbers that a restore skips here."""
-    time_ns: int = 0
-
-
-class LastRestore(msgspec.Struct, array_like=True):
-    """The last restore. It also concerns sessions and days whose first record it has lost, and that begin again."""
-
-    position: int = 0
-    time_ns: int = 0
-    skipped: int = 0
-    holds_until_ns: int = 0
-    """A session that begins earlier is held. The first release ends that."""
-
-
-class SessionState(msgspec.Struct, kw_only=True):
-    """One session."""
-
-    name: str
-    day: Position
-    """Position at which the numbers were last reset."""
-    previous_day: int = 0
-    changes: list[Change]
-    """The terms at that position, and each change since."""
-    written_ns: int = 0
-    ends_ns: int = 0
-    next_in: int = 1
-    next_out: int = 1
-    digest: int = 0
-    last_position: int = 0
-    """Position of the day's last entry."""
-    checked_digest: int = 0
-    """The digest at the last `Check`."""
-    is_unconfirmed: bool = False
-    """Whether the next `Check` must state that digest."""
-    is_logged_on: bool = False
-    left_ns: int | None = None
-    """When the counterparty left, until it returns or its orders are cancelled."""
-    is_held: bool = False
-    is_held_by_restore: bool = False
-    restored_ns: int = 0
-    restored_below: int = 0
-    """Number of the first Logon since the restore."""
-
-    @property
-    def terms(self) -> Terms:
-        """The current terms."""
-        return self.changes[-1].terms
-
-
-class Facts(msgspec.Struct, kw_only=True):
-    """The content of a snapshot."""
-
-    sessions: dict[str, SessionState] = {}
-    dictionaries: dict[str, bytes] = {}
-    announced: tuple[Mark, int, int, int] | None = None
-    """A mark that waits for its command, with the source, epoch and sequence that this must have."""
-    checked_at: Position = Position(0)
-    time_ns: int = 0
-    """Time of the last record. Which other messages a gateway reads depends on its code."""
-    restore: LastRestore = msgspec.field(default_factory=LastRestore)
 
 
 class Listener(Protocol):
@@ -336,14 +259,10 @@ class FixState:
 
     def on_restore(self, restore: Restore) -> None:
         """Hold all sessions, and skip the outgoing numbers that the lost history may have used."""
-        time_ns = restore.timestamp_ns
-        lost_s = max(0, time_ns - (self.facts.time_ns or time_ns)) // 10**9
-        skipped = min(RESTORE_SKIP + RESTORE_SKIP_PER_S * lost_s, RESTORE_SKIP_MAX)
-        self.facts.announced = None
-        self.facts.restore = LastRestore(restore.position, time_ns, skipped, time_ns + _AFTERMATH_NS)
+        self.facts.announced, self.facts.restore = None, last_restore(restore, self.facts.time_ns)
         for session in self.sessions.values():
             session.is_held = session.is_held_by_restore = True
-            self._skip_lost_history(session, restore.position, time_ns)
+            self._skip_lost_history(session, restore.position, restore.timestamp_ns)
 
     def _skip_lost_history(self, session: SessionState, position: Position, time_ns: int) -> None:
         restore = self.facts.restore

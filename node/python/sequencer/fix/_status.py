@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 
 from sequencer.errors import RefusedError
-from sequencer.fix._state import SessionState
+from sequencer.fix._facts import SessionState
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor

@@ -12,7 +12,7 @@ from typing import Final
 from sequencer.errors import StorageError
 from sequencer.fix._day_files import BEGINNING, DayFiles
 from sequencer.fix._entries import Point
-from sequencer.fix._state import SessionState
+from sequencer.fix._facts import SessionState
 from sequencer.types import Position
 
 _UNWRITTEN_BYTES_MAX: Final = 64 << 10

@@ -1,0 +1,100 @@
+"""What the log says about the sessions of a group. A snapshot holds these values, and `FixState` changes them."""
+
+from typing import Final
+
+import msgspec
+
+from sequencer.client import Restore
+from sequencer.fix._records import Mark, Terms
+from sequencer.types import Position
+
+_SKIP_PER_RESTORE: Final = 1_000_000
+_SKIP_PER_S: Final = 1000
+_SKIP_MAX: Final = 1_000_000_000
+"""Many engines keep a number in 31 bits."""
+_RESTORE_BYTES: Final = 1 << 42
+"""Each restore begins its log this far behind the one before, also if a later restore loses that log."""
+_AFTERMATH_NS: Final = 86_400 * 10**9
+
+
+class Change(msgspec.Struct, frozen=True, array_like=True):
+    """What decides the messages of a session from a position on, besides the records of that session."""
+
+    position: Position
+    terms: Terms
+    restored_at: int = 0
+    """Position of the last restore."""
+    skipped: int = 0
+    """Outgoing numbers that a restore skips here."""
+    time_ns: int = 0
+
+
+class LastRestore(msgspec.Struct, array_like=True):
+    """The last restore. It also concerns sessions and days whose first record it has lost, and that begin again."""
+
+    position: int = 0
+    time_ns: int = 0
+    skipped: int = 0
+    holds_until_ns: int = 0
+    """A session that begins earlier is held. The first release ends that."""
+
+
+class SessionState(msgspec.Struct, kw_only=True):
+    """One session."""
+
+    name: str
+    day: Position
+    """Position at which the numbers were last reset."""
+    previous_day: int = 0
+    changes: list[Change]
+    """The terms at that position, and each change since."""
+    written_ns: int = 0
+    ends_ns: int = 0
+    next_in: int = 1
+    next_out: int = 1
+    digest: int = 0
+    last_position: int = 0
+    """Position of the day's last entry."""
+    checked_digest: int = 0
+    """The digest at the last `Check`."""
+    is_unconfirmed: bool = False
+    """Whether the next `Check` must state that digest."""
+    is_logged_on: bool = False
+    left_ns: int | None = None
+    """When the counterparty left, until it returns or its orders are cancelled."""
+    is_held: bool = False
+    is_held_by_restore: bool = False
+    restored_ns: int = 0
+    restored_below: int = 0
+    """Number of the first Logon since the restore."""
+
+    @property
+    def terms(self) -> Terms:
+        """The current terms."""
+        return self.changes[-1].terms
+
+
+class Facts(msgspec.Struct, kw_only=True):
+    """The content of a snapshot."""
+
+    sessions: dict[str, SessionState] = {}
+    dictionaries: dict[str, bytes] = {}
+    announced: tuple[Mark, int, int, int] | None = None
+    """A mark that waits for its command, with the source, epoch and sequence that this must have."""
+    checked_at: Position = Position(0)
+    time_ns: int = 0
+    """Time of the last record. Which other messages a gateway reads depends on its code."""
+    restore: LastRestore = msgspec.field(default_factory=LastRestore)
+
+
+def last_restore(restore: Restore, record_ns: int) -> LastRestore:
+    """Decide how many outgoing numbers a restore skips: more than any lost history has used or skipped itself.
+
+    Args:
+        record_ns: Time of the last record in front of it; 0 for none.
+    """
+    time_ns = restore.timestamp_ns
+    restores = max(1, restore.position // _RESTORE_BYTES - restore.ancestor_end // _RESTORE_BYTES)
+    lost_s = max(0, time_ns - (record_ns or time_ns)) // 10**9
+    skipped = min(_SKIP_PER_RESTORE * restores + _SKIP_PER_S * lost_s, _SKIP_MAX)
+    return LastRestore(restore.position, time_ns, skipped, time_ns + _AFTERMATH_NS)
