@@ -206,6 +206,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 		cargo run $(SIMULATOR) -- mutations --first "$$first" --bound 10000; done
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-wire --test suite fuzz_
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
+	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-fix --test suite fuzz_
 	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS) LIFE_BACKUP_FIRST=$(COMMIT_SEED) LIFE_BACKUP_SEEDS=$(SOAK_BACKUP_SEEDS) LIFE_OPERATOR_FIRST=$(COMMIT_SEED) LIFE_OPERATOR_SEEDS=$(SOAK_OPERATOR_SEEDS) \
 		LIFE_FIX_FIRST=$(COMMIT_SEED) LIFE_FIX_SEEDS=$(SOAK_FIX_SEEDS)
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property

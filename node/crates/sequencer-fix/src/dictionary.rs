@@ -47,6 +47,8 @@ pub struct FieldType {
     pub kind: Kind,
     /// The field that states the length of this data field.
     pub length_tag: Option<u32>,
+    /// The data field whose length this one states.
+    pub data_tag: Option<u32>,
     /// Its place in `Dictionary::fields`.
     pub index: usize,
     /// The allowed values, sorted; empty for any.

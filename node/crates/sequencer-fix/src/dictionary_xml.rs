@@ -160,8 +160,18 @@ impl<'a> Definitions<'a> {
         }
         values.sort();
         self.names.insert(name, tag);
-        self.fields
-            .insert(tag, FieldType { tag, name: name.to_owned(), kind, length_tag: None, index: 0, values });
+        self.fields.insert(
+            tag,
+            FieldType {
+                tag,
+                name: name.to_owned(),
+                kind,
+                length_tag: None,
+                data_tag: None,
+                index: 0,
+                values,
+            },
+        );
         Ok(())
     }
 
@@ -170,6 +180,11 @@ impl<'a> Definitions<'a> {
         for field in self.fields.values_mut().filter(|field| field.kind == Kind::Data) {
             let named = |suffix| self.names.get(format!("{}{suffix}", field.name).as_str()).copied();
             field.length_tag = Some(named("Len").or_else(|| named("Length")).unwrap_or(field.tag - 1));
+        }
+        let pairs: BTreeMap<_, _> =
+            self.fields.values().filter_map(|it| Some((it.length_tag?, it.tag))).collect();
+        for field in self.fields.values_mut() {
+            field.data_tag = pairs.get(&field.tag).copied();
         }
     }
 

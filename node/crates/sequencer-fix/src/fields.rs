@@ -22,6 +22,8 @@ pub struct Message {
     fields: Vec<Field>,
     /// The first field that could not be read, and the number of good ones in front of it.
     damage: Option<(Fault, usize)>,
+    /// Whether a value contains a separator.
+    has_binary: bool,
 }
 
 impl Message {
@@ -29,7 +31,12 @@ impl Message {
     ///
     /// The dictionary names the data fields, whose values may contain any byte.
     pub fn read(bytes: Vec<u8>, dictionary: &Dictionary) -> Self {
-        let mut message = Self { fields: Vec::with_capacity(bytes.len().min(512) / 6), bytes, damage: None };
+        let mut message = Self {
+            fields: Vec::with_capacity(bytes.len().min(512) / 6),
+            bytes,
+            damage: None,
+            has_binary: false,
+        };
         let mut at = 0;
         while at < message.bytes.len() {
             at = message.read_field(at, dictionary) + 1;
@@ -48,15 +55,16 @@ impl Message {
             return end;
         };
         let start = at + digits + 1;
-        let end = match dictionary.field(tag).and_then(|field| field.length_tag) {
+        let value_end = match dictionary.field(tag).and_then(|field| field.length_tag) {
             None => end,
             Some(length_tag) => self.data_end(start, length_tag).unwrap_or_else(|fault| {
                 self.damage.get_or_insert((fault, self.fields.len()));
                 end
             }),
         };
-        self.fields.push(Field { tag, start: start as u32, end: end as u32 });
-        end
+        self.has_binary |= value_end != end;
+        self.fields.push(Field { tag, start: start as u32, end: value_end as u32 });
+        value_end
     }
 
     fn data_end(&self, start: usize, length_tag: u32) -> Result<usize, Fault> {
@@ -109,7 +117,8 @@ impl Message {
     /// Returns the text that may enter the log.
     ///
     /// Invariant: it contains no password. The values of secret fields are replaced, and the text ends in front of a
-    /// damaged field. A Logon may carry secrets in custom tags, so only its known fields keep their values.
+    /// damaged field. A Logon may carry secrets in custom tags, so only its known fields keep their values. A data
+    /// field may contain a secret one, because it carries another message or its length is too large.
     pub fn without_secrets(&self) -> Vec<u8> {
         const OF_LOGON: [u32; 6] = [
             tag::ENCRYPT_METHOD,
@@ -127,7 +136,8 @@ impl Message {
         };
         let good = &self.fields[..self.damage.map_or(self.fields.len(), |(_, good)| good)];
         let (mut text, mut copied) = (Vec::with_capacity(self.bytes.len()), 0);
-        for field in good.iter().filter(|field| is_secret(&field.tag)) {
+        let contains_secret = |field: &Field| self.has_binary && has_secret_field(self.value(*field));
+        for field in good.iter().filter(|field| is_secret(&field.tag) || contains_secret(field)) {
             text.extend_from_slice(&self.bytes[copied..field.start as usize]);
             text.extend_from_slice(b"***");
             copied = field.end as usize;
@@ -136,6 +146,12 @@ impl Message {
         text.extend_from_slice(&self.bytes[copied..end]);
         text
     }
+}
+
+fn has_secret_field(data: &[u8]) -> bool {
+    let tags =
+        data.split(|byte| *byte == SOH).skip(1).filter_map(|field| field.split(|byte| *byte == b'=').next());
+    tags.filter_map(read_count).any(|found| tag::SECRETS.map(u64::from).contains(&found))
 }
 
 /// Returns the number of bytes in front of the first SOH; all of them if there is none. It reads eight at a time.

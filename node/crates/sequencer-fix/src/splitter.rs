@@ -159,3 +159,28 @@ fn body_end(bytes: &[u8]) -> Result<Option<usize>, Garble> {
         None => Ok(None),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_buffer_keeps_neither_garbage_nor_a_large_message_nor_a_burst() {
+        let starts: [&[u8]; 4] =
+            [b"", b"8=FIX", b"8=FIX.4.4\x019=900\x0135=", b"8=FIX.4.4\x019=60000000\x0135="];
+        for (start, filler) in starts.into_iter().flat_map(|it| [(it, &b"x"[..]), (it, b"8=FIX\x019=")]) {
+            let mut splitter = Splitter::new(1000);
+            let packet = filler.repeat(100 / filler.len());
+            for bytes in [start].into_iter().chain([&packet[..]; 200]) {
+                splitter.feed(bytes);
+                assert!(splitter.buffer.len() <= 1000 + packet.len());
+                while splitter.next_piece().is_some() {}
+            }
+        }
+        let mut splitter = Splitter::new(1000);
+        splitter.feed(&vec![b'x'; 1 << 20]);
+        while splitter.next_piece().is_some() {}
+        splitter.feed(b"8");
+        assert!(splitter.buffer.capacity() <= 4096);
+    }
+}

@@ -54,24 +54,17 @@ impl Encoder<'_> {
             return self.group(body, tag, layout, key, value);
         }
         let text = self.text(key, value)?;
-        match self.dictionary.field(tag).and_then(|field| field.length_tag) {
+        let known = self.dictionary.field(tag);
+        match known.map_or((None, None), |field| (field.length_tag, field.data_tag)) {
             _ if text.is_empty() => body,
-            Some(length_tag) => body.data(length_tag, tag, &text),
-            None if self.is_length(tag, key, siblings)? => body,
-            None => body.text(tag, &text),
+            (Some(length_tag), _) => body.data(length_tag, tag, &text),
+            // The data field writes its length itself.
+            (_, Some(data_tag)) if siblings.iter().any(|(key, _)| self.tag(&key).ok() == Some(data_tag)) => {
+                body
+            }
+            _ => body.text(tag, &text),
         };
         Ok(())
-    }
-
-    /// Returns whether a field is the length of a data field beside it, which writes its length itself.
-    fn is_length(&self, tag: u32, key: &Bound<'_, PyAny>, siblings: &Bound<'_, PyDict>) -> PyResult<bool> {
-        let Ok(name) = key.cast::<PyString>() else { return Ok(false) };
-        let name = name.to_str()?;
-        let data = name.strip_suffix("Len").or_else(|| name.strip_suffix("Length"));
-        match data.and_then(|data| self.dictionary.field_named(data)) {
-            Some(data) if data.length_tag == Some(tag) => siblings.contains(&data.name),
-            _ => Ok(false),
-        }
     }
 
     fn group(
