@@ -16,12 +16,11 @@ from sequencer.object_store import ObjectStore
 from support.fix.audit import Evidence, read_log, resend_whole_day
 from support.fix.desk import TRADED_SYMBOL, Place, Report
 from support.fix.operation import fix
-from support.fix.quickfix import Initiator, Session, Terms, tls_settings
-from support.fix.venue import GATEWAY, IN_LINE, Venue, cluster_with_lifelines, counterparties
+from support.fix.quickfix import Initiator, Session, Terms
+from support.fix.venue import GATEWAY, IN_LINE, Venue, cluster_with_lifelines, counterparties, mutual_tls
 from support.fix.wire import order
 from support.processes.archiver import CopyProcess
 from support.processes.dev_cluster import wait_for
-from support.processes.secure_cluster import Certificates
 
 SESSIONS = (
     Terms("ACME", "FIX.4.4", username="acme", password="open-sesame"),  # noqa: S106
@@ -103,15 +102,7 @@ class TradingDay(contextlib.ExitStack):
         self._site = self.enter_context(contextlib.ExitStack())
         self._sites = 0
         self._options = ("--snapshot-mib", "0.5", *(("--relay-host", "127.0.0.1") if relays else ()))
-        self._settings, self._tls = {}, None
-        if has_tls:
-            certificates = Certificates(directory / "tls")
-            server, client = Path(certificates.write("desk")), Path(certificates.write("trader"))
-            files = {"certificate": "tls.crt", "key": "tls.key", "client_ca": "ca.crt"}
-            self._settings = {"tls": {key: str(server / name) for key, name in files.items()}}
-            self._tls = tls_settings(
-                directory / "keys", client / "ca.crt", client / "tls.crt", client / "tls.key"
-            )
+        self._settings, self._tls = mutual_tls(directory / "tls") if has_tls else (None, None)
 
     def begin(self) -> None:
         """Start everything, and log on."""

@@ -10,7 +10,7 @@ from typing import Self
 from sequencer.local.setup import free_ports
 from support.fix import jars
 from support.fix.desk import PLACE
-from support.fix.quickfix import Terms
+from support.fix.quickfix import Terms, tls_settings
 from support.fix.wire import ACCEPTOR
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import wait_for
@@ -153,6 +153,18 @@ class Venue:
         path = self.cluster.directory / f"{GROUP}-{name}.toml"
         path.with_suffix(".new").write_text("\n".join(lines) + "\n", encoding="utf-8")
         return path.with_suffix(".new").replace(path)
+
+
+def mutual_tls(directory: Path) -> tuple[dict, dict]:
+    """Issue certificates for both sides, and return the `settings` of a `Venue` and the `tls` of an `Initiator`."""
+    # Most tests do not need these slow imports.
+    from support.processes.secure_cluster import Certificates
+
+    certificates = Certificates(directory)
+    server, client = Path(certificates.write("desk")), Path(certificates.write("trader"))
+    files = {"certificate": "tls.crt", "key": "tls.key", "client_ca": "ca.crt"}
+    theirs = tls_settings(directory / "java", client / "ca.crt", client / "tls.crt", client / "tls.key")
+    return {"tls": {key: str(server / name) for key, name in files.items()}}, theirs
 
 
 def cluster_with_lifelines(directory: Path, **options: object) -> Cluster:

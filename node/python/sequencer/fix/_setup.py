@@ -164,6 +164,8 @@ class Setup:
             # The errors of `ssl` name no file.
             file.open().close()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        # QuickFIX/J 2.3.1 reads nothing behind a session ticket of TLS 1.3, so it would never see our Logon.
+        context.num_tickets = 0
         try:
             # With a password, OpenSSL never asks on the terminal.
             context.load_cert_chain(files[0], files[1], password="")
