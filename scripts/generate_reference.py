@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 from msgspec import inspect as shape
-from reference import commands, metrics, python_api, variables
+from reference import commands, fix_config, metrics, python_api, variables
 from sequencer.node.admin_openapi import describe_admin
 from sequencer.node.config import CredentialRole, Durability, Idle, NodeConfig
 
@@ -206,7 +206,7 @@ FILES = {
     REFERENCE / "wire.md": wire_page,
     TYPES: frame_constants,
 }
-PAGE_SETS = (commands, metrics, python_api, variables)
+PAGE_SETS = (commands, fix_config, metrics, python_api, variables)
 """Generators that decide by themselves which pages there are."""
 FOLDERS = (REFERENCE / "commands", REFERENCE / "python")
 """Folders that contain only generated pages."""

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple, Self
 
 from prometheus_client.core import Metric
 from sequencer.archiving.monitoring import BackupMonitor
+from sequencer.fix._metrics import metrics_of
 from sequencer.gateway.metrics import GatewayCollector
 from sequencer.monitoring.exporter import ReportCollector
 from sequencer.node.metrics import COUNTERS, NodeCollector
@@ -67,6 +68,10 @@ def exporters() -> dict[str, tuple[str, list[Row]]]:
         "Gateway": (
             "`sequencer gateway` serves them at the address in `--metrics`. The gateway's class may add its own.",
             GatewayCollector(anything).collect(),
+        ),
+        "FIX gateway": (
+            "It adds these to the metrics of a gateway. `session` is the name of the counterparty.",
+            metrics_of((), {"group": "", "name": ""}),
         ),
         "Archiver": (
             "`sequencer backup archiver` serves them at the address in `--metrics`.",

@@ -77,6 +77,12 @@ def gateway(metric: str, number: str = "0", **labels: str) -> str:
     return series(f"sequencer_gateway_{metric}", sequencer_cluster="main", group="web", name=number, **labels)
 
 
+def fix(metric: str, number: str = "0", session: str = "acme") -> str:
+    """Return the name of a series of one FIX gateway, about a session unless its name is empty."""
+    labels = {"session": session} if session else {}
+    return series(f"sequencer_fix_{metric}", sequencer_cluster="main", group="fix", name=number, **labels)
+
+
 def resource(metric: str, kind: str = "SequencerCluster", name: str = "main", **labels: str) -> str:
     """Return the name of a series about one resource."""
     return series(f"sequencer_operator_{metric}", kind=kind, name=name, **labels)
@@ -155,6 +161,15 @@ def healthy() -> dict[str, str]:
             member("replica_behind_seconds", service="risk", replica=number): always(0),
             gateway("state", number, state="active"): always(number == "0"),
             gateway("lag_bytes", number): always(100),
+            fix("config_is_ignored", number, ""): always(0),
+            fix("certificate_end_seconds", number, ""): always(30 * 86_400),
+        }
+    for session, is_open in (("acme", 1), ("closed", 0)):
+        found |= {
+            fix("is_logged_on", session=session): always(is_open),
+            fix("is_expected", session=session): always(is_open),
+            fix("is_held", session=session): always(not is_open),
+            fix("unsent_messages", session=session): always(0),
         }
     found[series("sequencer_backup_waiting_seconds", sequencer_cluster="main", store="s3://a")] = always(1)
     upkeep = series(

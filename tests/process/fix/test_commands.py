@@ -1,6 +1,6 @@
 """`sequencer fix ...` and `FixAdmin` against real nodes and gateways, with plain sockets as counterparties.
 
-Each test has counterparties of its own on one shared cluster. A restore is in test_trading.py.
+Each test has counterparties of its own on one shared cluster, which requires TLS. A restore is in test_trading.py.
 """
 
 import asyncio
@@ -8,7 +8,6 @@ import io
 import json
 import re
 import shlex
-import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
@@ -31,19 +30,32 @@ from support.fix.operation import (
     wait_for_session,
 )
 from support.fix.quickfix import Terms
-from support.fix.venue import GROUP, counterparties, run_venue
+from support.fix.venue import GATEWAY, GROUP, Venue, counterparties
 from support.fix.wire import Peer, order
-from support.processes.dev_cluster import wait_for
+from support.processes.dev_cluster import retry, wait_for
+from support.processes.gateways import GatewayProcess
+from support.processes.secure_cluster import SecureCluster
 
-NAMES = ("shown", "held", "numbers", "reset", "late", "read", "large", "forged", "gone", "moved")
+RULES = """
+[identities]
+client = {publish = "all", read = "all", ask = "all"}
+gateway = {publish = "all", read = "all", groups = ["fix"]}
+support = {publish = [0], read = "all", groups = ["fix_admin"]}
+"""
+NAMES = ("guarded", "shown", "held", "numbers", "reset", "late", "read", "large", "forged", "gone", "moved")
 
 
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
     sessions = counterparties(*(Terms(name.upper()) for name in NAMES))
     sessions["read"] |= {"password": "open-sesame"}
-    with run_venue(tmp_path_factory.mktemp("fix"), sessions) as venue:
-        yield venue
+    with (
+        SecureCluster(tmp_path_factory.mktemp("fix"), RULES) as cluster,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        patch.setenv("SEQUENCER_TLS_DIR", cluster.certificates.write("operator"))
+        with Venue(cluster, sessions) as venue:
+            yield venue
 
 
 def follow(venue, text):
@@ -228,6 +240,17 @@ def test_a_request_counts_only_under_the_role_of_the_administrators(venue):
     assert not session(venue, "forged").held_by
 
 
+def test_only_an_identity_with_the_group_of_the_administrators_may_ask(venue):
+    def hold(identity):
+        return fix(venue, "hold", "guarded", "--tls-dir", venue.cluster.certificates.write(identity))
+
+    for identity in ("client", "gateway"):
+        refused = hold(identity)
+        assert (refused.code, "with fix_admin in `groups`" in refused.error) == (5, True), refused
+    assert not session(venue, "guarded").held_by
+    assert hold("support").out.startswith("guarded is held.")
+
+
 def test_only_a_session_that_has_left_the_file_is_removed(venue):
     log_out(log_on(venue, "gone"))
     assert "Delete it from the files" in fix(venue, "remove", "gone").error
@@ -242,15 +265,28 @@ def test_only_a_session_that_has_left_the_file_is_removed(venue):
     assert "gone" not in [one.name for one in administration(venue).sessions().sessions]
 
 
+def test_with_two_groups_a_command_needs_a_name_and_reaches_only_that_group(venue):
+    config = venue.cluster.directory / "second.toml"
+    config.write_text('port = 0\ncomp_id = "SECOND"\n')
+    with GatewayProcess(venue.cluster, GATEWAY, "second", "a", "--config", str(config)):
+        assert fix(venue, "hold", "--all", "--group", "second").out == "The group second has no sessions.\n"
+        assert not session(venue, "moved").held_by
+
+        def is_ambiguous():
+            assert "gateways: fix, second. Name one" in fix(venue, "sessions", "--group", "").error
+
+        retry(is_ambiguous)
+
+
 def test_a_command_outlasts_a_takeover_and_a_restarted_gateway_repeats_no_request(venue):
     admin, old = administration(venue), venue.active()
     admin.hold(["moved"])
     admin.release(["moved"])
-    old.process.send_signal(signal.SIGSTOP)
+    old.pause()
     assert admin.hold(["late"]).status.gateway != old.name
     old.kill()
     venue.restart(old)
-    venue.active().process.send_signal(signal.SIGUSR1)
+    venue.active().hand_over()
     wait_for(lambda: venue.active() is old or None, "the role is back")
 
     assert [one.held_by for one in admin.sessions("late", "moved").sessions] == ["administrator", ""]

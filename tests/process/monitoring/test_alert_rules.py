@@ -18,6 +18,7 @@ from support.alert_series import (
     always,
     changed,
     condition,
+    fix,
     gateway,
     healthy,
     member,
@@ -38,6 +39,12 @@ Changes = dict[str, str | None]
 """Samples of changed series by name; None removes a series."""
 OF_RISK = {**CLUSTER, "service": "risk"}
 CHECK = {"service": "risk", "handler": "Risk.check"}
+OF_FIX = {"namespace": "trading", "group": "fix"}
+OF_ACME = {**OF_FIX, "session": "acme"}
+ONLY_IN_TROUBLE = {
+    *("sequencer_verdict", "sequencer_fix_is_in_doubt"),
+    *("sequencer_fix_lacks_messages", "sequencer_fix_mapping_errors_total"),
+}
 NOT_READY: Changes = {
     **{replica("is_ready", one): always(0) for one in REPLICAS},
     **changed("Ready", "ReplicasNotReady", 0, *RISK),
@@ -250,6 +257,61 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "The new version of service trading/risk has failed, and will not be promoted.",
     ),
     (
+        "SequencerFixSessionInDoubt",
+        {**{fix("is_in_doubt", one): always(1) for one in REPLICAS}, fix("is_logged_on"): always(0)},
+        OF_ACME,
+        "A gateway of trading/fix cannot compute the messages of the FIX session acme, and does not serve it.",
+    ),
+    (
+        "SequencerFixSessionHeld",
+        {fix("is_held"): always(1), fix("is_logged_on"): always(0)},
+        OF_ACME,
+        "The FIX session acme of trading/fix cannot log on until it is released.",
+    ),
+    (
+        "SequencerFixSessionAbsent",
+        {fix("is_logged_on"): always(0)},
+        OF_ACME,
+        "The FIX session acme of trading/fix is not logged on during its hours.",
+    ),
+    (
+        "SequencerFixSessionBehind",
+        {fix("unsent_messages"): always(5000)},
+        OF_ACME,
+        "5000 messages wait for the FIX session acme of trading/fix.",
+    ),
+    (
+        # The first failure of this process.
+        "SequencerFixMappingFails",
+        {fix("mapping_errors_total"): "_x40 1+0x100"},
+        OF_ACME,
+        "The mapping of trading/fix has failed for the FIX session acme.",
+    ),
+    (
+        "SequencerFixMappingFails",
+        {fix("mapping_errors_total"): "1+0x40 2+0x100"},
+        OF_ACME,
+        "The mapping of trading/fix has failed for the FIX session acme.",
+    ),
+    (
+        "SequencerFixCannotResend",
+        {fix("lacks_messages", "1", one): always(1) for one in ("acme", "closed")},
+        {**OF_FIX, "name": "1"},
+        "Gateway 1 of trading/fix lacks FIX messages of the day, and cannot resend them.",
+    ),
+    (
+        "SequencerFixConfigIgnored",
+        {fix("config_is_ignored", "1", ""): always(1)},
+        OF_FIX,
+        "A FIX gateway of trading/fix has invalid files, and cannot start again.",
+    ),
+    (
+        "SequencerFixCertificateExpiring",
+        {fix("certificate_end_seconds", "1", ""): always(3 * 86_400)},
+        OF_FIX,
+        "The certificate of the FIX port of trading/fix expires within a week.",
+    ),
+    (
         "SequencerBackupLate",
         changed("Archiving", "StoreFails", 0),
         CLUSTER,
@@ -386,7 +448,7 @@ def test_an_alert_fires_alone(
 def test_every_alert_has_a_case_and_every_series_a_healthy_value() -> None:
     assert {alert for alert, *_ in CASES} == rules().keys()
     used = {name for rule in rules().values() for name in re.findall(r"\bsequencer_\w+", rule["expr"])}
-    assert used - {"sequencer_cluster", "sequencer_verdict"} == {name.partition("{")[0] for name in healthy()}
+    assert used - {"sequencer_cluster", *ONLY_IN_TROUBLE} == {name.partition("{")[0] for name in healthy()}
 
 
 def restarted(at: int, steps: int, before: int, meanwhile: str, after: int) -> str:
@@ -435,8 +497,16 @@ def test_a_rolling_restart_raises_no_alert(tmp_path: Path) -> None:
     handed_over = first + 6
     changes[gateway("state", "0", state="active")] = f"1+0x{handed_over - 1} 0+0x{STEPS - handed_over}"
     changes[gateway("state", "1", state="active")] = f"0+0x{handed_over} 1+0x{STEPS - handed_over - 1}"
+    for metric, before, after in (("is_expected", 1, 1), ("is_held", 0, 0), ("is_logged_on", 1, 0)):
+        # The counterparty takes two minutes to find the next FIX gateway.
+        changes[fix(metric, "0")] = f"{before}+0x{handed_over - 1} stale"
+        changes[fix(metric, "1")] = f"_x{handed_over} {after}+0x{away} {before}+0x{STEPS}"
     archiving = "".join(str(int(not 30 <= step < 34)) for step in range(STEPS + 1))
     changes |= condition("Archiving", "UpToDate", archiving)
     holder = series("sequencer_operator_is_holder", pod="operator-a")
     changes[holder] = restarted(40, 4, 1, "stale", 1)
     check(tmp_path, changes, {minute: [] for minute in range(8, 60)})
+
+
+def test_the_alert_for_a_mapping_ends_although_its_counter_stays(tmp_path: Path) -> None:
+    check(tmp_path, {fix("mapping_errors_total"): f"_x10 1+0x{STEPS}"}, {40: []})

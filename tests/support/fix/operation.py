@@ -4,6 +4,7 @@ import contextlib
 import io
 from typing import NamedTuple
 
+from sequencer._tls import own_directory
 from sequencer.admin import Connection
 from sequencer.cli.app import run
 from sequencer.fix import FixAdmin, SessionStatus
@@ -33,7 +34,9 @@ def fix(venue: Venue, *arguments: object) -> Result:
 
 def administration(venue: Venue) -> FixAdmin:
     """Return the Python API for the gateways."""
-    connection = Connection(addresses=list(venue.cluster.addresses.values()), cluster=venue.cluster.name)
+    connection = Connection(
+        addresses=list(venue.cluster.addresses.values()), cluster=venue.cluster.name, tls=own_directory()
+    )
     return FixAdmin(connection, GROUP, timeout_s=WAIT_S)
 
 

@@ -30,7 +30,7 @@ def counterparties(*sessions: Terms, **settings: object) -> dict[str, dict[str, 
             "version": terms.version,
             "dictionary": [str(path) for path in jars.dictionaries(terms.version)],
             "username": terms.username,
-            "password": terms.password,
+            "password": terms.password or None,
             **settings,
         }
         for terms in sessions
@@ -72,7 +72,7 @@ class Venue:
         self.ports = dict(zip(names, free_ports(len(names)), strict=True)) | dict(ports or {})
         self._names, self._gateway, self._stores = names, gateway, stores
         self._options = [*options, *stores]
-        self._settings = dict(settings or {})
+        self.settings = dict(settings or {})
         self._probes: dict[str, int] = {}
         self._stack = contextlib.ExitStack()
 
@@ -116,7 +116,7 @@ class Venue:
         gateway.wait_for_text(IN_LINE, count + 1)
 
     def rewrite(self) -> None:
-        """Write the files of all gateways again, after a change of `counterparties`."""
+        """Write the files of all gateways again, after a change of `counterparties` or `settings`."""
         for name in self.gateways:
             self._write(name)
 
@@ -147,7 +147,7 @@ class Venue:
             return connection.getresponse().read().decode().strip()
 
     def _write(self, name: str) -> Path:
-        lines = _toml({"port": self.ports[name], "comp_id": ACCEPTOR, **self._settings})
+        lines = _toml({"port": self.ports[name], "comp_id": ACCEPTOR, **self.settings})
         for counterparty, settings in self.counterparties.items():
             lines += [f"[counterparties.{json.dumps(counterparty)}]", *_toml(settings)]
         path = self.cluster.directory / f"{GROUP}-{name}.toml"

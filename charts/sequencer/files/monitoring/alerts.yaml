@@ -299,6 +299,95 @@ groups:
             promoted.
           runbook_url: docs/guides/alerts.md#sequencercanaryfailed
 
+  - name: sequencer-fix
+    rules:
+      - alert: SequencerFixSessionInDoubt
+        expr: max by (namespace, group, session) (sequencer_fix_is_in_doubt)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A gateway of {{ $labels.namespace }}/{{ $labels.group }} cannot compute the messages of the FIX session
+            {{ $labels.session }}, and does not serve it.
+          runbook_url: docs/guides/alerts.md#sequencerfixsessionindoubt
+
+      - alert: SequencerFixSessionHeld
+        expr: |
+          max by (namespace, group, session) (sequencer_fix_is_held * sequencer_fix_is_expected) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The FIX session {{ $labels.session }} of {{ $labels.namespace }}/{{ $labels.group }} cannot log on until
+            it is released.
+          runbook_url: docs/guides/alerts.md#sequencerfixsessionheld
+
+      - alert: SequencerFixSessionAbsent
+        expr: |
+          max by (namespace, group, session) (sequencer_fix_is_expected) == 1
+          unless max by (namespace, group, session) (sequencer_fix_is_logged_on + sequencer_fix_is_held) > 0
+          unless max by (namespace, group, session) (sequencer_fix_is_in_doubt)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The FIX session {{ $labels.session }} of {{ $labels.namespace }}/{{ $labels.group }} is not logged on
+            during its hours.
+          runbook_url: docs/guides/alerts.md#sequencerfixsessionabsent
+
+      - alert: SequencerFixSessionBehind
+        expr: max by (namespace, group, session) (sequencer_fix_unsent_messages) > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $value }} messages wait for the FIX session {{ $labels.session }} of
+            {{ $labels.namespace }}/{{ $labels.group }}.
+          runbook_url: docs/guides/alerts.md#sequencerfixsessionbehind
+
+      # The counter has no series before its first event, which `increase` would miss.
+      - alert: SequencerFixMappingFails
+        expr: |
+          max by (namespace, group, session) (
+            increase(sequencer_fix_mapping_errors_total[30m]) > 0
+            or
+            sequencer_fix_mapping_errors_total unless last_over_time(sequencer_fix_mapping_errors_total[1h] offset 30m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The mapping of {{ $labels.namespace }}/{{ $labels.group }} has failed for the FIX session
+            {{ $labels.session }}.
+          runbook_url: docs/guides/alerts.md#sequencerfixmappingfails
+
+      - alert: SequencerFixCannotResend
+        expr: max by (namespace, group, name) (sequencer_fix_lacks_messages)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Gateway {{ $labels.name }} of {{ $labels.namespace }}/{{ $labels.group }} lacks FIX messages of the day,
+            and cannot resend them.
+          runbook_url: docs/guides/alerts.md#sequencerfixcannotresend
+
+      - alert: SequencerFixConfigIgnored
+        expr: max by (namespace, group) (sequencer_fix_config_is_ignored) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A FIX gateway of {{ $labels.namespace }}/{{ $labels.group }} has invalid files, and cannot start again.
+          runbook_url: docs/guides/alerts.md#sequencerfixconfigignored
+
+      - alert: SequencerFixCertificateExpiring
+        expr: min by (namespace, group) (sequencer_fix_certificate_end_seconds) - time() < 7 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The certificate of the FIX port of {{ $labels.namespace }}/{{ $labels.group }} expires within a week.
+          runbook_url: docs/guides/alerts.md#sequencerfixcertificateexpiring
+
   - name: sequencer-backups
     rules:
       - alert: SequencerBackupLate

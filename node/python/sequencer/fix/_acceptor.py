@@ -14,6 +14,7 @@ from sequencer.fix._entries import Entry
 from sequencer.fix._facts import Facts, SessionState
 from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
+from sequencer.fix._metrics import events_in
 from sequencer.fix._publisher import Publisher
 from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
 from sequencer.fix._repair import repair
@@ -95,6 +96,8 @@ class Acceptor:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
         if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
             return
+        if isinstance(record, Step) and self.link.role_epoch:
+            self.counts.update((record.name, event) for event in events_in(record))
         if (connection := self.connections.get(record.name)) is None:
             return
         if isinstance(record, Step) and record.connection == connection.id:

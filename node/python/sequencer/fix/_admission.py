@@ -26,9 +26,15 @@ def objection(party: Party, caller: Caller) -> str:
         return f"its certificate is not for {config.certificate_name}"
     if config.username and caller.username != config.username:
         return "its Username (553) is wrong"
-    if party.password and not hmac.compare_digest(caller.password, party.password):
+    if party.password and not _is_password(caller.password, party.password):
         return "its password is wrong" if caller.password else "it has no Password (554)"
     return ""
+
+
+def _is_password(sent: bytes, password: str) -> bool:
+    """Engines send characters outside ASCII in UTF-8, or in Latin-1."""
+    encodings = ("utf-8", "latin-1") if max(password) <= "\xff" else ("utf-8",)
+    return any(hmac.compare_digest(sent, password.encode(one)) for one in encodings)
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:

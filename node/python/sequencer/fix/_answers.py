@@ -35,7 +35,7 @@ _LOG = logging.getLogger(__name__)
 SESSIONS_PER_PAGE: Final = 100
 PAGE_BYTES: Final = 64 << 10
 """A page of messages ends behind this size, so that it delays no order in the log for long."""
-_SESSIONS_PER_STEP: Final = 32
+_SESSIONS_PER_STEP: Final = 16
 _PAUSE_S: Final = 0.001
 _WORK_S: Final = 1.0
 """After this time, a search returns a cursor, and a change is left to the repeated request."""
@@ -160,9 +160,11 @@ async def _change(acceptor: Acceptor, change: Change) -> Changed | None:
 
     async def until(is_met: Callable[[], bool]) -> bool:
         until_s = time.monotonic() + _WORK_S
-        while acceptor.link.role_epoch == role_epoch and time.monotonic() < until_s:
+        while acceptor.link.role_epoch == role_epoch:
             if publisher.is_ready and is_met():
                 return True
+            if time.monotonic() >= until_s:
+                break
             await asyncio.sleep(_PAUSE_S)
         return False
 

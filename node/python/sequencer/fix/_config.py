@@ -6,6 +6,9 @@ import msgspec
 
 from sequencer.fix._schedule import Schedule
 
+_NotEmpty = Annotated[str, msgspec.Meta(min_length=1)]
+"""An empty value, as from an unset variable of a template, must not turn a check off."""
+
 
 class TlsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """TLS for all connections."""
@@ -14,12 +17,12 @@ class TlsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """File with the gateway's certificate and its chain, in PEM."""
     key: str
     """File with its private key, without a passphrase."""
-    client_ca: str = ""
+    client_ca: _NotEmpty = ""
     """File with the authorities of client certificates. With it, each client needs a certificate."""
 
 
 class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One session. The fields down to `schedule` enter the log; the others apply from the next logon on."""
+    """One session. The fields down to `schedule` enter the log; most others apply from the next logon on."""
 
     comp_id: str
     """SenderCompID of the counterparty's messages."""
@@ -41,13 +44,13 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """DefaultApplVerID of a session in FIXT 1.1; 9 is FIX 5.0 SP2."""
     username: str = ""
     """Required Username (553) of the Logon."""
-    password: str = ""
+    password: _NotEmpty = ""
     """Required Password (554), or RawData (96) if the Logon has no Password."""
-    password_file: str = ""
-    """File with the password, in place of `password`."""
+    password_file: _NotEmpty = ""
+    """File with the password, in place of `password`. White space around it is ignored."""
     allow: tuple[str, ...] | None = None
     """Addresses and networks from which it may connect, such as `10.0.0.0/8`; by default all."""
-    certificate_name: str = ""
+    certificate_name: _NotEmpty = ""
     """DNS name or common name that its client certificate must have."""
     message_bytes_max: Annotated[int, msgspec.Meta(ge=512, le=256 << 10)] = 64 << 10
     """Size of its largest message. A larger one gets a Reject."""

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from sequencer._native import PAYLOAD_BYTES_MAX, FixDictionary
-from sequencer._text_files import marked_encoding
+from sequencer._text_files import marked_encoding, read_small_file
 from sequencer.fix._message import FixMessage
 
 _SESSION_FILE: Final = Path(__file__).with_name("session.xml")
@@ -59,11 +59,12 @@ def session_dictionary() -> FixDictionary:
 
 
 def _read(path: Path) -> str:
-    data = path.read_bytes()
+    data = read_small_file(path)
     declared = _DECLARED_ENCODING.match(data)
     try:
         text = data.decode(marked_encoding(data) or (declared[1].decode() if declared else "utf-8"))
     except (UnicodeError, LookupError):
         # Such bytes stand in comments and descriptions, which are not read.
         text = data.decode("latin-1")
-    return text.removeprefix("\ufeff")
+    # The same file with other line ends must have the same digest.
+    return text.removeprefix("\ufeff").replace("\r\n", "\n")

@@ -36,6 +36,15 @@ class Duties:
         is_same = identity_of(party.counterparty) == identity_of(session.terms.counterparty)
         return is_same and not self._is_news(party, session)
 
+    def is_outdated(self, session: SessionState) -> bool:
+        """Return whether the log keeps other terms than those of this gateway's file, because that is older."""
+        party = self._acceptor.setup.parties.get(session.name)
+        return (
+            party is not None
+            and party.written_ns < session.written_ns
+            and self._terms(party, session) != session.terms
+        )
+
     def run(self) -> None:
         """Publish what is due."""
         acceptor = self._acceptor
@@ -80,7 +89,7 @@ class Duties:
             terms = self._terms(party, session)
             if session is not None and not self._is_news(party, session):
                 del self._unagreed[name]
-                if terms != session.terms:
+                if self.is_outdated(session):
                     _LOG.warning(
                         "The log has other terms for the FIX session %s, from a newer file, and they stay in force. "
                         "Copy that file to this gateway, or save this one again to replace them.",

@@ -4,11 +4,12 @@ import asyncio
 import logging
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import ClassVar, Final
 
 import msgspec
+from prometheus_client.core import Metric
 
 from sequencer.client import Restore
 from sequencer.errors import ConfigError
@@ -18,6 +19,7 @@ from sequencer.fix._config import FixConfig
 from sequencer.fix._facts import Facts
 from sequencer.fix._handshake import Handshake
 from sequencer.fix._mapping import Mapping, Translator, translators_of
+from sequencer.fix._metrics import metrics_of, read_values
 from sequencer.fix._requests import KIND
 from sequencer.fix._setup import Setup, Stamps, read_stamps
 from sequencer.gateway import DemoteReason, Gateway, LogMessage, Note
@@ -26,6 +28,7 @@ from sequencer.state_machine import MisuseError
 
 _LOG = logging.getLogger(__name__)
 RELOAD_EVERY_S: Final = 0.5
+_SAMPLE_EVERY_NS: Final = 10**9
 _BACKLOG: Final = 1024
 
 
@@ -57,6 +60,8 @@ class FixGateway(Gateway):
         self._first_config, self._facts = config, Facts()
         self._stamps: Stamps = {}
         self._temporary: tempfile.TemporaryDirectory[str] | None = None
+        self._unsent: dict[str, int] = {}
+        self._sampled_ns = 0
         self.config_trouble = ""
 
     @staticmethod
@@ -103,6 +108,10 @@ class FixGateway(Gateway):
     def on_tick(self) -> None:
         """Check heartbeats, schedules and grace periods."""
         self._acceptor.tick()
+        # The thread of the metrics must not call a session of the native module, which this thread may be using.
+        if (now_ns := self.clocks()[1]) >= self._sampled_ns + _SAMPLE_EVERY_NS:
+            self._sampled_ns = now_ns
+            self._unsent = {name: one.unsent for name, one in self._acceptor.connections.items()}
 
     async def on_request(self, request: bytes) -> bytes | None:
         """Carry out a request of `FixAdmin`."""
@@ -124,6 +133,13 @@ class FixGateway(Gateway):
     def restore(self, state: bytes) -> None:
         """Restore the sessions."""
         self._facts = msgspec.msgpack.decode(state, type=Facts)
+
+    def metrics(self) -> Iterable[Metric]:
+        """Return the metrics of the sessions."""
+        if not hasattr(self, "_acceptor"):
+            return ()
+        values = read_values(self._acceptor, self._unsent, has_config_trouble=bool(self.config_trouble))
+        return metrics_of(values, self.metric_labels)
 
     def _read_setup(self) -> Setup:
         config: msgspec.Struct = self._first_config

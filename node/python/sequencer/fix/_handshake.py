@@ -126,7 +126,9 @@ class Handshake(asyncio.Protocol):
             return (
                 f"the session is held. When the books of both sides agree, run `sequencer fix release {name}`"
             )
-        if (schedule := party.config.schedule) is not None and not schedule.is_open(acceptor.clocks()[0]):
+        # The log keeps the schedule of a newer file.
+        schedule = session.terms.schedule if party.written_ns < session.written_ns else party.config.schedule
+        if schedule is not None and not schedule.is_open(acceptor.clocks()[0]):
             return f"its hours are {schedule.start} to {schedule.end} in {schedule.zone}"
         if (other := acceptor.connections.get(name)) is not None and waited_ns > _PREDECESSOR_NS:
             return f"the session has a connection from {other.address}"

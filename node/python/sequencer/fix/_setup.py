@@ -8,7 +8,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from sequencer._text_files import read_text_file
+from sequencer._certificate_dates import read_validities
+from sequencer._text_files import EncodingError, read_small_file, read_text_file
 from sequencer.errors import ConfigError
 from sequencer.fix._config import CounterpartyConfig, FixConfig, TlsConfig
 from sequencer.fix._dictionary import Packed, pack, unpack
@@ -33,7 +34,7 @@ class Party(NamedTuple):
     dictionary: Packed
     written_ns: int
     """When its terms were last written. Terms never replace those of a newer file."""
-    password: bytes
+    password: str
     networks: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...] | None
 
 
@@ -66,6 +67,7 @@ class Setup:
         parties: Counterparties by name.
         identities: The same, by what their Logon begins with.
         tls: Context for new connections; None for none.
+        certificate_end_s: When its certificate or one of its chain expires, since the Unix epoch; 0 without one.
 
     Raises:
         ConfigError: A setting or a file is invalid.
@@ -84,6 +86,7 @@ class Setup:
         self._dictionaries: dict[tuple[Path, ...], Packed] = {}
         self.parties: dict[str, Party] = {}
         self.identities: dict[Identity, Party] = {}
+        self.certificate_end_s = 0.0
         place = "tls"
         try:
             self.tls = None if config.tls is None else self._read_tls(config.tls)
@@ -101,6 +104,7 @@ class Setup:
             )
             raise ConfigError(f"{path or 'The configuration'}: {place}: {why}.", path=place) from error
         self._warn_of_unknown_messages()
+        self._warn_of_open_sessions()
 
     def _file(self, name: str) -> Path:
         # The path is not resolved, because Kubernetes replaces a link to change a file.
@@ -113,6 +117,10 @@ class Setup:
         ours = one.our_comp_id or self.config.comp_id
         if not _NAME.fullmatch(name):
             raise ValueError("a name has up to 64 letters, digits, dots, dashes and underscores")
+        if any(name.lower() == other.lower() for other in self.parties):
+            raise ValueError("another name differs from it only in case, so their files could get mixed up")
+        if not one.dictionary:
+            raise ValueError("dictionary must name at least one file")
         if not (_COMP_ID.fullmatch(one.comp_id) and _COMP_ID.fullmatch(ours)):
             raise ValueError("a CompID has 1 to 128 printable ASCII characters, and no space at either end")
         if one.mapping is not None and one.mapping not in self._translators:
@@ -149,20 +157,31 @@ class Setup:
             else tuple(ipaddress.ip_network(text, strict=False) for text in one.allow),
         )
 
-    def _read_password(self, one: CounterpartyConfig) -> bytes:
+    def _read_password(self, one: CounterpartyConfig) -> str:
         if not one.password_file:
-            return one.password.encode()
+            return one.password
         if one.password:
             raise ValueError("it has both password and password_file; keep one")
-        if not (password := read_text_file(self._file(one.password_file)).rstrip("\n")):
-            raise ValueError(f"{one.password_file} is empty; write the password into it")
-        return password.encode()
+        try:
+            password = read_text_file(self._file(one.password_file)).strip()
+        except EncodingError:
+            # Its message would quote a byte of the password.
+            raise ValueError(f"{one.password_file} has another encoding; save it as UTF-8") from None
+        if not password or "\n" in password:
+            raise ValueError(f"{one.password_file} must have one line, with the password")
+        return password
 
     def _read_tls(self, tls: TlsConfig) -> ssl.SSLContext:
         files = [self._file(name) for name in (tls.certificate, tls.key, tls.client_ca) if name]
-        for file in files:
-            # The errors of `ssl` name no file.
-            file.open().close()
+        # The errors of `ssl` name no file.
+        chain, *_ = [read_small_file(file) for file in files]
+        validities = read_validities(chain, b"")
+        for one in validities[:1]:
+            if not one.begin.timestamp() <= self._now_ns / 1e9 < one.end.timestamp():
+                raise ValueError(
+                    f"{files[0]} is valid only from {one.begin:%F %R} to {one.end:%F %R} UTC; renew it"
+                )
+        self.certificate_end_s = min((one.end.timestamp() for one in validities), default=0.0)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         # QuickFIX/J 2.3.1 reads nothing behind a session ticket of TLS 1.3, so it would never see our Logon.
         context.num_tickets = 0
@@ -177,6 +196,18 @@ class Setup:
                 f"the files must be in PEM, and the key must match the certificate and have no passphrase ({error})"
             ) from error
         return context
+
+    def _warn_of_open_sessions(self) -> None:
+        names = [
+            name
+            for name, one in self.parties.items()
+            if not (one.password or one.config.certificate_name) and one.networks is None
+        ]
+        if names and self.config.host not in ("127.0.0.1", "::1", "localhost"):
+            _LOG.warning(
+                "Whoever reaches the FIX port can log on as %s. Set password, allow or certificate_name.",
+                ", ".join(names),
+            )
 
     def _warn_of_unknown_messages(self) -> None:
         dictionaries = [unpack(packed.data) for packed in self._dictionaries.values()]

@@ -33,6 +33,8 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Version of the mapping that the session uses."""
     is_configured: bool
     """Whether the gateway's file has this name. If not, it cannot log on, but its reports still get numbers."""
+    is_outdated: bool
+    """Whether that file has other terms than the log, which has them from a newer file and keeps them."""
     is_open: bool
     """Whether its schedule allows a logon now; always without a schedule."""
     is_logged_on: bool
@@ -114,6 +116,7 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
         version=terms.counterparty.version,
         mapping=terms.mapping,
         is_configured=name in acceptor.setup.parties,
+        is_outdated=acceptor.duties.is_outdated(session),
         is_open=is_open(session, acceptor.clocks()[0]),
         is_logged_on=connection is not None and session.is_logged_on,
         address="" if connection is None else connection.address,

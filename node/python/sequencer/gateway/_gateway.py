@@ -2,8 +2,9 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncGenerator, Coroutine, Iterable, Sequence
+from collections.abc import AsyncGenerator, Coroutine, Iterable, Mapping, Sequence
 from pathlib import Path
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
@@ -181,6 +182,7 @@ class Gateway:
     Attributes:
         link: Interface to the log and the group; set before `on_start`.
         config_path: The `--config` file, for a class that reads it again while it runs; None without a file.
+        metric_labels: `group` and `name` of this gateway, for its own metrics; set before `on_start`.
     """
 
     messages: ClassVar[Sequence[type[msgspec.Struct]]] = ()
@@ -190,6 +192,7 @@ class Gateway:
 
     link: Link
     config_path: Path | None = None
+    metric_labels: Mapping[str, str] = MappingProxyType({})
 
     def __init__(self, config: msgspec.Struct | None = None) -> None:
         self.config = config

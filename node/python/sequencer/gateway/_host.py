@@ -242,6 +242,7 @@ class GatewayHost:
             StorageError: A snapshot cannot be written.
         """
         self.gateway.link = self
+        self.gateway.metric_labels = {"group": self.settings.group, "name": self.settings.name}
         finding = asyncio.ensure_future(self._snapshots.find(self._can_read, self._is_lost))
         try:
             # A store or cluster that does not answer must not delay a stop request.

@@ -1,8 +1,11 @@
 """Imports the gateway class that a command line names, and reads its configuration."""
 
 import logging
+import re
 from datetime import date, datetime, time
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -46,7 +49,7 @@ def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct
     """
     try:
         tree = parse_toml(read_text_file(path))
-        config = msgspec.convert(tree, config_type, builtin_types=(datetime, date, time), str_keys=True)
+        config = _convert(tree, config_type)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}.", path="config") from error
     except (msgspec.MsgspecError, ValueError) as error:
@@ -55,4 +58,22 @@ def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct
         check_nothing_ignored(tree, config)
     except msgspec.ValidationError as error:
         _LOG.warning("%s has a setting that is ignored: %s.", path, error)
+    return config
+
+
+def _convert(tree: dict[str, Any], config_type: type[msgspec.Struct]) -> msgspec.Struct:
+    convert = partial(msgspec.convert, type=config_type, builtin_types=(datetime, date, time), str_keys=True)
+    try:
+        config: msgspec.Struct = convert(tree)
+    except msgspec.ValidationError as error:
+        # For an entry of a table with free names, msgspec writes `[...]`. The entry that fails alone is meant.
+        if (found := re.search(r"`\$\.(\w+)\[\.\.\.\]", str(error))) is None:
+            raise
+        for name, entry in tree[found[1]].items():
+            try:
+                convert({**tree, found[1]: {name: entry}})
+            except msgspec.ValidationError as own:
+                if str(own) == str(error):
+                    raise msgspec.ValidationError(str(error).replace("[...]", f".{name}", 1)) from error
+        raise
     return config

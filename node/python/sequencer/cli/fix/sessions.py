@@ -87,7 +87,9 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
         elif one.held_by:
             yield f"{name}: An administrator holds it. To let it log on, run {release}."
         if not one.is_configured:
-            yield f"{name}: The configuration lacks it. To end it for good, run `sequencer fix remove {name}{flags}`."
+            yield f"{name}: This gateway's file lacks it. Add it there, or run `sequencer fix remove {name}{flags}`."
+        if one.is_outdated:
+            yield f"{name}: The log keeps the terms of a newer file. Copy that file to this gateway."
         if one.unavailable:
             yield f"{name}: A resend can fail: {one.unavailable}."
         elif one.resends_from > 1:

@@ -1,0 +1,177 @@
+"""A configuration is read as it was meant, or refused with its place. The files are real; no gateway runs."""
+
+import re
+import time
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from sequencer.errors import ConfigError
+from sequencer.fix import FixConfig
+from sequencer.fix._admission import Caller, objection
+from sequencer.fix._setup import Setup
+from sequencer.gateway.loader import read_config
+from sequencer_operator.certificates import issue, new_authority
+
+ROOT = Path(__file__).parents[3]
+DICTIONARY = (ROOT / "tests/data/fix/orders.xml").read_text(encoding="utf-8")
+FILE = """\
+port = 9878
+comp_id = "DESK"
+{top}
+[counterparties.first]
+comp_id = "FIRST"
+dictionary = "orders.xml"
+
+[counterparties.acme]
+comp_id = "ACME"
+dictionary = "orders.xml"
+{own}
+"""
+TLS = 'tls = {certificate = "server.crt", key = "server.key"}'
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(own="", top="", *, text=FILE, files=None, encoding="utf-8"):
+        for name, data in {"orders.xml": DICTIONARY.encode(), **(files or {})}.items():
+            (tmp_path / name).write_bytes(data)
+        path = tmp_path / "fix.toml"
+        path.write_bytes(text.replace("{own}", own).replace("{top}", top).encode(encoding))
+        return Setup(read_config(path, FixConfig), path, {}, {}, time.time_ns())
+
+    return read
+
+
+def certificate(age_days=1):
+    now = datetime.now(UTC) - timedelta(age_days)
+    pair = issue(new_authority(now, 30), ["desk.example"], now, 10)
+    return {"server.crt": pair.chain.encode(), "server.key": pair.key.encode()}
+
+
+@pytest.mark.parametrize(
+    ("own", "why"),
+    [
+        ('pasword = "hunter2"', "unknown field `pasword`"),
+        ('password = ""', "length >= 1"),
+        ('certificate_name = ""', "length >= 1"),
+        ("password = 20260531", "Expected `str`, got `int`"),
+        ('version = "FIX44"', "Invalid enum value 'FIX44'"),
+        ('allow = "10.0.0.1"', "Expected `array | null`, got `str`"),
+        ('allow = ["acme.example"]', "'acme.example' does not appear to be an IPv4 or IPv6 network"),
+        ('our_comp_id = "DESK "', "no space at either end"),
+        ("message_bytes_max = 100", ">= 512"),
+        ("cancel_on_disconnect_s = nan", "cancel_on_disconnect_s"),
+        ("mapping = 2", "has no mapping 2"),
+        ('certificate_name = "acme.example"', "needs tls.client_ca"),
+        ('password = "hunter2"\npassword_file = "orders.xml"', "keep one"),
+        ('password_file = "missing"', "missing cannot be read: No such file"),
+        ('password_file = "orders.xml"', "must have one line"),
+        ("schedule = {start = 08:00:00, end = 17:00:00}", "Expected `str`, got `time`"),
+        ('schedule = {start = "08:00", end = "24:00"}', "midnight as '00:00'"),
+        ('schedule = {start = "8am", end = "5pm"}', "'8am' is no time"),
+        ('schedule = {start = "sun 17:00", end = "17:00"}', "must both have a day"),
+        ('schedule = {start = "08:00", end = "17:00", days = []}', "at least one day"),
+        ('schedule = {start = "sun 8:00", end = "fri 8:00", days = ["mon"]}', "only to a daily period"),
+        *(
+            (
+                f'schedule = {{start = "08:00", end = "17:00", zone = "{zone}"}}',
+                "use a name such as Europe/London",
+            )
+            for zone in ("New York", "America", "../UTC", "")
+        ),
+    ],
+)
+def test_an_error_names_the_counterparty_and_quotes_no_password(read, own, why):
+    with pytest.raises(ConfigError, match=re.escape(why)) as refusal:
+        read(own)
+    assert re.search(r"fix\.toml: .*counterparties\.acme\b", str(refusal.value))
+    assert not re.search("hunter2|20260531", str(refusal.value))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "why"),
+    [
+        ('"ACME"', '"FIRST"', "the same version and ids as first"),
+        ("counterparties.acme", "counterparties.First", "only in case"),
+        ("counterparties.acme", 'counterparties."../acme"', "a name has up to 64 letters"),
+        ("counterparties.acme", "counterparties.first", "line 8"),
+        ('"orders.xml"', "[]", "at least one file"),
+        ('"orders.xml"', '"fix.toml"', "counterparties.first: .*fix.toml"),
+        ('"orders.xml"', '"."', "Is a directory"),
+        ('"ACME"', "\u201cACME\u201d", "U\\+201C"),
+    ],
+)
+def test_other_mistakes(read, old, new, why):
+    with pytest.raises(ConfigError, match=why):
+        read(text=FILE.replace(old, new))
+
+
+def test_files_of_windows_have_the_same_terms(read):
+    plain = read().parties["acme"]
+    saved = read(text=FILE.replace("\n", "\r\n"), encoding="utf-8-sig").parties["acme"]
+    assert (saved.counterparty, saved.dictionary) == (plain.counterparty, plain.dictionary)
+    # Otherwise a checkout with other line ends would log everybody out.
+    for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+        files = {"orders.xml": DICTIONARY.replace("\n", "\r\n").encode(encoding)}
+        assert read(files=files).parties["acme"].dictionary == plain.dictionary
+
+
+@pytest.mark.parametrize("saved", ["pä ss", "pä ss\n", "\ufeffpä ss \r\n\r\n"])
+def test_a_password_file_as_editors_save_it_admits_both_encodings_and_nothing_else(read, saved):
+    party = read('password_file = "secret"', files={"secret": saved.encode()}).parties["acme"]
+    sent = ("pä ss".encode(), "pä ss".encode("latin-1"), b"p? ss", b"")
+    assert [not objection(party, Caller("::1", None, "", one)) for one in sent] == [True, True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("saved", "why"),
+    [(b" \n", "must have one line"), ("pä".encode("latin-1"), "secret has another encoding")],
+)
+def test_an_unusable_password_file_admits_nobody(read, saved, why):
+    with pytest.raises(ConfigError, match=why):
+        read('password_file = "secret"', files={"secret": saved})
+
+
+@pytest.mark.parametrize(
+    ("allow", "address", "is_allowed"),
+    [
+        ('["10.1.2.3/8"]', "10.9.9.9", True),
+        ('["10.0.0.0/8"]', "::ffff:10.0.0.1", True),
+        ('["fe80::/10"]', "fe80::1%eth0", True),
+        ('["10.0.0.0/8", "::1"]', "11.0.0.1", False),
+        ("[]", "127.0.0.1", False),
+    ],
+)
+def test_allow(read, allow, address, is_allowed):
+    party = read(f"allow = {allow}").parties["acme"]
+    assert (not objection(party, Caller(address, None, "", b""))) == is_allowed
+
+
+def test_an_unusable_certificate_is_refused(read):
+    assert read(top=TLS, files=certificate()).certificate_end_s == pytest.approx(
+        time.time() + 9 * 86_400, abs=600
+    )
+    for files, why in (
+        (certificate(age_days=11), "server.crt is valid only from"),
+        (certificate() | {"server.key": certificate()["server.key"]}, "the key must match the certificate"),
+        (certificate() | {"server.crt": b"\x30\x82"}, "must be in PEM"),
+    ):
+        with pytest.raises(ConfigError, match=f"tls: .*{why}"):
+            read(top=TLS, files=files)
+
+
+def test_a_session_that_anybody_can_use_causes_a_warning_beyond_loopback(read, caplog):
+    read()
+    assert not caplog.messages
+    read('password = "x"', 'host = "0.0.0.0"')
+    assert "can log on as first. " in caplog.text
+
+
+def test_the_examples_of_the_guide_are_valid(read):
+    guide = (ROOT / "docs/guides/fix-operate.md").read_text(encoding="utf-8")
+    schedule, access = re.findall(r"```toml\n(.*?)```", guide, re.DOTALL)
+    files = certificate() | {"FIX44.xml": DICTIONARY.encode(), "acme.password": b"x"}
+    files["clients.crt"] = files["server.crt"]
+    setup = read(text=f'port = 1\ncomp_id = "DESK"\n{access}{schedule}', files=files)
+    assert setup.parties["acme"].config.schedule.zone == "America/New_York"
