@@ -7,12 +7,14 @@ concurrently. A case that depends on timeouts gets new sessions if it fails, bec
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from msgspec.structs import replace
 from support.fix.cases import OURS, THEIRS, read_cases
 from support.fix.full_messages import full_messages
 from support.fix.quickfix import Acceptor, Terms
 from support.fix.script import PASSWORD, play
-from support.fix.venue import counterparties, run_venue
+from support.fix.venue import Venue, counterparties
 from support.fix.wire import VERSIONS, Peer
+from support.processes.cluster import Cluster
 
 CASES = read_cases()
 TIMED_ATTEMPTS = 3
@@ -66,12 +68,20 @@ def test_quickfix_behaves_as_the_cases_say(tmp_path):
         play_all(THEIRS, acceptor.port)
 
 
+def make_patient(config):
+    """A busy host must cause no election, after which the gateway would ask for resends that no case expects."""
+    return replace(config, timing=replace(config.timing, election_timeout_ms=2500))
+
+
 @pytest.fixture(scope="module")
 def venue(tmp_path_factory):
     settings = counterparties(*FULL.values())
     for terms in SESSIONS:
         settings |= counterparties(terms, unknown_tags="ignore" if terms.settings else None)
-    with run_venue(tmp_path_factory.mktemp("venue"), settings, names=("a",)) as venue:
+    with (
+        Cluster(tmp_path_factory.mktemp("venue"), change=make_patient) as cluster,
+        Venue(cluster, settings, names=("a",), options=("--timeout", "30")) as venue,
+    ):
         yield venue
 
 

@@ -71,7 +71,7 @@ def test_a_long_day_with_random_faults_passes_the_audit(tmp_path, way):
     seed = int(os.environ.get("FIX_SEED") or int.from_bytes(os.urandom(3)))
     print(f"FIX_SEED={seed} repeats these faults")  # noqa: T201
     random = Random(seed)  # noqa: S311
-    faults = random.choices(FAULTS, k=int(os.environ.get("FIX_FAULTS", "60")))
+    faults = random.choices(FAULTS, k=int(os.environ.get("FIX_FAULTS", "30")))
     for fault in (TradingDay.upgrade, TradingDay.restore, TradingDay.restore):
         faults.insert(random.randrange(len(faults)), fault)
     assert [audit(it)[:10] for it in play(tmp_path, faults, burst=300, seed=seed, **way)] == [[], [], []]

@@ -29,6 +29,7 @@ SESSIONS = (
 )
 UPGRADED = "support.fix.upgraded:DeskGateway"
 _CANARY = "c"
+_PROMOTED = "message=active"
 
 
 class Trader:
@@ -140,12 +141,10 @@ class TradingDay(contextlib.ExitStack):
 
     def pause_gateway(self) -> None:
         """Stop the active gateway until another has the role. It then wakes up with open connections."""
-        active = self.venue.active()
-        other = next(it for it in self._pair() if it is not active)
-        promotions = other.text().count("message=active")
+        promotions, active = self._count(_PROMOTED), self.venue.active()
         with self._within_burst():
             active.pause()
-            other.wait_for_text("message=active", promotions + 1)
+            wait_for(lambda: self._count(_PROMOTED) > promotions or None, "a takeover")
             active.resume()
 
     def kill_leader(self) -> None:
@@ -159,11 +158,10 @@ class TradingDay(contextlib.ExitStack):
 
     def hand_over(self) -> None:
         """Let the active gateway hand over its role."""
-        active = self.venue.active()
-        lined_up = active.text().count(IN_LINE)
+        promotions, active = self._count(_PROMOTED), self.venue.active()
         with self._within_burst():
             active.hand_over()
-        active.wait_for_text(IN_LINE, lined_up + 1)
+        wait_for(lambda: self._count(_PROMOTED) > promotions or None, "a hand-over")
 
     def disconnect(self) -> None:
         """Break all connections from the side of the counterparties."""
@@ -243,7 +241,9 @@ class TradingDay(contextlib.ExitStack):
         self._start_site("--init", "--restore", "latest", "--store", self._store, *replace)
         for trader, before in zip(self.traders, logons, strict=True):
             name = trader.session.terms.comp_id.lower()
-            self.venue.active().wait_for_text(f"run `sequencer fix release {name}`")
+            wait_for(
+                lambda it=name: self._count(f"run `sequencer fix release {it}`") or None, "a refused logon"
+            )
             assert trader.session.logons == before, "a held session has logged on"
             released = fix(self.venue, "release", name)
             assert released.code == 0, released.error
@@ -296,6 +296,10 @@ class TradingDay(contextlib.ExitStack):
 
     def _pair(self) -> list:
         return [self.venue.gateways[name] for name in ("a", "b")]
+
+    def _count(self, text: str) -> int:
+        """Count a text in the logs of both gateways. On a busy host, the role may move at any time."""
+        return sum(gateway.text().count(text) for gateway in self._pair())
 
     def _send(self) -> None:
         for trader in self.traders:
