@@ -147,7 +147,7 @@ class Host:
         task.add_done_callback(on_done)
         return task
 
-    def hand_over(self):
+    def hand_over(self, *, stays_back=False):
         """Give the role to the next gateway."""
         if self._leaving is None and self.state not in (GatewayState.STARTING, GatewayState.LEAVING):
             self._leaving = self.spawn(self._member.leave(is_final=False))

@@ -20,3 +20,9 @@ class DeskGateway(FixGateway):
     """The gateway. It keeps the first version for the reports that are in the log."""
 
     mappings = (Orders, OrdersWithMarket)
+
+
+class HastyGateway(FixGateway):
+    """Has dropped the first version."""
+
+    mappings = (OrdersWithMarket,)

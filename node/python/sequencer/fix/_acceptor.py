@@ -26,6 +26,8 @@ from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 HANDSHAKES_MAX: Final = 1024
+_OFFER_EVERY_NS: Final = 60 * 10**9
+"""If the role returns within this time, no other gateway can do better."""
 _LOG_EVERY_NS: Final = 10 * 10**9
 """A counterparty that retries, or repeats a bad message, gets one line in this time."""
 
@@ -68,7 +70,7 @@ class Acceptor:
         self._logged: dict[tuple[str, str], tuple[int, str]] = {}
         self._repairing: asyncio.Task[None] | None = None
         self._role_epoch = 0
-        self._has_stepped_aside = False
+        self._stepped_aside_ns: int | None = None
         for session in facts.sessions.values():
             self.store.open(session)
 
@@ -146,12 +148,11 @@ class Acceptor:
             self._role_epoch = role_epoch
             self.publisher.settle()
         is_lacking = self.state.doubts or any(files.trouble for files in self.store.days.values())
-        if is_lacking and not self._has_stepped_aside:
-            _LOG.warning(
-                "This gateway cannot serve all FIX sessions, so it offers its role to the others once."
-            )
-            self._has_stepped_aside = True
-            self.link.hand_over()
+        now_ns, before_ns = self.clocks()[1], self._stepped_aside_ns
+        if is_lacking and (before_ns is None or now_ns >= before_ns + _OFFER_EVERY_NS):
+            _LOG.warning("This gateway cannot serve all FIX sessions, so it offers its role to the others.")
+            self._stepped_aside_ns = now_ns
+            self.link.hand_over(stays_back=True)
             return
         if not self.link.sees_restores:
             _LOG.warning("%s.", NOT_FINALIZED)

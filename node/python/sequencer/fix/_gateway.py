@@ -134,6 +134,13 @@ class FixGateway(Gateway):
         """Restore the sessions."""
         self._facts = msgspec.msgpack.decode(state, type=Facts)
 
+    def start_trouble(self) -> str:
+        """Name a version of the mapping that a session uses and this code lacks."""
+        for session in list(self._facts.sessions.values()):
+            if (version := session.terms.mapping) not in self._translators:
+                return f"the FIX session {session.name} uses version {version} of the mapping, which this code lacks"
+        return ""
+
     def metrics(self) -> Iterable[Metric]:
         """Return the metrics of the sessions."""
         if not hasattr(self, "_acceptor"):

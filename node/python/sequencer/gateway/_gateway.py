@@ -161,8 +161,13 @@ class Link(Protocol):
         If it fails, the gateway stops with its error. The task is cancelled when the gateway stops.
         """
 
-    def hand_over(self) -> None:
-        """Hand over the role to the next gateway of the group, and continue as a warm one."""
+    def hand_over(self, *, stays_back: bool = False) -> None:
+        """Hand over the role to the next gateway of the group, and continue as a warm one.
+
+        Args:
+            stays_back: Wait for the role again only when another gateway has it, or after the timeout. Otherwise a
+                gateway that has just handed over the role too may come too late.
+        """
 
 
 class Gateway:
@@ -260,6 +265,13 @@ class Gateway:
 
     def restore(self, state: bytes) -> None:
         """Restore a state that `snapshot` returned."""
+
+    def start_trouble(self) -> str:
+        """Return why this code must not replace the other gateways; empty if it may. Called in another thread.
+
+        The probe `/startedz` then fails with this text, which stops a rolling upgrade.
+        """
+        return ""
 
     def metrics(self) -> "Iterable[Metric]":
         """Return metrics of the protocol. Called in another thread."""

@@ -218,11 +218,19 @@ class GatewayHost:
         task.add_done_callback(self._on_done)
         return task
 
-    def hand_over(self) -> None:
+    def hand_over(self, *, stays_back: bool = False) -> None:
         """Hand over the role to the next gateway of the group, and continue as a warm one."""
         if self._leaving is None and self.state not in _NOT_IN_LINE and not self._ended.done():
-            self._leaving = self.spawn(self.member.leave(is_final=False))
+            self._leaving = self.spawn(self._leave(stays_back=stays_back))
             self._leaving.add_done_callback(self._on_left)
+
+    async def _leave(self, *, stays_back: bool) -> None:
+        await self.member.leave(is_final=stays_back)
+        if stays_back:
+            until_s = now_s() + self.settings.timeout_s
+            while not (self.other_acts or self._ended.done()) and now_s() < until_s:  # noqa: ASYNC110  # it is rare
+                await asyncio.sleep(self.settings.tick_s)
+            self.member.stand_in_line()
 
     def _on_left(self, _: "asyncio.Task[None]") -> None:
         self._leaving = None

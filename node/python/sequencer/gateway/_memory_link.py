@@ -124,7 +124,7 @@ class MemoryLink:
         task.add_done_callback(on_done)
         return task
 
-    def hand_over(self) -> None:
+    def hand_over(self, *, stays_back: bool = False) -> None:
         if self.may_speak:
             asyncio.get_running_loop().call_soon(self._group.hand_over)
 

@@ -6,7 +6,7 @@ the metrics of the protocol. Each request reads the metrics in a separate thread
 | path | answers 200 |
 | --- | --- |
 | `/healthz` | while the event loop runs; restart a gateway that fails this probe |
-| `/startedz` | after the log was read, while the gateway waits for the role or holds it; not for a canary |
+| `/startedz` | while the gateway waits for the role or holds it, and has no `start_trouble`; not for a canary |
 | `/readyz` | while clients may be routed here: the gateway holds the role, or relays clients to the one that does |
 | `/role` | always: whether this gateway is the active one, its version, and what a canary waits for, as JSON |
 
@@ -121,19 +121,25 @@ def serve_metrics(host: GatewayHost, address: str, *, check_port: int = 0) -> WS
         # Without a relay, a class may open its port only when it becomes active.
         return port.trouble() if host.relay.is_open or host.state is GatewayState.ACTIVE else ""
 
-    def routed(is_good: bool) -> ProbeAnswer:  # the answer, and no mode
-        trouble = port_trouble()
+    def start_trouble() -> str:
+        # Older parts of the log may need code that its end does not.
+        return "" if host.state is GatewayState.STARTING else host.gateway.start_trouble()
+
+    def routed(is_good: bool, trouble: str = "") -> ProbeAnswer:  # the answer, and no mode
+        trouble = trouble or port_trouble()
         return ProbeAnswer(is_good and not trouble, trouble or str(host.state))
 
     probes = {
         "/healthz": lambda: ProbeAnswer(host.still_s < STILL_S_MAX, str(host.state)),
-        "/startedz": lambda: routed(host.state not in _NOT_IN_LINE),
+        "/startedz": lambda: routed(host.state not in _NOT_IN_LINE, start_trouble()),
         "/readyz": lambda: routed(host.state in _IN_ROLE or (host.state in _WARM and host.relay.serves)),
     }
 
     def role(_: str) -> bytes:
         facts = {"is_active": host.state in _IN_ROLE, "state": host.state, "code": host.member.code}
-        return msgspec.json.encode({**facts, "waits_for": host.waits_for, "port_trouble": port_trouble()})
+        return msgspec.json.encode(
+            {**facts, "waits_for": host.waits_for, "port_trouble": port_trouble() or start_trouble()}
+        )
 
     pages = {"/role": role, "/uploads": lambda _: uploads_page(host.uploads)}
     return serve_probes(registry, probes, address, pages, tls=host.settings.tls)
