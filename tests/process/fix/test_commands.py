@@ -32,6 +32,7 @@ from support.fix.operation import (
 from support.fix.quickfix import Terms
 from support.fix.venue import GATEWAY, GROUP, Venue, counterparties
 from support.fix.wire import Peer, order
+from support.operator.plugin_stage import plugin_stage
 from support.processes.dev_cluster import retry, wait_for
 from support.processes.gateways import GatewayProcess
 from support.processes.secure_cluster import SecureCluster
@@ -42,7 +43,20 @@ client = {publish = "all", read = "all", ask = "all"}
 gateway = {publish = "all", read = "all", groups = ["fix"]}
 support = {publish = [0], read = "all", groups = ["fix_admin"]}
 """
-NAMES = ("guarded", "shown", "held", "numbers", "reset", "late", "read", "large", "forged", "gone", "moved")
+NAMES = (
+    "guarded",
+    "tunnel",
+    "shown",
+    "held",
+    "numbers",
+    "reset",
+    "late",
+    "read",
+    "large",
+    "forged",
+    "gone",
+    "moved",
+)
 
 
 @pytest.fixture(scope="module")
@@ -71,8 +85,10 @@ def test_sessions_shows_numbers_addresses_and_refusals_without_being_told_the_gr
         (one,) = json.loads(fix(venue, "sessions", "shown", "-o", "json").out)["sessions"]
 
     assert shown.code == 0, shown.error
-    assert re.search(r"^shown +logged on +127.0.0.1 +3 +3 +0 +1 +-", shown.out, re.MULTILINE), shown.out
-    assert re.search(r"^moved +absent +- +1 +1 +- +1 +-", shown.out, re.MULTILINE), shown.out
+    assert re.search(r"^shown +shown +logged on +127.0.0.1 +3 +3 +0 +1 +-", shown.out, re.MULTILINE), (
+        shown.out
+    )
+    assert re.search(r"^moved +moved +absent +- +1 +1 +- +1 +-", shown.out, re.MULTILINE), shown.out
     assert "SenderCompID 'NOBODY'" in shown.out
     assert (one["address"], one["next_in"], one["next_out"], one["is_logged_on"]) == ("127.0.0.1", 3, 3, True)
 
@@ -263,6 +279,15 @@ def test_only_a_session_that_has_left_the_file_is_removed(venue):
 
     assert "nothing was changed" in follow(venue, advice).out
     assert "gone" not in [one.name for one in administration(venue).sessions().sessions]
+
+
+def test_the_plugin_asks_through_its_tunnel_and_recommends_its_own_command(venue, tmp_path):
+    with plugin_stage(tmp_path) as stage:
+        stage.add_nodes(venue.cluster)
+        assert stage.lines("fix", "hold", "tunnel")[0].startswith("tunnel is held.")
+        shown = "\n".join(stage.lines("fix", "sessions", "tunnel"))
+        (advice,) = re.findall(r"`kubectl sequencer (fix release [^`]+)`", shown)
+        assert stage.lines(*advice.split())[0].startswith("tunnel is released.")
 
 
 def test_with_two_groups_a_command_needs_a_name_and_reaches_only_that_group(venue):

@@ -37,6 +37,7 @@ PASSWORD, WRONG = "correct-horse-7", "wrong-staple-9"
 SETTINGS = {
     **{name: {} for name in ("steady", "changed", "dropped", "hours", "secure", "older", "doubt", "lost")},
     **{name: {"cancel_on_disconnect_s": GRACE_S} for name in ("back", "away", "taken")},
+    "named": {},
     "secret": {"username": "desk-7", "password_file": "secret.txt"},
     "near": {"allow": ["10.0.0.0/8", "127.0.0.1"]},
     "far": {"allow": ["10.0.0.0/8", "::1"]},
@@ -160,8 +161,7 @@ def test_a_broken_file_is_reported_and_changes_nothing_until_it_is_corrected(ven
 
 
 def test_an_older_file_of_the_other_gateway_undoes_no_terms(venue):
-    ahead, behind = venue.active(), warm(venue)
-    newer, older = (venue.cluster.directory / f"fix-{one.name}.toml" for one in (ahead, behind))
+    newer = venue.cluster.directory / f"fix-{venue.active().name}.toml"
     newer.with_suffix(".new").write_text(newer.read_text().replace('"OLDER"', '"NEWER"'))
     newer.with_suffix(".new").replace(newer)
     wait_for_session(venue, "older", lambda one: one.comp_id == "NEWER", "has its new id")
@@ -169,12 +169,44 @@ def test_an_older_file_of_the_other_gateway_undoes_no_terms(venue):
     hand_over(venue)
 
     assert "keeps the terms of a newer file. Copy that file" in fix(venue, "sessions", "older").out
-    assert (session(venue, "older").comp_id, is_refused(venue, "newer")) == ("NEWER", True)
+    assert (session(venue, "older").comp_id, is_refused(venue, "older")) == ("NEWER", True)
+    assert metric(venue, "config_is_ignored") == 1
     venue.counterparties["older"]["comp_id"] = "NEWER"
     reload(venue)
-    assert not session(venue, "older").is_outdated
+    wait_for_metric(venue, "config_is_ignored", 0)
     log_out(log_on(venue, "newer"))
-    assert older.read_text().count("NEWER") == 1
+
+
+def test_an_old_file_that_is_put_back_counts_as_new(venue):
+    path = venue.cluster.directory / f"fix-{venue.active().name}.toml"
+    saved = shutil.copy2(path, path.with_suffix(".bak"))
+    venue.counterparties["older"]["account"] = "mistake"
+    reload(venue)
+    wait_for_session(venue, "older", lambda one: one.account == "mistake", "has the wrong account")
+
+    saved.replace(path)
+
+    wait_for_session(venue, "older", lambda one: one.account == "older", "has its own account")
+    del venue.counterparties["older"]["account"]
+    reload(venue)
+
+
+def test_a_renamed_counterparty_gets_no_new_numbers_until_its_old_session_is_removed(venue):
+    with log_on(venue, "named") as peer:
+        trade(peer, "once")
+    venue.counterparties["named-prod"] = venue.counterparties.pop("named")
+    reload(venue)
+    wait_for_metric(venue, "config_is_ignored", 1)
+
+    assert is_refused(venue, "named", next_out=3)
+    assert (
+        "named-prod: The terms in the file are not in force: the session named has"
+        in fix(venue, "sessions").out
+    )
+    assert fix(venue, "remove", "named").code == 0
+    wait_for_session(venue, "named-prod", lambda _: True, "has begun")
+    log_out(log_on(venue, "named"))
+    assert metric(venue, "config_is_ignored") == 0
 
 
 def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue):

@@ -303,7 +303,7 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         "SequencerFixConfigIgnored",
         {fix("config_is_ignored", "1", ""): always(1)},
         OF_FIX,
-        "A FIX gateway of trading/fix has invalid files, and cannot start again.",
+        "A FIX gateway of trading/fix does not use all of its configuration.",
     ),
     (
         "SequencerFixCertificateExpiring",

@@ -65,7 +65,7 @@ def certificate(age_days=1):
         ("mapping = 2", "has no mapping 2"),
         ('certificate_name = "acme.example"', "needs tls.client_ca"),
         ('password = "hunter2"\npassword_file = "orders.xml"', "keep one"),
-        ('password_file = "missing"', "missing cannot be read: No such file"),
+        ('password_file = "hunter2"', "password_file cannot be read: No such file"),
         ('password_file = "orders.xml"', "must have one line"),
         ("schedule = {start = 08:00:00, end = 17:00:00}", "Expected `str`, got `time`"),
         ('schedule = {start = "08:00", end = "24:00"}', "midnight as '00:00'"),
@@ -126,7 +126,7 @@ def test_a_password_file_as_editors_save_it_admits_both_encodings_and_nothing_el
 
 @pytest.mark.parametrize(
     ("saved", "why"),
-    [(b" \n", "must have one line"), ("pä".encode("latin-1"), "secret has another encoding")],
+    [(b" \n", "must have one line"), ("pä".encode("latin-1"), "password_file has another encoding")],
 )
 def test_an_unusable_password_file_admits_nobody(read, saved, why):
     with pytest.raises(ConfigError, match=why):

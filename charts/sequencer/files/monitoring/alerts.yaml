@@ -376,7 +376,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A FIX gateway of {{ $labels.namespace }}/{{ $labels.group }} has invalid files, and cannot start again.
+            A FIX gateway of {{ $labels.namespace }}/{{ $labels.group }} does not use all of its configuration.
           runbook_url: docs/guides/alerts.md#sequencerfixconfigignored
 
       - alert: SequencerFixCertificateExpiring

@@ -12,6 +12,7 @@ from sequencer.errors import RefusedError, StorageError
 from sequencer.fix._acceptor import Acceptor
 from sequencer.fix._changes import plan
 from sequencer.fix._day_files import BEGINNING, list_parts
+from sequencer.fix._handshake import NOT_FINALIZED
 from sequencer.fix._history import LoggedMessage, missing, scan_part
 from sequencer.fix._records import NewDay
 from sequencer.fix._requests import (
@@ -89,11 +90,14 @@ async def _list(acceptor: Acceptor, request: ListSessions, config_trouble: str) 
         if not index % _SESSIONS_PER_STEP:
             await asyncio.sleep(_PAUSE_S)
     stranger_ns, stranger = acceptor.last_events.get("", (0, ""))
+    ignored = acceptor.duties.ignored
+    if not acceptor.link.sees_restores:
+        ignored = dict.fromkeys(acceptor.setup.parties, NOT_FINALIZED)
     status = GatewayStatus(
         config_trouble=config_trouble[:TEXT_MAX],
         last_stranger=stranger[:TEXT_MAX],
         last_stranger_ns=stranger_ns,
-        pending=tuple(sorted(acceptor.setup.parties.keys() - sessions.keys())[:SESSIONS_PER_PAGE]),
+        ignored=dict(sorted(ignored.items())[:SESSIONS_PER_PAGE]),
         sessions=tuple(found),
     )
     return Listed(status, has_more=len(names) > SESSIONS_PER_PAGE)

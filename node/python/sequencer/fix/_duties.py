@@ -16,34 +16,38 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 CHECK_EVERY_NS: Final = 10**9
+_OLDER_FILE: Final = (
+    "the log keeps the terms of a newer file. Copy that file to this gateway, or save this one again"
+)
+_SAME_IDS: Final = (
+    "the session {owner} has the same version and ids. Use that name again. Or let the counterparty reset its numbers, "
+    "and run `sequencer fix remove {owner}`"
+)
 
 
 class Duties:
-    """See the module's description."""
+    """See the module's description.
+
+    Attributes:
+        ignored: Why the terms of the file do not enter the log, by name. Only the active gateway knows that.
+    """
 
     def __init__(self, acceptor: "Acceptor") -> None:
         self._acceptor = acceptor
         self._unagreed: dict[str, Party] = {}
+        self.ignored: dict[str, str] = {}
         self._checked_ns = 0
         self._failed_cancels: dict[str, int] = {}
 
     def review(self) -> None:
         """Compare all terms again, because the configuration or the active gateway has changed."""
         self._unagreed = dict(self._acceptor.setup.parties)
+        self.ignored = {name: why for name, why in self.ignored.items() if name in self._unagreed}
 
     def has_terms(self, party: Party, session: SessionState) -> bool:
         """Return whether a counterparty may log on: the log has its ids, and no change of its terms is due."""
         is_same = identity_of(party.counterparty) == identity_of(session.terms.counterparty)
         return is_same and not self._is_news(party, session)
-
-    def is_outdated(self, session: SessionState) -> bool:
-        """Return whether the log keeps other terms than those of this gateway's file, because that is older."""
-        party = self._acceptor.setup.parties.get(session.name)
-        return (
-            party is not None
-            and party.written_ns < session.written_ns
-            and self._terms(party, session) != session.terms
-        )
 
     def run(self) -> None:
         """Publish what is due."""
@@ -75,8 +79,9 @@ class Duties:
         acceptor = self._acceptor
         sessions, wall_ns = acceptor.state.sessions, acceptor.clocks()[0]
         # Invariant: each restore that brings back a session is recorded, so that it can hold the session.
-        if not acceptor.link.sees_restores:
+        if not acceptor.link.sees_restores or not self._unagreed:
             return
+        owners = {identity_of(one.terms.counterparty): name for name, one in sessions.items()}
         # A dictionary stays in the state only while a session uses it. So it is left out only for a session that does,
         # or directly behind a record that has it.
         sent: set[str] = set()
@@ -89,13 +94,13 @@ class Duties:
             terms = self._terms(party, session)
             if session is not None and not self._is_news(party, session):
                 del self._unagreed[name]
-                if self.is_outdated(session):
-                    _LOG.warning(
-                        "The log has other terms for the FIX session %s, from a newer file, and they stay in force. "
-                        "Copy that file to this gateway, or save this one again to replace them.",
-                        name,
-                    )
+                self._ignore(name, "" if terms == session.terms else _OLDER_FILE)
                 continue
+            # Invariant: the ids of a session never move to another name, whose numbers would let its orders run again.
+            if (owner := owners.get(identity_of(party.counterparty), name)) != name:
+                self._ignore(name, _SAME_IDS.format(owner=owner))
+                continue
+            self._ignore(name, "")
             is_known = terms.dictionary in sent or (
                 session is not None and session.terms.dictionary == terms.dictionary
             )
@@ -103,6 +108,15 @@ class Duties:
             ends_ns = 0 if terms.schedule is None else terms.schedule.end_after(wall_ns)
             dictionary = b"" if is_known else party.dictionary.data
             acceptor.publisher.publish(Agreed(name, terms, party.written_ns, ends_ns, dictionary))
+
+    def _ignore(self, name: str, why: str) -> None:
+        if not why:
+            self.ignored.pop(name, None)
+        elif self.ignored.get(name) != why:
+            self.ignored[name] = why
+            _LOG.warning(
+                "The terms of the FIX session %s in this gateway's file are not in force: %s.", name, why
+            )
 
     def _terms(self, party: Party, session: SessionState | None) -> Terms:
         mapping = party.config.mapping

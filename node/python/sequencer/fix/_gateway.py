@@ -148,14 +148,14 @@ class FixGateway(Gateway):
         values = read_values(self._acceptor, self._unsent, has_config_trouble=bool(self.config_trouble))
         return metrics_of(values, self.metric_labels)
 
-    def _read_setup(self) -> Setup:
+    def _read_setup(self, before: Setup | None = None) -> Setup:
         config: msgspec.Struct = self._first_config
         # Each stamp is taken before its file is read, so a change in between is seen at the next look.
         stamps = self._stamps = read_stamps([] if self.config_path is None else [self.config_path])
         if self.config_path is not None:
             config = read_config(self.config_path, FixConfig)
         assert isinstance(config, FixConfig)  # noqa: S101  # for the type checker
-        return Setup(config, self.config_path, self._translators, stamps, self.clocks()[0])
+        return Setup(config, self.config_path, self._translators, stamps, self.clocks()[0], before)
 
     async def _keep_reloading(self) -> None:
         seen = self._stamps
@@ -166,7 +166,7 @@ class FixGateway(Gateway):
             if seen == self._stamps or seen != before:
                 continue
             try:
-                setup = await asyncio.to_thread(self._read_setup)
+                setup = await asyncio.to_thread(self._read_setup, self._acceptor.setup)
             except ConfigError as error:
                 self.config_trouble = str(error)
                 _LOG.error("The FIX gateway keeps its earlier configuration. %s", error)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from sequencer.fix._admission import Caller, objection
 from sequencer.fix._dictionary import session_dictionary
-from sequencer.fix._setup import Identity, Party
+from sequencer.fix._setup import Identity, Party, identity_of
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
@@ -118,7 +118,13 @@ class Handshake(asyncio.Protocol):
 
     def _lasting_obstacle(self, party: Party, waited_ns: int) -> str:
         acceptor, name = self._acceptor, self._name
-        if (session := acceptor.state.sessions.get(name)) is None:
+        session = acceptor.state.sessions.get(name)
+        is_unknown = session is None or identity_of(session.terms.counterparty) != identity_of(
+            party.counterparty
+        )
+        if is_unknown and (why := acceptor.duties.ignored.get(name)):
+            return why
+        if session is None:
             return "" if acceptor.link.sees_restores else NOT_FINALIZED
         if name in acceptor.state.doubts:
             return f"this gateway cannot serve the session: {acceptor.state.doubts[name]}"

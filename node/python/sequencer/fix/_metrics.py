@@ -75,7 +75,7 @@ _FAMILIES: Final = {
         f"Failures of the mapping on an incoming message, or in `on_disconnect`.{_RARE}"
     ),
     "config_is_ignored": _gauge(
-        "Whether the gateway keeps an earlier configuration, because its files are invalid."
+        "Whether the gateway's files are invalid, or it is active and terms in them are not in force."
     ),
     "certificate_end_seconds": _gauge(
         "When the certificate of the FIX port expires, since the Unix epoch. Only with TLS."
@@ -111,7 +111,11 @@ def read_values(
 ) -> Iterator[Value]:
     """Yield the current values. Each dictionary is copied in one step, which no other thread can interrupt."""
     setup, sessions, wall_ns = acceptor.setup, acceptor.state.sessions.copy(), acceptor.clocks()[0]
-    yield "config_is_ignored", (), has_config_trouble
+    yield (
+        "config_is_ignored",
+        (),
+        has_config_trouble or bool(acceptor.link.role_epoch and acceptor.duties.ignored),
+    )
     if setup.certificate_end_s:
         yield "certificate_end_seconds", (), setup.certificate_end_s
     for name in acceptor.state.doubts.copy():

@@ -5,6 +5,7 @@ import logging
 import re
 import ssl
 from collections.abc import Iterable, Mapping
+from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -19,6 +20,7 @@ from sequencer.fix._message import Counterparty
 _LOG = logging.getLogger(__name__)
 _NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,63}", re.ASCII)
 _COMP_ID: Final = re.compile(r"[!-~]([ -~]{0,126}[!-~])?")
+_TERMS: Final = attrgetter("counterparty", "dictionary.digest", "config.mapping", "config.schedule")
 
 Identity = tuple[str, str, str]
 """BeginString, SenderCompID and TargetCompID of a counterparty's messages."""
@@ -43,6 +45,13 @@ def identity_of(counterparty: Counterparty) -> Identity:
     return counterparty.version, counterparty.comp_id, counterparty.our_comp_id
 
 
+def _dated(party: Party, before: Party | None, now_ns: int) -> Party:
+    """Terms that change while the gateway runs are new, also if `mv` or `cp -p` has put an old file back."""
+    if before is None or _TERMS(party) != _TERMS(before):
+        return party._replace(written_ns=now_ns)
+    return party._replace(written_ns=max(party.written_ns, before.written_ns))
+
+
 def read_stamps(paths: Iterable[Path]) -> Stamps:
     """Return what shows a change of these files."""
     stamps: Stamps = {}
@@ -62,6 +71,7 @@ class Setup:
         path: File of the configuration; None if it has none.
         stamps: Gets the stamp of each file before it is read, also if the configuration is invalid.
         now_ns: Time of the reading, in nanoseconds since the Unix epoch.
+        before: The configuration that this one replaces in a running gateway.
 
     Attributes:
         parties: Counterparties by name.
@@ -80,6 +90,7 @@ class Setup:
         translators: Mapping[int, Translator],
         stamps: Stamps,
         now_ns: int,
+        before: "Setup | None" = None,
     ) -> None:
         self.config, self._path, self._translators, self._stamps = config, path, translators, stamps
         self._now_ns = now_ns
@@ -92,7 +103,10 @@ class Setup:
             self.tls = None if config.tls is None else self._read_tls(config.tls)
             for name, one in config.counterparties.items():
                 place = f"counterparties.{name}"
-                party = self.parties[name] = self._read_party(name, one)
+                party = self._read_party(name, one)
+                if before is not None:
+                    party = _dated(party, before.parties.get(name), now_ns)
+                self.parties[name] = party
                 if (other := self.identities.setdefault(identity_of(party.counterparty), party)) is not party:
                     raise ValueError(f"it has the same version and ids as {other.counterparty.name}")
         except (OSError, ValueError) as error:
@@ -164,11 +178,13 @@ class Setup:
             raise ValueError("it has both password and password_file; keep one")
         try:
             password = read_text_file(self._file(one.password_file)).strip()
+        # These errors would quote a byte of the password, or a password that was mistaken for the name of a file.
         except EncodingError:
-            # Its message would quote a byte of the password.
-            raise ValueError(f"{one.password_file} has another encoding; save it as UTF-8") from None
+            raise ValueError("its password_file has another encoding; save it as UTF-8") from None
+        except OSError as error:
+            raise ValueError(f"its password_file cannot be read: {error.strerror}") from None
         if not password or "\n" in password:
-            raise ValueError(f"{one.password_file} must have one line, with the password")
+            raise ValueError("its password_file must have one line, with the password")
         return password
 
     def _read_tls(self, tls: TlsConfig) -> ssl.SSLContext:

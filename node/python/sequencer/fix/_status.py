@@ -29,12 +29,12 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
     """SenderCompID of its messages."""
     version: str
     """BeginString."""
+    account: str
+    """Key by which outputs find it."""
     mapping: int
     """Version of the mapping that the session uses."""
     is_configured: bool
     """Whether the gateway's file has this name. If not, it cannot log on, but its reports still get numbers."""
-    is_outdated: bool
-    """Whether that file has other terms than the log, which has them from a newer file and keeps them."""
     is_open: bool
     """Whether its schedule allows a logon now; always without a schedule."""
     is_logged_on: bool
@@ -94,8 +94,8 @@ class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Why it has last refused a connection that belongs to no counterparty; empty if it has not."""
     last_stranger_ns: int
     """Time of that refusal, in nanoseconds since the Unix epoch."""
-    pending: tuple[str, ...]
-    """Names in its file that the log has no session for yet."""
+    ignored: dict[str, str]
+    """Why the terms of its file are not in force, by name; at most 100."""
     sessions: tuple[SessionStatus, ...]
     """The sessions, in the order of their names."""
 
@@ -114,9 +114,9 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
         name=name,
         comp_id=terms.counterparty.comp_id,
         version=terms.counterparty.version,
+        account=terms.counterparty.account,
         mapping=terms.mapping,
         is_configured=name in acceptor.setup.parties,
-        is_outdated=acceptor.duties.is_outdated(session),
         is_open=is_open(session, acceptor.clocks()[0]),
         is_logged_on=connection is not None and session.is_logged_on,
         address="" if connection is None else connection.address,

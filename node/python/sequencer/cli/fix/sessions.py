@@ -46,7 +46,7 @@ def sessions(
         return
     print_text(f"Gateway {status.gateway} of the group {status.group} is active.")
     if status.sessions:
-        columns = ("NAME", "STATE", "ADDRESS", *_NUMBERS, "PERIOD ENDS")
+        columns = ("NAME", "ACCOUNT", "STATE", "ADDRESS", *_NUMBERS, "PERIOD ENDS")
         print_table(make_table(columns, map(_row, status.sessions), right=_NUMBERS))
     else:
         print_text("It has no sessions.")
@@ -67,17 +67,14 @@ def _row(one: "SessionStatus") -> tuple[object, ...]:
     state = next(word for word, applies in states.items() if applies)
     next_out, unsent = "?" if one.doubt else one.next_out, one.unsent if one.address else "-"
     ends = _time(one.ends_ns) if one.ends_ns else "-"
-    return one.name, state, one.address or "-", one.next_in, next_out, unsent, one.mapping, ends
+    return one.name, one.account, state, one.address or "-", one.next_in, next_out, unsent, one.mapping, ends
 
 
 def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
     if status.config_trouble:
         yield f"The gateway keeps its earlier configuration. {status.config_trouble}"
-    if status.pending:
-        yield (
-            f"The log has no session for {', '.join(status.pending)} yet. If that lasts, the cluster is of an earlier "
-            "version; run `sequencer finalize`."
-        )
+    for name, why in status.ignored.items():
+        yield f"{name}: The terms in the file are not in force: {why}."
     for one in status.sessions:
         name, release = one.name, f"`sequencer fix release {one.name}{flags}`"
         if one.doubt:
@@ -88,14 +85,14 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
             yield f"{name}: An administrator holds it. To let it log on, run {release}."
         if not one.is_configured:
             yield f"{name}: This gateway's file lacks it. Add it there, or run `sequencer fix remove {name}{flags}`."
-        if one.is_outdated:
-            yield f"{name}: The log keeps the terms of a newer file. Copy that file to this gateway."
         if one.unavailable:
-            yield f"{name}: A resend can fail: {one.unavailable}."
+            yield f"{name}: A resend can fail: {one.unavailable}. See docs/guides/fix-operate.md#a-lost-disk."
         elif one.resends_from > 1:
             yield f"{name}: The messages below number {one.resends_from} are being checked or rebuilt."
         if one.last_event:
             yield f"{name}: {_time(one.last_event_ns)} {one.last_event}"
+    if any(one.doubt or one.unavailable for one in status.sessions):
+        yield f"A warm gateway may not have this trouble. To let it take over, stop gateway {status.gateway}."
     if status.last_stranger:
         yield f"Of no counterparty: {_time(status.last_stranger_ns)} {status.last_stranger}"
 
