@@ -5,6 +5,7 @@ Each test has counterparties of its own on one shared cluster, which requires TL
 
 import asyncio
 import io
+import itertools
 import json
 import re
 import shlex
@@ -45,6 +46,7 @@ support = {publish = [0], read = "all", groups = ["fix_admin"]}
 """
 NAMES = (
     "guarded",
+    "elected",
     "tunnel",
     "shown",
     "held",
@@ -301,6 +303,19 @@ def test_with_two_groups_a_command_needs_a_name_and_reaches_only_that_group(venu
             assert "gateways: fix, second. Name one" in fix(venue, "sessions", "--group", "").error
 
         retry(is_ambiguous)
+
+
+def test_commands_outlast_elections(venue):
+    admin, cluster = administration(venue), venue.cluster
+    with ThreadPoolExecutor() as pool:
+        electing = pool.submit(lambda: [cluster.hand_over(to) for to in (1, 2, 3, 1)])
+        for number in itertools.count(10):
+            assert admin.hold(["elected"]).status.sessions[0].held_by
+            (one,) = admin.release(["elected"], next_in=number).status.sessions
+            assert (one.held_by, one.next_in) == ("", number)
+            if electing.done():
+                break
+        electing.result()
 
 
 def test_a_command_outlasts_a_takeover_and_a_restarted_gateway_repeats_no_request(venue):

@@ -24,6 +24,8 @@ from sequencer.gateway._settings import group_id
 
 _LOG = logging.getLogger(__name__)
 _MAGIC: Final = b"seqgwrq1"
+SURVEYS_PER_S_MAX: Final = 100
+"""Anybody may publish a survey, and the replies must not fill the window of the gateway's session."""
 
 
 class Survey(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -94,6 +96,7 @@ class Requests:
             spawn,
         )
         self.role = RoleView(group_id(admin_group(group)))
+        self._second = self._surveys = 0
         self._waiting: tuple[Request, int] | None = None
         self._working: asyncio.Task[None] | None = None
 
@@ -103,7 +106,10 @@ class Requests:
             return
         message = read_exchange(payload)
         if isinstance(message, Survey) and message.kind == self._gateway.request_kind:
-            self._reply(message.token)
+            second = int(asyncio.get_running_loop().time())
+            self._second, self._surveys = second, 1 + self._surveys * (second == self._second)
+            if self._surveys <= SURVEYS_PER_S_MAX:
+                self._reply(message.token)
         elif isinstance(message, Request) and self.role.is_holder(source, epoch):
             self._waiting = message, self._member.role_epoch
             if self._working is None or self._working.done():
