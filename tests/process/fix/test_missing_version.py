@@ -7,7 +7,7 @@ from support.processes.dev_cluster import wait_for
 
 
 def test_it_fails_its_start_probe_and_waits_for_a_slow_predecessor(tmp_path):
-    options = ["--takeover-after", "60"]
+    options = ["--timeout", "60"]
     with run_venue(tmp_path, counterparties(Terms("ACME")), names=("a",), options=options) as venue:
         healthy = venue.active()
         healthy.wait_for_text("FIX session acme: has new terms")
