@@ -7,6 +7,7 @@ import contextlib
 import shutil
 import ssl
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -38,6 +39,7 @@ SETTINGS = {
     **{name: {} for name in ("steady", "changed", "dropped", "hours", "secure", "older", "doubt", "lost")},
     **{name: {"cancel_on_disconnect_s": GRACE_S} for name in ("back", "away", "taken")},
     "named": {},
+    "worded": {},
     "secret": {"username": "desk-7", "password_file": "secret.txt"},
     "near": {"allow": ["10.0.0.0/8", "127.0.0.1"]},
     "far": {"allow": ["10.0.0.0/8", "::1"]},
@@ -207,6 +209,22 @@ def test_a_renamed_counterparty_gets_no_new_numbers_until_its_old_session_is_rem
     wait_for_session(venue, "named-prod", lambda _: True, "has begun")
     log_out(log_on(venue, "named"))
     assert metric(venue, "config_is_ignored") == 0
+
+
+def test_a_dictionary_that_lacks_a_name_waits_for_consent_while_the_session_continues(venue):
+    settings, path = venue.counterparties["worded"], venue.cluster.directory / "edited.xml"
+    path.write_text(Path(settings["dictionary"][0]).read_text().replace('"SettlDate"', '"Settlement"'))
+    settings["dictionary"] = str(path)
+    reload(venue)
+    why = wait_for(lambda: administration(venue).sessions().ignored.get("worded"), "the objection")
+
+    assert "lacks SettlDate as LOCALMKTDATE" in why
+    with log_on(venue, "worded") as peer:
+        trade(peer, "a")
+        settings["accept_dictionary"] = why.split('"')[1]
+        reload(venue)
+        assert "terms of the session have changed" in receive(peer, "5")[58]
+    assert not administration(venue).sessions().ignored
 
 
 def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue):

@@ -9,6 +9,7 @@ import pytest
 from sequencer.errors import ConfigError
 from sequencer.fix import FixConfig
 from sequencer.fix._admission import Caller, objection
+from sequencer.fix._dictionary import dropped
 from sequencer.fix._setup import Setup
 from sequencer.gateway.loader import read_config
 from sequencer_operator.certificates import issue, new_authority
@@ -107,6 +108,31 @@ def test_other_mistakes(read, old, new, why):
         read(text=FILE.replace(old, new))
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "lacks"),
+    [
+        ("NoPartyIDs", "NoParties", "NoPartyIDs in Details"),
+        ('name="ExecutionReport"', 'name="Report"', "the message ExecutionReport"),
+        ('<field name="PartyRole" required="N"/>', "", "PartyRole in NoPartyIDs"),
+        (
+            '<field name="PartySubID" req',
+            '<field name="Text"/><field name="PartySubID" req',
+            "PartySubID at the start of NoPartySubIDs",
+        ),
+        ('name="Priority" type="INT"', 'name="Priority" type="DATA"', "Priority as INT"),
+        ('<field name="OrigClOrdID" required="Y"/>', "", None),
+        ('number="5001"', 'number="5002"', None),
+        ("<fields>", '<fields><!-- ü --><field number="5009" name="New" type="INT"/>', None),
+    ],
+)
+def test_what_a_changed_dictionary_lacks(read, old, new, lacks):
+    assert old in DICTIONARY
+    head = '<?xml version="1.0" encoding="ISO-8859-1"?>'
+    files = {"orders.xml": (head + DICTIONARY.replace(old, new)).encode("latin-1")}
+    found = dropped(read().parties["acme"].dictionary.data, read(files=files).parties["acme"].dictionary.data)
+    assert lacks in found if lacks else not found
+
+
 def test_files_of_windows_have_the_same_terms(read):
     plain = read().parties["acme"]
     saved = read(text=FILE.replace("\n", "\r\n"), encoding="utf-8-sig").parties["acme"]
@@ -115,6 +141,7 @@ def test_files_of_windows_have_the_same_terms(read):
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         files = {"orders.xml": DICTIONARY.replace("\n", "\r\n").encode(encoding)}
         assert read(files=files).parties["acme"].dictionary == plain.dictionary
+    read(files={"orders.xml": f'<?xml version="1.0" encoding="UTF-16"?>{DICTIONARY}'.encode("utf-16")})
 
 
 @pytest.mark.parametrize("saved", ["pä ss", "pä ss\n", "\ufeffpä ss \r\n\r\n"])

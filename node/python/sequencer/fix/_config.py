@@ -42,6 +42,8 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """Hours of the session. Without them it is always open, and the gateway never resets its numbers."""
     appl_ver_id: Annotated[str, msgspec.Meta(pattern=r"^\d+$")] = "9"
     """DefaultApplVerID of a session in FIXT 1.1; 9 is FIX 5.0 SP2."""
+    accept_dictionary: str = ""
+    """Digest of a new dictionary that may lack names of the session's last one; `sequencer fix sessions` shows it."""
     username: str = ""
     """Required Username (553) of the Logon."""
     password: _NotEmpty = ""

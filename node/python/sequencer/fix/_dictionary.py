@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from functools import cache, lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple
+from xml.etree import ElementTree
 
 import msgspec
 
@@ -41,6 +42,11 @@ def pack(paths: Iterable[Path]) -> Packed:
             "the dictionary does not fit into a frame of the log; remove the messages that are not used"
         )
     unpack(packed.data)
+    try:
+        # This takes up to 50 ms, so it fills the cache here, outside of the event loop.
+        _offers(packed.data)
+    except ElementTree.ParseError as error:
+        raise ValueError(f"the dictionary is no well-formed XML: {error}") from error
     return packed
 
 
@@ -50,6 +56,33 @@ def unpack(data: bytes) -> FixDictionary:
     return FixDictionary(
         msgspec.msgpack.decode(zlib.decompress(data), type=list[tuple[str, str]]), FixMessage
     )
+
+
+@lru_cache(maxsize=8)
+def dropped(old: bytes, new: bytes) -> tuple[str, ...]:
+    """Return what a mapping can send with one packed dictionary, and perhaps not with the other."""
+    return tuple(sorted(_offers(old) - _offers(new)))
+
+
+@lru_cache(maxsize=32)
+def _offers(data: bytes) -> frozenset[str]:
+    offers: set[str] = set()
+    for _, text in msgspec.msgpack.decode(zlib.decompress(data), type=list[tuple[str, str]]):
+        for parent in ElementTree.fromstring(text).iter():  # noqa: S314  # `unpack` has accepted it
+            owner = parent.get("name", parent.tag)
+            if parent.tag == "fields":
+                offers.update(f"{one.get('name')} as {one.get('type', '').upper()}" for one in parent)
+            elif parent.tag == "messages":
+                offers.update(f"the message {one.get('name')}" for one in parent)
+            elif parent.tag in ("message", "header", "component", "group"):
+                # Outside of groups, a mapping may send any field.
+                members = [
+                    one for one in parent if one.tag != "field" or parent.tag in ("component", "group")
+                ]
+                offers.update(f"{one.get('name')} in {owner}" for one in members)
+                if parent.tag == "group" and members:
+                    offers.add(f"{members[0].get('name')} at the start of {owner}")
+    return frozenset(offers)
 
 
 @cache

@@ -7,6 +7,7 @@ state includes everything that was published for it.
 import logging
 from typing import TYPE_CHECKING, Final
 
+from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
 from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Terms
 from sequencer.fix._setup import Party, identity_of
@@ -47,7 +48,7 @@ class Duties:
     def has_terms(self, party: Party, session: SessionState) -> bool:
         """Return whether a counterparty may log on: the log has its ids, and no change of its terms is due."""
         is_same = identity_of(party.counterparty) == identity_of(session.terms.counterparty)
-        return is_same and not self._is_news(party, session)
+        return is_same and (session.name in self.ignored or not self._is_news(party, session))
 
     def run(self) -> None:
         """Publish what is due."""
@@ -100,7 +101,10 @@ class Duties:
             if (owner := owners.get(identity_of(party.counterparty), name)) != name:
                 self._ignore(name, _SAME_IDS.format(owner=owner))
                 continue
-            self._ignore(name, "")
+            self._ignore(name, why := "" if session is None else self._risk_of_dictionary(party, session))
+            if why:
+                del self._unagreed[name]
+                continue
             is_known = terms.dictionary in sent or (
                 session is not None and session.terms.dictionary == terms.dictionary
             )
@@ -108,6 +112,18 @@ class Duties:
             ends_ns = 0 if terms.schedule is None else terms.schedule.end_after(wall_ns)
             dictionary = b"" if is_known else party.dictionary.data
             acceptor.publisher.publish(Agreed(name, terms, party.written_ns, ends_ns, dictionary))
+
+    def _risk_of_dictionary(self, party: Party, session: SessionState) -> str:
+        """The log keeps a dictionary for its positions, so no later one can save a report that it cannot encode."""
+        new, old = party.dictionary, session.terms.dictionary
+        if new.digest in (old, party.config.accept_dictionary):
+            return ""
+        if not (names := dropped(self._acceptor.state.facts.dictionaries[old], new.data)):
+            return ""
+        return (
+            f"its new dictionary lacks {', '.join(names[:3])}{', and more' * (len(names) > 3)}. If the mapping sends "
+            f'that, the session stops until a reset. Undo the change, or set accept_dictionary = "{new.digest}"'
+        )
 
     def _ignore(self, name: str, why: str) -> None:
         if not why:

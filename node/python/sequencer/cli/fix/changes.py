@@ -29,7 +29,7 @@ def hold(
 ) -> None:
     """Log counterparties out, wait until they are gone, and refuse their logons until a release.
 
-    Their reports still get numbers, and are resent later. Cancel on disconnect applies.
+    Their reports still get numbers, and are resent later unless a reset comes first. Cancel on disconnect applies.
 
     Example: sequencer fix hold acme
     """
