@@ -322,7 +322,7 @@ def unmet(report: CanaryReport, gates: Gates) -> Iterator[str]:
         yield f"its replica has started {report.starts} times, more than {gates.max_starts}"
     for schema in () if gates.readers_know else report.newer:
         what = f"it emits {schema.name} in schema version {schema.version}"
-        yield f"{what}, which other services and gateways skip unless they know it"
+        yield f"{what}, which other services and gateways skip unless they know it; FIX gateways stop at it"
     for name, why in report.outside.items():
         yield f"{name}: {why}"
     yield from _unready(report.rehearsal, gates)

@@ -103,8 +103,8 @@ class FixState:
             if (value := message.value) is None:
                 raise FailedError(
                     f"The FIX gateway cannot decode the message of schema {message.schema_id} at position "
-                    f"{message.position}. Skipping it would shift the numbers of a session. Deploy a gateway with "
-                    "the service's current classes; it continues here."
+                    f"{message.position}. Skipping it would shift the numbers of a session. An earlier line has the cause. "
+                    "Deploy classes that decode each version in the log; it continues here."
                 )
             for session in recipients.get(str(getattr(value, sender.to)), ()):
                 if session.name not in self.doubts:

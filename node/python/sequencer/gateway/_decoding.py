@@ -1,5 +1,6 @@
 """Selects and decodes the messages of the log that a gateway needs."""
 
+import logging
 from collections.abc import Container, Iterable, Iterator
 from functools import partial
 from typing import Final
@@ -26,6 +27,8 @@ from sequencer.state_machine.inputs import (
     TIMESTAMP_NS,
 )
 from sequencer.types import FrameKind, Position
+
+_LOG = logging.getLogger(__name__)
 
 
 def _note_prefix(group: int) -> bytes:
@@ -66,6 +69,7 @@ class Decoder:
         schemas = {one: schema_of(one, one.__qualname__) for one in classes if one is not Note}
         self.note_prefix = _note_prefix(group) if Note in classes else None
         self._holders = holders
+        self._explained: set[tuple[type, int]] = set()
         self._classes = {schema.schema_id: one for one, schema in schemas.items()}
         self.current = {
             schema.schema_id: (schema.version, msgspec.msgpack.Decoder(one).decode)
@@ -97,8 +101,9 @@ class Decoder:
         else:
             try:
                 value = decode_message(struct, schema_id, found[SCHEMA_VERSION], found[PAYLOAD])
-            except RejectedError:
+            except RejectedError as error:
                 value = None
+                self._explain(struct, found, error)
         return LogMessage(
             Position(found[AT]),
             found[TIMESTAMP_NS],
@@ -110,3 +115,18 @@ class Decoder:
             schema_id,
             value,
         )
+
+    def _explain(self, struct: type[msgspec.Struct], found: Input, error: RejectedError) -> None:
+        """Log why the first message of a class and version cannot be decoded."""
+        name, version = struct.__qualname__, found[SCHEMA_VERSION]
+        if (struct, version) in self._explained:
+            return
+        self._explained.add((struct, version))
+        own = self.current[found[SCHEMA_ID]][0]
+        if error.__cause__ is not None:
+            why = f"{error.__cause__}. Give a new field a default, or raise the version and add an @upcast"
+        elif version > own:
+            why = f"this gateway has version {own}. Deploy the newer class, with an @upcast for each earlier version"
+        else:
+            why = f"this gateway has version {own}. Add `@upcast({name}, from_version={version})`"
+        _LOG.warning("%s of version %d at position %d cannot be decoded: %s.", name, version, found[AT], why)
