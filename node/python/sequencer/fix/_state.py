@@ -103,7 +103,7 @@ class FixState:
             if (value := message.value) is None:
                 raise FailedError(
                     f"The FIX gateway cannot decode the message of schema {message.schema_id} at position "
-                    f"{message.position}. Skipping it would shift the numbers of a session. An earlier line has the cause. "
+                    f"{message.position}. Skipping it would shift the numbers of a session. Its log says why. "
                     "Deploy classes that decode each version in the log; it continues here."
                 )
             for session in recipients.get(str(getattr(value, sender.to)), ()):
