@@ -31,7 +31,9 @@ class Peer:
         dice = dice_of(f"{ground.setting.seed} {name}")
         self._heartbeat_s, self._retry_s = dice.choice((1, 3, 10)), dice.choice((0.0, 0.0, 0.3, 1.0))
         self._states_expected = self._version != "FIX.4.2" and dice.random() < 0.4
-        self._closes_ranges, self._keeps_early, self._queues = (dice.random() < 0.5 for _ in range(3))
+        self._closes_ranges, self._keeps_early, self._queues, self._is_eager = (
+            dice.random() < 0.5 for _ in range(4)
+        )
         self.state, self.pipe, self.resets, self.wants_reset = "away", None, -1, False
         self.periods = 0
         self.away_until_s = self.deaf_until_s = self._sent_s = self._heard_s = self._asked_s = 0.0
@@ -57,11 +59,11 @@ class Peer:
         self.resets += 1
 
     def order(self, symbol):
-        """Send an order. Some engines also number and store it while they are away."""
+        """Send an order. Some engines do not wait for the answer to their Logon, or store it while they are away."""
         now_s, per_s = self._ground.time(), self._ground.setting.rate / 2
-        is_able = self.state == "active" or (self._queues and self.state == "away" and not self.wants_reset)
+        states = {"active": True, "away": self._queues and not self.wants_reset, "logging on": self._is_eager}
         # It keeps to half of its limit.
-        if is_able and self._spent_s < now_s:
+        if states.get(self.state) and self._spent_s < now_s:
             self._spent_s = max(self._spent_s, now_s - 1) + 1 / per_s if per_s else -1
             self._orders += 1
             client_id = f"{self.name}-{self._orders}"
