@@ -12,7 +12,7 @@ from life.story import require
 
 _ENVELOPE = frozenset({8, 9, 10, 34, 35, 43, 49, 52, 56, 122})
 FAIR = "a valid counterparty is not blamed"
-_FAREWELLS = ("The period", "The terms", "The operator")
+_FAREWELLS = ("The period", "The terms", "The operator", "The session is suspended")
 
 
 class Order(NamedTuple):
@@ -37,7 +37,7 @@ class Audit:
         self.ledger, self.needs_reset = Ledger(), set()
         self._orders, self._rejected, self._ever_executed = defaultdict(dict), set(), set()
         self._written, self._delivered, self._served_ns = {}, defaultdict(dict), {}
-        self._reports = set()
+        self._reports, self._offered, self._skipped = set(), defaultdict(set), set()
         cluster.readers.append(self._read)
 
     def start_again(self):
@@ -70,6 +70,8 @@ class Audit:
     def tap(self, host, peer):
         """Return the function that checks the output of one connection."""
         buffer, day = bytearray(), None
+        held_at = getattr(self.ledger.books.get(peer.name), "held_at", 0)
+        is_held = 0 < held_at < host.position
 
         def on_write(data):
             nonlocal day
@@ -81,11 +83,15 @@ class Audit:
             for message in take_messages(buffer):
                 self._ground.whisper(f"{host.name} writes {message}")
                 book = self.ledger.books[peer.name]
+                require(
+                    not (is_held and book.held_at == held_at), "a held session stays closed", f"{message}"
+                )
                 if day is None or message[35] == "A":
-                    require(not (book.is_held and day is None), "a held session stays closed", f"{message}")
                     day = [one for one in book.days if one.position <= host.position][-1]
                 self._check_written(peer.name, day, message)
                 self._check_blame(host, peer, day, message)
+                if message[35] == "8" and not (peer.is_out_of_step and int(message[34]) < peer.next_in):
+                    self._offered[peer.name].add(message[17])
                 self._served_ns[peer.name] = self._ground.now_ns()
 
         return on_write
@@ -118,12 +124,14 @@ class Audit:
         self._ground.counts["resent messages"] += is_duplicate
 
     def _check_blame(self, host, peer, day, message):
-        if "does not accept" in message.get(58, ""):
+        if "does not accept" in message.get(58, "") and 97 not in message:
             late_s = (day.messages[int(message[34])].time_ns - START_NS) / 1e9 - self._cluster.banned.get(
                 PLACE, -99
             )
             require(late_s < 15, FAIR, f"{late_s:.0f} s after the last refusal, {peer.name} gets {message}")
         if message[35] != "5" or not (text := message.get(58, "")) or text.startswith(_FAREWELLS):
+            return
+        if "NextExpectedMsgSeqNum" in text and peer.is_out_of_step:
             return
         if "cannot be resent" in text:
             require(
@@ -154,29 +162,48 @@ class Audit:
             self._reports.add((peer.name, message[17]))
             return
         orders, text = self._orders[peer.name], message[58]
-        place = peer.resets, int(message[45])
-        client_id = next((one for one, it in orders.items() if it[:2] == place), None)
+        place = peer.resets, int(message.get(45, 0))
+        client_id = message.get(379) or next((one for one, it in orders.items() if it[:2] == place), None)
         require(client_id is not None, FAIR, f"{peer.name} gets {message}")
         order = orders[client_id]
+        require(45 not in message or order[:2] == place, FAIR, f"{message} names another message")
+        if "were reset" in text:
+            require(
+                order.time_ns <= self.ledger.reset_ns + TOLERANCE_S * 10**9 or 97 in message,
+                FAIR,
+                f"{message}",
+            )
+            self._rejected.add(client_id)
+            return
         if "was restored" in text:
             is_due = any(order.time_ns <= one.time_ns + TOLERANCE_S * 10**9 for one in self.ledger.restores)
         elif "per second" in text:
             is_due = peer.has_stalled
         else:
-            is_due = order.is_bad or "does not accept" in text
+            is_due = order.is_bad or "does not accept" in text or "logging out" in text
         require(is_due, FAIR, f"{peer.name} gets {message}")
-        require(client_id not in self.ledger.executed, "a rejected order never runs", f"{client_id} has run")
+        is_repeated = client_id in self._rejected or self.ledger.reset_ns > order.time_ns
+        require(
+            is_repeated or client_id not in self.ledger.executed,
+            "a rejected order never runs",
+            f"{client_id} has run",
+        )
         self._rejected.add(client_id)
         self._ground.counts["rejected orders"] += 1
+
+    def give_up_orders(self, peer):
+        """A person skips the messages that a counterparty has numbered so far."""
+        self._skipped.update(self._orders[peer.name])
 
     def open_point(self, peer):
         """Return the property that does not hold yet for a counterparty, and why; None if all is settled."""
         book = self.ledger.books.get(peer.name)
+        require(not (book and book.held_for), FAIR, f"{peer.name} is held: {book and book.held_for}")
         if book is None or peer.state != "active" or peer.has_gap:
             return "the session comes back", f"{peer.name} is {peer.state}, and expects {peer.next_in}"
         for client_id, order in self._orders[peer.name].items():
             if order.resets == peer.resets and not (
-                client_id in self.ledger.executed or client_id in self._rejected
+                client_id in self.ledger.executed or client_id in self._rejected or client_id in self._skipped
             ):
                 return (
                     "each order is decided",
@@ -184,6 +211,10 @@ class Audit:
                 )
         delivered = self._delivered[peer.name, peer.resets]
         for number, logged in book.days[-1].messages.items():
+            if number in book.days[-1].moved:
+                continue
             if logged.is_resent and not logged.fields.items() <= delivered.get(number, {}).items():
                 return "each report arrives", f"{peer.name} lacks {number}: {logged}"
+        if lost := book.owed - self._offered[peer.name]:
+            return "no reset loses a report", f"no gateway has sent {peer.name} the reports {sorted(lost)}"
         return None

@@ -37,14 +37,17 @@ class History(System):
             await asyncio.sleep(dice.choice((0, 0.003, 0.02, 0.1, 0.5, 2)))
         self.tell("the faults end", depth=0)
         self.cluster.refuses_in = -1
+        await self._recover(dice)
+        await self._burst(dice)
+        await self.settle()
+        await self.finish()
+
+    async def _recover(self, dice):
         for host in list(self.hosts.values()):
             if host.code in ("altered", "failing"):
                 await self._replace(host, dice)
         await asyncio.sleep(max(0, self._quiet_s - self.ground.time()))
         await self.settle()
-        await self._burst(dice)
-        await self.settle()
-        await self.finish()
 
     def _peer(self, dice):
         return self.peers[dice.choice(list(self.peers))]
@@ -75,6 +78,18 @@ class History(System):
         self._harm_disk(host, dice, way)
         await asyncio.sleep(dice.choice((0, 0.01, 0.5, 3)))
         await self.start(host.name, dice)
+
+    async def _outage(self, dice):
+        """Kill all gateways, while the service still answers."""
+        self.service.slow_until_s = self._in(dice, 0.5, 4)
+        await self._burst(dice)
+        await asyncio.sleep(0.05)
+        for host in self.hosts.values():
+            host.kill()
+            self._harm_disk(host, dice)
+        await asyncio.sleep(5)
+        for name in self.hosts:
+            await self.start(name, dice)
 
     async def _stale_files(self, dice):
         await self._crash(dice, "stale")
@@ -179,7 +194,7 @@ class History(System):
 
     def _note_resets(self, frame):
         self._resets_at[frame.position] = {
-            name: None if peer.wants_reset else peer.resets - peer.periods
+            name: None if peer.wants_reset else peer.resets - peer.periods + peer.upsets
             for name, peer in self.peers.items()
         }
 
@@ -212,7 +227,7 @@ class History(System):
         )
         # No number is right after a lost reset outside the schedule.
         for name, peer in self.peers.items():
-            if self._resets_at[kept[-1].position].get(name, 0) != peer.resets - peer.periods:
+            if self._resets_at[kept[-1].position].get(name, 0) != peer.resets - peer.periods + peer.upsets:
                 self.tell(f"a person resets both sides of {name}")
                 await self._reset_both(peer)
         await self.request(lambda _: ReleaseSessions(None))
@@ -226,10 +241,13 @@ class History(System):
         await self.until(
             lambda: not 0 < book.ends_ns < self.ground.now_ns(), "the session comes back", "no new day"
         )
-        day = book.days[-1].position
-        await self.request(lambda found: ResetSession(name, day, found[name].next_in))
+        await self._reset_ours(name)
         peer.reset()
         peer.away_until_s = 0.0
+
+    async def _reset_ours(self, name):
+        day = self.books[name].days[-1].position
+        await self.request(lambda found: ResetSession(name, day, found[name].next_in))
 
     # The configuration and the operator.
 
@@ -262,12 +280,47 @@ class History(System):
     async def _removal(self, dice):
         """Remove a session, and begin a new one with its name."""
         if not self.terms[name := self._peer(dice).name]["end_s"]:
-            write_config(self.ground, {one: it for one, it in self.terms.items() if one != name})
-            await asyncio.sleep(1.5)
-            await self.request(lambda _: RemoveSession(name))
+            await self._begin_again(name)
             self.peers[name].drop()
             self.peers[name].reset()
-            write_config(self.ground, self.terms)
+
+    async def _begin_again(self, name):
+        write_config(self.ground, {one: it for one, it in self.terms.items() if one != name})
+        await asyncio.sleep(1.5)
+        await self.request(lambda _: RemoveSession(name))
+        write_config(self.ground, self.terms)
+
+    async def _one_sided_reset(self, dice):
+        """Reset a session or begin it again, without its counterparty. The gateway must notice, and a person helps."""
+        await self._recover(dice)
+        name = (peer := self._peer(dice)).name
+        await self.request(lambda _: HoldSessions((name,)))
+        raised = self.books[name].days[-1].next_out + 500
+        await self.request(
+            lambda _: ReleaseSessions((name,), next_out=raised * bool(self.books[name].held_at))
+        )
+        await self._burst(dice)
+        await self.settle()
+        await self.request(lambda _: HoldSessions((name,)))
+        peer.is_out_of_step = True
+        await self._burst(dice)
+        if dice.random() < 0.3:
+            await self._begin_again(name)
+        else:
+            await self._reset_ours(name)
+            await self.request(lambda _: ReleaseSessions((name,)))
+        await self.until(
+            lambda: name in self.books and self.books[name].held_for, "a one-sided reset is noticed", name
+        )
+        await self._burst(dice)
+        peer.away_until_s = float("inf")
+        peer.drop()
+        await asyncio.sleep(1)
+        if next_in := peer.next_out * dice.choice((0, 1)):
+            self.audit.give_up_orders(peer)
+        await self.request(lambda _: ReleaseSessions((name,), next_in, peer.next_in))
+        peer.is_out_of_step, peer.away_until_s, peer.upsets = False, 0.0, peer.upsets + 1
+        await self.settle()
 
     # Counterparties.
 
@@ -290,6 +343,13 @@ class History(System):
 
     async def _reset(self, dice):
         self._peer(dice).log_on_with_reset()
+
+    async def _hasty_reset(self, dice):
+        self.service.slow_until_s, peer = self._in(dice, 0.2), self._peer(dice)
+        await self._burst(dice)
+        await asyncio.sleep(0.1)
+        peer.away_until_s, peer.is_hasty = max(peer.away_until_s, self.ground.time() + 0.5), True
+        peer.drop()
 
     async def _garble(self, dice):
         if (peer := self._peer(dice)).pipe is not None:

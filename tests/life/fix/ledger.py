@@ -8,7 +8,7 @@ import msgspec
 from life.fix.desk import CANCEL_ALL, NOTICE, PASSWORD, PLACE, REPORT
 from life.fix.wire import fields_of
 from life.story import require
-from sequencer.fix._records import Agreed, Check, Hold, NewDay, Removed, Step, decode_record
+from sequencer.fix._records import Agreed, Check, Hold, Mark, NewDay, Removed, Step, decode_record
 from sequencer.gateway import Note
 from sequencer.types import FrameKind
 
@@ -30,11 +30,18 @@ class Numbered(NamedTuple):
 
 @dataclass
 class Day:
-    """The outgoing messages between two resets, by number."""
+    """The outgoing messages between two resets, by number.
+
+    Attributes:
+        unsent: Numbers of the application messages that no record calls sent.
+        moved: Numbers whose messages have got another one.
+    """
 
     position: int
     next_out: int = 1
     messages: dict = field(default_factory=dict)
+    unsent: list = field(default_factory=list)
+    moved: set = field(default_factory=set)
 
 
 @dataclass
@@ -42,6 +49,8 @@ class Book:
     """One session.
 
     Attributes:
+        held_at: Position of the frame that holds it; 0 for none.
+        owed: Ids of all reports for it.
         logons: Number of accepted Logons.
         cancelled_logon: That number at the last cancel on disconnect.
         reports: Ids of the last report, of the last one before a `Check`, and of the last one that a `Check` covers.
@@ -49,7 +58,10 @@ class Book:
 
     terms: object
     days: list
-    is_held: bool = False
+    held_at: int = 0
+    held_for: str = ""
+    is_leaving: bool = False
+    owed: set = field(default_factory=set)
     ends_ns: int = 0
     logons: int = 0
     cancelled_logon: int = 0
@@ -59,7 +71,16 @@ class Book:
         """Number a message."""
         day = self.days[-1]
         day.messages[day.next_out] = Numbered(kind, fields, frame.time_ns)
+        day.unsent += [day.next_out] * (kind in "8j")
         day.next_out += 1
+        self.owed |= {fields[17]} if kind == "8" else set()
+
+    def carry(self, day, sent_below, frame):
+        """Number the unsent messages of a day again."""
+        numbers, day.unsent = [one for one in day.unsent if one >= sent_below], []
+        day.moved.update(numbers)
+        for kind, fields, _ in map(day.messages.get, numbers):
+            self.add(kind, {tag: it for tag, it in fields.items() if tag != 45} | {97: "Y"}, frame)
 
 
 class Ledger:
@@ -67,11 +88,13 @@ class Ledger:
 
     Attributes:
         executed: Time of each order in the log, by ClOrdID.
+        reset_ns: Time of the last reset or removal that no counterparty has asked for.
         restores: The frames that began a restored log.
     """
 
     def __init__(self):
         self.books, self.executed, self.restores = {}, {}, []
+        self.reset_ns = 0
         self._last_order, self._record_ns, self._skipped, self._holds_new = Counter(), 0, 0, False
 
     def read(self, frame):
@@ -83,7 +106,7 @@ class Ledger:
             lost_s = (frame.time_ns - (self._record_ns or frame.time_ns)) // 10**9
             self._skipped, self._holds_new = 1_000_000 * count + 1000 * lost_s, True
             for book in self.books.values():
-                book.is_held = True
+                book.held_at = frame.position
                 book.days[-1].next_out += self._skipped
         elif frame.payload.startswith(_NOTE):
             self._record_ns = frame.time_ns
@@ -119,29 +142,46 @@ class Ledger:
                     book.add("8", {17: str(exec_id + more), 58: "notice"} | flags, frame)
 
     def _on_record(self, record, frame):
-        if isinstance(record, Agreed):
-            first = Day(frame.position, 1 + self._skipped * self._holds_new)
-            book = self.books.setdefault(record.name, Book(None, [first], self._holds_new))
-            book.terms, book.ends_ns = record.terms, record.ends_ns
-        elif isinstance(record, Check):
-            for name, book in self.books.items():
-                last, marked, covered = book.reports
-                book.reports = last, last, marked if name in record.digests else covered
-        elif isinstance(record, Hold):
-            self.books[record.name].is_held = record.is_held
-            self._holds_new &= record.is_held
-            day = self.books[record.name].days[-1]
-            day.next_out = max(day.next_out, record.next_out)
-        elif isinstance(record, Removed):
-            del self.books[record.name]
-        elif isinstance(record, NewDay):
-            book = self.books[record.name]
-            is_lost = any(0 < book.ends_ns <= one.time_ns for one in self.restores)
-            book.days.append(Day(frame.position, 1 + self._skipped * is_lost))
-            book.ends_ns = record.ends_ns
-        elif isinstance(record, Step):
-            book = self.books[record.name]
-            book.days += [Day(frame.position)] * (record.kind == "reset")
-            book.logons += bool(record.logon_number)
-            for kind, body in record.replies:
-                book.add(kind.decode(), fields_of(body), frame)
+        book = self.books.get(getattr(record, "name", ""))
+        match record:
+            case Agreed():
+                first = Day(frame.position, 1 + self._skipped * self._holds_new)
+                book = self.books.setdefault(
+                    record.name, Book(None, [first], frame.position * self._holds_new)
+                )
+                book.terms, book.ends_ns = record.terms, record.ends_ns
+            case Check():
+                for name, book in self.books.items():
+                    (last, marked, covered), day = book.reports, book.days[-1]
+                    book.reports = last, last, marked if name in record.digests else covered
+                    if day.position < record.before:
+                        day.unsent = [one for one in day.unsent if one >= record.sent_below.get(name, 0)]
+            case Hold():
+                book.held_at, book.held_for = frame.position * record.is_held, record.reason
+                self._holds_new &= record.is_held
+                if record.next_out > (day := book.days[-1]).next_out:
+                    day.next_out = record.next_out
+                    book.carry(day, 0, frame)
+            case Removed():
+                del self.books[record.name]
+                self.reset_ns = frame.time_ns
+            case NewDay():
+                is_lost = any(0 < book.ends_ns <= one.time_ns for one in self.restores)
+                book.days.append(Day(frame.position, 1 + self._skipped * is_lost))
+                book.ends_ns, self.reset_ns = record.ends_ns, frame.time_ns
+                book.carry(book.days[-2], record.remainder.sent_below, frame)
+                if record.remainder.sent_below == 2**63:
+                    # A person has given up a session that was in doubt.
+                    book.owed.clear()
+            case Mark():
+                require(
+                    not (record.next_in and book.is_leaving), "no order runs behind a Logout", f"{record}"
+                )
+            case Step():
+                book.days += [Day(frame.position)] * (record.kind == "reset")
+                book.logons += bool(record.logon_number)
+                for kind, body in record.replies:
+                    book.add(kind.decode(), fields_of(body), frame)
+                    book.is_leaving = kind == b"5" or (book.is_leaving and kind != b"A")
+                if record.kind == "reset":
+                    book.carry(book.days[-2], record.remainder.sent_below, frame)

@@ -86,7 +86,28 @@ MUTATIONS = {
         ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
     ),
     "state-depends-on-the-classes-of-the-code": _mutation(
-        "old code", 22, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+        "old code", 2, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+    ),
+    # A reset loses no report, and lets no order run again.
+    "order-runs-behind-the-logout": _mutation(
+        "logout", 1, (f"{_CONNECTION}.log_out", "self._is_leaving = True", "")
+    ),
+    "reset-discards-unsent-reports": _mutation(
+        "end of a period", 0, (f"{_ACCEPTOR}.remainder", "", "return Remainder(session.next_out)")
+    ),
+    "logon-counts-as-a-resend": _mutation(
+        "absent reset", 0, ("sequencer.fix._unsent:Unsent.last_below", "", "return 0")
+    ),
+    "one-sided-reset-is-not-noticed": _mutation(
+        "one-sided reset", 0, (f"{_CONNECTION}._hold_unless_reset", "", "return")
+    ),
+    "orders-of-the-day-before-run-again": _mutation(
+        "one-sided reset", 2, ("sequencer.fix._reset_guard:ResetGuard.is_old", "", "return False")
+    ),
+    "repair-lacks-carried-reports": _mutation(
+        "absent reset",
+        0,
+        ("sequencer.fix._repair:_Rebuild.__init__", " + bool(it.carried)", ""),
     ),
     # After a restore, no session continues by itself.
     "restore-skips-no-numbers": _mutation(
@@ -106,7 +127,7 @@ MUTATIONS = {
         "lost session", 7, (f"{_STATE}._agree", "self.facts.restore", "Facts().restore")
     ),
     "lost-day-begins-anew": _mutation(
-        "lost period", 1, (f"{_STATE}._apply_to", "if has_begun_before", "if False")
+        "lost period", 16, (f"{_STATE}._apply_to", "if has_begun_before", "if False")
     ),
     # A resent message has its original content.
     "gap-fill-passes-missing-messages": _mutation(

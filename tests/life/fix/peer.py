@@ -19,6 +19,9 @@ class Peer:
         state: `away`, `logging on`, `active` or `logging out`.
         resets: How often its numbers have returned to 1.
         periods: How many of these resets were those of its schedule.
+        is_out_of_step: Whether the gateway has reset the numbers alone. It then refuses a low number.
+        is_hasty: Whether it resets directly after its next Logon, before it has asked for what it lacks.
+        upsets: How often that has happened.
         wants_reset: Whether it logs on with ResetSeqNumFlag, until the gateway confirms that.
         is_troubled: Whether the gateway may miss its heartbeats on this connection.
         has_stalled: Whether it has ever held up its own messages, which may then exceed its rate.
@@ -35,9 +38,11 @@ class Peer:
             dice.random() < 0.5 for _ in range(4)
         )
         self.state, self.pipe, self.resets, self.wants_reset = "away", None, -1, False
-        self.periods = 0
+        self.periods, self.upsets, self.is_out_of_step = 0, 0, False
         self.away_until_s = self.deaf_until_s = self._sent_s = self._heard_s = self._asked_s = 0.0
-        self.is_troubled = self.has_stalled = self.skips = self._is_tested = self._is_resetting = False
+        self.is_troubled = self.has_stalled = self.is_hasty = self.skips = self._is_tested = (
+            self._is_resetting
+        ) = False
         self._buffer, self._orders, self._spent_s = bytearray(), 0, -1
         self.reset()
         ground.every(0.25, self._tick)
@@ -215,6 +220,11 @@ class Peer:
             require(self._is_resetting or kind == "5", ORDERLY, f"{self.name} gets {message} before a Logon")
             if self._is_resetting:
                 return
+        if number < self.next_in and self.is_out_of_step:
+            if self._keeps_early:
+                self._send("5", [(58, f"MsgSeqNum too low, expecting {self.next_in}")])
+            self.drop()
+            return
         if number < self.next_in:
             require(
                 message.get(43) == "Y", "numbers only rise", f"{self.name} expects {self.next_in}: {message}"
@@ -233,7 +243,10 @@ class Peer:
         while (message := self._early.pop(self.next_in, None)) is not None:
             self._process(message)
         self._early = {one: it for one, it in self._early.items() if one > self.next_in}
-        if kind == "5":
+        if kind == "A" and self.is_hasty:
+            self.is_hasty = False
+            self.log_on_with_reset()
+        elif kind == "5":
             if self.state == "active":
                 self._send("5")
             self.drop()

@@ -151,6 +151,8 @@ pub struct Session {
     is_tested: bool,
     /// Number of a Logout that has arrived behind a gap.
     logout_number: Option<u64>,
+    /// Text of the counterparty's Logout.
+    logout_text: String,
 }
 
 impl Session {
@@ -181,6 +183,7 @@ impl Session {
             sent_ns: now.steady_ns,
             is_tested: false,
             logout_number: None,
+            logout_text: String::new(),
         }
     }
 
@@ -308,6 +311,11 @@ impl Session {
         let is_over =
             self.state == State::Closed || (self.state == State::Closing && self.writer.has_logged_out());
         (is_over && self.events.is_empty()).then_some(&self.farewell)
+    }
+
+    /// Returns the text of the counterparty's Logout, also of one behind a gap; empty for none.
+    pub fn logout_text(&self) -> &str {
+        &self.logout_text
     }
 
     /// Returns the number of the stored message that must be written next, if there is one below `next_out`.

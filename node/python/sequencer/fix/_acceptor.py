@@ -16,11 +16,12 @@ from sequencer.fix._handshake import NOT_FINALIZED, Handshake
 from sequencer.fix._mapping import Translator
 from sequencer.fix._metrics import events_in
 from sequencer.fix._publisher import Publisher
-from sequencer.fix._records import Agreed, Hold, NewDay, Record, Removed, Step
+from sequencer.fix._records import Agreed, Hold, NewDay, Record, Remainder, Removed, Step
 from sequencer.fix._repair import repair
 from sequencer.fix._setup import Party, Setup, identity_of
 from sequencer.fix._state import FixState
 from sequencer.fix._store import Store
+from sequencer.fix._unsent import Delivery
 from sequencer.gateway import DemoteReason, GatewayState, Link
 from sequencer.types import Position
 
@@ -42,6 +43,7 @@ class Acceptor:
         connections: The connection of each admitted counterparty, by name.
         handshakes: The other connections, oldest first, and whether each has sent its Logon.
         waiting: Connections with work that could not be done yet, in their order.
+        deliveries: How far this gateway has sent the messages of each session.
         counts: Events that the log does not show, by session and kind; those of no session have an empty name.
         last_events: Why each session's last connection was refused or has ended, with the wall clock.
     """
@@ -63,6 +65,7 @@ class Acceptor:
         self.connections: dict[str, Connection] = {}
         self.handshakes: dict[Handshake, bool] = {}
         self.waiting: dict[Connection, None] = {}
+        self.deliveries: dict[str, Delivery] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
         self.last_events: dict[str, tuple[int, str]] = {}
         self._written: dict[Connection, None] = {}
@@ -72,13 +75,14 @@ class Acceptor:
         self._role_epoch = 0
         self._stepped_aside_ns: int | None = None
         for session in facts.sessions.values():
-            self.store.open(session)
+            self.on_day(session)
 
     # Events of the log; see `Listener`.
 
     def on_day(self, session: SessionState) -> None:
         """Begin new files."""
         self.store.open(session)
+        self.deliveries[session.name] = Delivery()
 
     def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
         """Store a message, and offer it to the connection."""
@@ -94,17 +98,21 @@ class Acceptor:
         self.publisher.on_record(record)
         if isinstance(record, Removed):
             self.store.remove(record.name)
+            self.deliveries.pop(record.name, None)
         elif isinstance(record, Agreed) and self.link.may_speak:
             _LOG.info("FIX session %s: has new terms, with mapping %d", record.name, record.terms.mapping)
         if not isinstance(record, Step | Agreed | Hold | NewDay | Removed):
             return
         if isinstance(record, Step) and self.link.role_epoch:
             self.counts.update((record.name, event) for event in events_in(record))
+        if self.link.role_epoch and record.name in self.state.sessions:
+            self._log_change(record, self.state.sessions[record.name])
         if (connection := self.connections.get(record.name)) is None:
             return
         if isinstance(record, Step) and record.connection == connection.id:
             if record.kind != "plain":
-                connection.on_opened(self.state.sessions[record.name].next_out - len(record.replies))
+                next_out = self.state.sessions[record.name].next_out
+                connection.on_opened(1 if record.kind == "reset" else next_out - len(record.replies))
         elif isinstance(record, Agreed):
             new, old = record.terms, connection.terms
             if (identity_of(new.counterparty), new.dictionary) != (
@@ -116,6 +124,17 @@ class Acceptor:
             connection.log_out("The operator has suspended the session.")
         else:
             connection.close("The session has continued elsewhere.")
+
+    def _log_change(self, record: Record, session: SessionState) -> None:
+        name, unsent = session.name, len(session.unsent.entries)
+        if isinstance(record, Hold) and record.reason:
+            _LOG.error("FIX session %s: is held, because it seems not to be reset: %s.", name, record.reason)
+        elif isinstance(record, Step | NewDay) and record.remainder is not None:
+            _LOG.log(
+                logging.ERROR if session.discarded else logging.INFO,
+                "FIX session %s: is reset. Unsent reports: %d have new numbers, and up to %d are discarded.",
+                *(name, unsent, session.discarded),
+            )
 
     def on_batch_end(self) -> None:
         """Send the new messages, and use the room that the batch has made."""
@@ -244,6 +263,12 @@ class Acceptor:
         self.counts[name, "mapping_errors"] += 1
         if self._may_log(name, "mapping", type(error).__name__):
             _LOG.error("FIX session %s: the mapping has failed on message %d.", name, number, exc_info=error)
+
+    def remainder(self, session: SessionState) -> Remainder:
+        """Return what a reset of a session must state."""
+        sent_below = self.deliveries[session.name].sent_below
+        exists = any(one[0] >= sent_below for one in session.unsent.entries[-1:])
+        return Remainder(sent_below, exists or self.publisher.in_flight[session.name] > 0)
 
     def linger(self, transport: asyncio.Transport, seconds: float) -> None:
         """Give the counterparty time to read the rest and close its side."""

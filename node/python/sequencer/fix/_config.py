@@ -65,7 +65,7 @@ class CounterpartyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     unknown_tags: Literal["reject", "ignore"] = "reject"
     """What happens to a field that the dictionary does not have for its message."""
     allow_reset: bool = True
-    """Whether its Logon may have ResetSeqNumFlag, which discards the reports that it has not received."""
+    """Whether its Logon may have ResetSeqNumFlag. Reports that were not sent then follow our Logon."""
 
     def __repr__(self) -> str:
         """Leave out the password."""

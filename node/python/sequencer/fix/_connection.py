@@ -10,15 +10,19 @@ import logging
 import secrets
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
+
 from sequencer._native import FixSession
 from sequencer.errors import RejectedError, StorageError
 from sequencer.fix._entries import Entry
 from sequencer.fix._facts import SessionState
 from sequencer.fix._mapping import Encoded, encode
 from sequencer.fix._message import NOT_AVAILABLE, OTHER, FixMessage, Refuse
-from sequencer.fix._records import Mark, Step
+from sequencer.fix._records import Hold, Mark, Step
+from sequencer.fix._reset_guard import REJECT, ResetGuard
 from sequencer.fix._setup import Party
 from sequencer.fix._store import storage_errors
+from sequencer.fix._unsent import Delivery
 
 if TYPE_CHECKING:
     from sequencer.fix._acceptor import Acceptor
@@ -81,10 +85,11 @@ class Connection(asyncio.Protocol):
         )
         self._dictionary = acceptor.state.dictionary(state.terms)
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
+        self._guard, self._delivery = ResetGuard(state, settings.clock_tolerance_ns), Delivery()
         self._ticked_ns = self._clocks()[1]
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
-        self._is_full = self._is_closed = self._has_garbled = False
+        self._is_full = self._is_closed = self._is_leaving = self._has_garbled = False
         self._next_step: asyncio.Handle | None = None
 
     @property
@@ -118,6 +123,10 @@ class Connection(asyncio.Protocol):
         if self._paused_ns is not None:
             self._session.excuse(clocks[1] - self._paused_ns, clocks)
             self._paused_ns = clocks[1]
+        if self._delivery.awaited:
+            is_held_up = self._is_full or self._paused_ns is not None or not self._guard.has_counted
+            self._delivery.wait(clocks[1], is_busy=is_held_up or self._session.is_resending)
+            self.send()
         if may_speak:
             self._silenced_ns, self._ticked_ns = None, clocks[1]
             if not self._session.tick(self._state.next_out, clocks) and self._paused_ns is None:
@@ -131,12 +140,15 @@ class Connection(asyncio.Protocol):
     def on_opened(self, number: int) -> None:
         """The answer to its Logon is in the log, with this number."""
         self._session.open(number)
+        self._guard.on_opened()
+        self._delivery = self._acceptor.deliveries[self._name]
+        self._delivery.open(number, self._state.unsent, self._clocks()[1])
         self._acceptor.waiting[self] = None
 
     def on_entry(self, entry: Entry) -> None:
         """Write a new message, unless earlier ones wait. `send` follows at the end of the batch."""
-        if not self._is_full and self._silenced_ns is None:
-            self._session.write(entry, self._clocks())
+        if not self._is_full and self._silenced_ns is None and self._session.write(entry, self._clocks()):
+            self._delivery.written_below = entry[0] + entry[1]
 
     def rewind(self) -> None:
         """Return to the log's incoming number, and ask for what it lacks."""
@@ -144,7 +156,8 @@ class Connection(asyncio.Protocol):
         self._acceptor.waiting[self] = None
 
     def log_out(self, text: str) -> None:
-        """Ask the counterparty to log out. A second call has no effect."""
+        """Ask the counterparty to log out. No order runs from here on, since no report can follow the Logout."""
+        self._is_leaving = True
         self._session.log_out(text, self._clocks())
         self._acceptor.waiting[self] = None
 
@@ -153,7 +166,8 @@ class Connection(asyncio.Protocol):
         if self._is_closed:
             return
         self._is_closed = True
-        self._acceptor.on_closed(self, why)
+        text = self._session.logout_text
+        self._acceptor.on_closed(self, f'{why} Its Logout says: "{text}"' if text else why)
         if not is_orderly:
             self._transport.abort()
             return
@@ -180,11 +194,13 @@ class Connection(asyncio.Protocol):
             if (event := session.poll(clocks)) is None:
                 if session.is_opening:
                     self._pause()
+                elif self._guard.reason or not self._guard.has_counted:
+                    self._hold_unless_reset()
                 break
             if event[0] == "message":
                 self._on_message(event[1] + 1, event[2], event[3])
             elif event[0] == "step":
-                self._publisher.publish(Step(name, self.id, event[1], event[2], event[3], event[4], event[5]))
+                self._on_step(Step(name, self.id, event[1], event[2], event[3], event[4], event[5]))
             else:
                 self._on_garbled(event[1])
         self.send()
@@ -195,10 +211,32 @@ class Connection(asyncio.Protocol):
             self._paused_ns = self._ticked_ns
             self._transport.pause_reading()
 
+    def _hold_unless_reset(self) -> None:
+        guard = self._guard
+        if not guard.has_counted and (text := self._session.logout_text):
+            guard.on_logout(text)
+        if guard.reason and not self._is_leaving:
+            # If the record is dropped, the counterparty's next attempt gives the same reason.
+            self._publisher.publish(Hold(self._name, is_held=True, reason=guard.reason))
+            self.log_out("The session is suspended, because its numbers were reset on our side only.")
+
+    def _on_step(self, step: Step) -> None:
+        if step.kind == "reset":
+            step = msgspec.structs.replace(step, remainder=self._acceptor.remainder(self._state))
+        elif step.kind == "refusal":
+            self._guard.on_refusal(step.received)
+        self._guard.has_counted |= step.next_in > 1
+        self._publisher.publish(step)
+
     def _on_message(self, next_in: int, received: bytes, message: FixMessage) -> None:
-        terms, publisher = self._state.terms, self._publisher
+        terms, publisher, guard = self._state.terms, self._publisher, self._guard
+        guard.has_counted = True
         replies: list[Encoded]
         try:
+            if next_in <= guard.old_below and guard.is_old(message):
+                raise Refuse(REJECT)
+            if self._is_leaving:
+                raise Refuse("The session is logging out. The message has no effect.", reason=NOT_AVAILABLE)
             translator = self._acceptor.translators[terms.mapping]
             result = translator.receive(message, terms.counterparty)
             if result is None or isinstance(result, FixMessage):
@@ -242,8 +280,14 @@ class Connection(asyncio.Protocol):
             self._write_stored(number)
         if output := session.take_output():
             self._transport.write(output)
+        self._note_sent()
         if (why := session.ending) is not None:
             self.close(why, is_orderly=True)
+
+    def _note_sent(self) -> None:
+        # A counterparty that has not reset its numbers ignores our messages.
+        if not self._is_full and self._guard.has_counted:
+            self._delivery.on_flushed()
 
     def _write_stored(self, number: int) -> None:
         files, clocks = self._acceptor.store.days[self._name], self._clocks()
@@ -256,6 +300,7 @@ class Connection(asyncio.Protocol):
         for entry in entries:
             if not self._session.write(entry, clocks):
                 break
+            self._delivery.on_stored(entry)
         if not entries:
             self._on_missing(number, files.trouble)
         elif self._session.wanted(self._state.next_out):

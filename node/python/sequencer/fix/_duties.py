@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from sequencer.fix._dictionary import dropped
 from sequencer.fix._facts import SessionState
-from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Terms
+from sequencer.fix._records import Agreed, Check, Left, Mark, NewDay, Remainder, Terms
 from sequencer.fix._setup import Party, identity_of
 
 if TYPE_CHECKING:
@@ -71,9 +71,14 @@ class Duties:
     def begin_day(self, session: SessionState) -> None:
         """Reset the numbers of a session that has no connection."""
         schedule, now_ns = session.terms.schedule, self._acceptor.state.facts.time_ns
-        self._acceptor.publisher.publish(
-            NewDay(session.name, 0 if schedule is None else schedule.end_after(now_ns))
-        )
+        ends_ns = 0 if schedule is None else schedule.end_after(now_ns)
+        remainder = self._acceptor.remainder(session)
+        if session.name in self._acceptor.state.doubts:
+            # Corrected code computes the missing messages, unless a person gives them up.
+            remainder = (
+                Remainder(exists=True) if 0 < session.ends_ns <= now_ns else Remainder(sent_below=2**63)
+            )
+        self._acceptor.publisher.publish(NewDay(session.name, ends_ns, remainder))
 
     def agree(self) -> None:
         """Publish the terms that differ from the log's, unless these come from a newer file."""
@@ -188,6 +193,8 @@ class Duties:
     def _check(self) -> None:
         state = self._acceptor.state
         sure = [one for name, one in state.sessions.items() if name not in state.doubts]
-        if any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure):
+        found = ((one, self._acceptor.deliveries[one.name].sent_below) for one in sure if one.unsent.entries)
+        sent = {one.name: below for one, below in found if below > one.unsent.entries[0][0]}
+        if sent or any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure):
             digests = {one.name: one.checked_digest for one in sure if one.is_unconfirmed}
-            self._acceptor.publisher.publish(Check(state.facts.checked_at, digests))
+            self._acceptor.publisher.publish(Check(state.facts.checked_at, digests, sent))

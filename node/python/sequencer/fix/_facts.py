@@ -5,7 +5,9 @@ from typing import Final
 import msgspec
 
 from sequencer.client import Restore
+from sequencer.fix._mapping import Encoded
 from sequencer.fix._records import Mark, Terms
+from sequencer.fix._unsent import Unsent
 from sequencer.types import Position
 
 _SKIP_PER_RESTORE: Final = 1_000_000
@@ -27,6 +29,8 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     skipped: int = 0
     """Outgoing numbers that a restore skips here."""
     time_ns: int = 0
+    carried: tuple[Encoded, ...] = ()
+    """Unsent messages that get new numbers, behind all other entries of this position."""
 
 
 class LastRestore(msgspec.Struct, array_like=True):
@@ -64,9 +68,22 @@ class SessionState(msgspec.Struct, kw_only=True):
     """When the counterparty left, until it returns or its orders are cancelled."""
     is_held: bool = False
     is_held_by_restore: bool = False
+    held_for: str = ""
+    """Why the gateway holds it by itself: the counterparty has not reset its numbers."""
     restored_ns: int = 0
     restored_below: int = 0
     """Number of the first Logon since the restore."""
+    reset_ns: int = 0
+    """Until when orders may have run under the numbers before; 0 if the counterparty has asked for the reset."""
+    first_logon: int = 0
+    """Number of the first Logon of the day."""
+    logons: int = 0
+    """Logons since the reset, or since the last hold."""
+    is_reconciled: bool = False
+    """Whether a person has released it after `held_for`."""
+    unsent: Unsent = msgspec.field(default_factory=Unsent)
+    discarded: int = 0
+    """At most this many unsent messages have found no room, and got no new number in this day."""
 
     @property
     def terms(self) -> Terms:
@@ -84,6 +101,8 @@ class Facts(msgspec.Struct, kw_only=True):
     checked_at: Position = Position(0)
     time_ns: int = 0
     """Time of the last record. Which other messages a gateway reads depends on its code."""
+    removed_ns: int = 0
+    """When a session was last removed. A new one may have its counterparty."""
     restore: LastRestore = msgspec.field(default_factory=LastRestore)
 
 

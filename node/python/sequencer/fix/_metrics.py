@@ -48,6 +48,10 @@ _FAMILIES: Final = {
         "Outgoing numbers that wait for the connection, also in a resend. Only at the active gateway.",
         "session",
     ),
+    "discarded_messages": _gauge(
+        "Old reports that got no new number at the last reset, at most; else absent. Only at the active gateway.",
+        "session",
+    ),
     "messages": _counter(
         "Numbers that the session has used since its last reset, `in` or `out`. Only at the active gateway.",
         "direction",
@@ -132,6 +136,8 @@ def read_values(
         yield "is_expected", (name,), name in setup.parties and is_open(session, wall_ns)
         yield "is_held", (name,), session.is_held
         yield "unsent_messages", (name,), unsent.get(name, 0)
+        if session.discarded:
+            yield "discarded_messages", (name,), session.discarded
         yield "messages", (name, "in"), session.next_in - 1
         yield "messages", (name, "out"), session.next_out - 1
 

@@ -31,6 +31,15 @@ class Terms(_Record, frozen=True):
     schedule: Schedule | None
 
 
+class Remainder(_Record, frozen=True):
+    """What the active gateway knows, at a reset, about the application messages that the new day takes over."""
+
+    sent_below: int = 0
+    """Those below this number stay behind."""
+    exists: bool = False
+    """Whether there may be others. A gateway that cannot compute them then stays in doubt."""
+
+
 class Agreed(_Record, frozen=True, tag=1):
     """A session begins, or gets new terms."""
 
@@ -62,6 +71,8 @@ class Step(_Record, frozen=True, tag=3):
     """0 if it stays."""
     received: bytes
     replies: tuple[Encoded, ...]
+    remainder: Remainder | None = None
+    """Only for a reset."""
 
 
 class Mark(_Record, frozen=True, tag=4):
@@ -81,10 +92,11 @@ class Left(_Record, frozen=True, tag=5):
 
 
 class NewDay(_Record, frozen=True, tag=6):
-    """Both numbers return to 1, and the earlier messages can no longer be resent."""
+    """Both numbers return to 1. The earlier messages can no longer be resent, but unsent ones get new numbers."""
 
     name: str
     ends_ns: int
+    remainder: Remainder | None = None
 
 
 class Hold(_Record, frozen=True, tag=7):
@@ -95,7 +107,9 @@ class Hold(_Record, frozen=True, tag=7):
     next_in: int = 0
     """0 if it stays."""
     next_out: int = 0
-    """It can only rise."""
+    """It can only rise. Unsent messages then get new numbers too, because the counterparty may not ask for them."""
+    reason: str = ""
+    """Why the gateway holds the session by itself."""
 
 
 class Check(_Record, frozen=True, tag=8):
@@ -103,6 +117,8 @@ class Check(_Record, frozen=True, tag=8):
 
     before: Position
     digests: dict[str, int]
+    sent_below: dict[str, int] = {}
+    """The application messages of these sessions have left, up to this number."""
 
 
 class Probe(_Record, frozen=True, tag=9):

@@ -99,12 +99,15 @@ class _Rebuild:
         self, gaps: list[_Gap], dictionaries: dict[str, bytes], translators: Mapping[int, Translator]
     ) -> None:
         self._gaps = {gap.name: gap for gap in gaps}
-        self._state = FixState(Facts(dictionaries=dict(dictionaries)), translators, self)
+        self._state = FixState(Facts(dictionaries=dict(dictionaries)), translators, self, keeps_unsent=False)
         self._files = {gap.name: DayFiles(gap.files.directory, gap.start) for gap in gaps}
         self._full: dict[DayFiles, None] = {}
         events: list[tuple[int, _Gap, Change | None]] = [(gap.begin, gap, None) for gap in gaps]
         events += [
-            (it.position, gap, it) for gap in gaps for it in gap.changes if gap.begin <= it.position < gap.end
+            (it.position + bool(it.carried), gap, it)
+            for gap in gaps
+            for it in gap.changes
+            if gap.begin <= it.position < gap.end
         ]
         self._events = deque(sorted(events, key=lambda event: event[0]))
 

@@ -24,17 +24,19 @@ from sequencer.fix._records import (
     NewDay,
     Probe,
     Record,
+    Remainder,
     Removed,
     Step,
     Terms,
     decode_record,
 )
+from sequencer.fix._unsent import Unsent, with_poss_resend
 from sequencer.gateway import LogMessage, Note
 from sequencer.state_machine import schema_of
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
-_POSS_RESEND: Final = b"97=Y\x01"
+_SESSION_CODES: Final = frozenset({b"", b"0", b"1", b"2", b"3", b"4", b"5", b"A"})
 
 
 class Listener(Protocol):
@@ -53,12 +55,23 @@ class Listener(Protocol):
 class FixState:
     """See the module's description.
 
+    Args:
+        keeps_unsent: False for a state that begins within the log, and gets the carried messages as a `Change`.
+
     Attributes:
         doubts: Why this gateway cannot compute the messages of a session, by name. It must not serve these sessions,
-            nor save a snapshot. A reset ends the doubt.
+            nor save a snapshot. A reset that takes over no message ends the doubt.
     """
 
-    def __init__(self, facts: Facts, translators: Mapping[int, Translator], listener: Listener) -> None:
+    def __init__(
+        self,
+        facts: Facts,
+        translators: Mapping[int, Translator],
+        listener: Listener,
+        *,
+        keeps_unsent: bool = True,
+    ) -> None:
+        self._keeps_unsent = keeps_unsent
         self.facts, self.sessions = facts, facts.sessions
         self.doubts: dict[str, str] = {}
         self._translators, self._listener = translators, listener
@@ -127,15 +140,8 @@ class FixState:
         # A restored service answers its last inputs again. The counterparty may have these under other numbers.
         may_be_known = 0 < message.cause < change.restored_at
         for code, body in encoded:
-            is_marked = may_be_known and b"\x0197=" not in b"\x01" + body
-            self._add(
-                session,
-                1,
-                code,
-                _POSS_RESEND + body if is_marked else body,
-                message.position,
-                message.timestamp_ns,
-            )
+            flagged = with_poss_resend(body) if may_be_known else body
+            self._add(session, 1, code, flagged, message.position, message.timestamp_ns)
 
     def _find_routes(self) -> dict[int, list[tuple[Sender, dict[str, list[SessionState]]]]]:
         self._routes = {}
@@ -170,32 +176,43 @@ class FixState:
     ) -> None:
         match record:
             case Step():
-                if record.kind == "reset":
-                    self._begin_day(session, position)
+                unsent = (
+                    self._begin_day(session, position, record.remainder) if record.kind == "reset" else None
+                )
                 if record.logon_number:
                     session.is_logged_on, session.left_ns = True, None
                     session.restored_below = session.restored_below or record.logon_number
+                    session.first_logon = session.first_logon or record.logon_number
+                    session.logons += 1
                 session.next_in = record.next_in or session.next_in
                 if record.received:
                     self._add(session, 0, b"", record.received, position, time_ns)
                 for code, body in record.replies:
                     self._add(session, 1, code, body, position, time_ns)
+                if unsent is not None:
+                    self._carry(session, unsent, position, time_ns)
             case Left():
                 session.is_logged_on, session.left_ns = False, time_ns
             case NewDay():
                 has_begun_before = 0 < session.ends_ns <= self.facts.restore.time_ns
-                session.ends_ns = record.ends_ns
-                self._begin_day(session, position)
+                unsent = self._begin_day(session, position, record.remainder)
+                session.reset_ns, session.ends_ns = min(time_ns, session.ends_ns or time_ns), record.ends_ns
                 if has_begun_before:
                     self._skip_lost_history(session, position, time_ns)
+                self._carry(session, unsent, position, time_ns)
             case Hold():
+                session.is_reconciled |= bool(session.held_for)
+                session.held_for, session.logons = record.reason, 0
                 session.is_held_by_restore = False
                 session.is_held, session.next_in = record.is_held, record.next_in or session.next_in
                 if not record.is_held:
                     self.facts.restore.holds_until_ns = 0
                 if record.next_out > session.next_out:
                     self._add(session, record.next_out - session.next_out, b"", b"", position, time_ns)
+                    unsent, session.unsent = session.unsent, Unsent()
+                    self._carry(session, unsent, position, time_ns)
             case Removed():
+                self.facts.removed_ns = time_ns
                 del self.sessions[session.name]
                 self.doubts.pop(session.name, None)
                 self._routes = None
@@ -228,7 +245,11 @@ class FixState:
         if (session := self.sessions.get(record.name)) is None:
             # However late a lost session begins again, its old orders are rejected.
             session = SessionState(
-                name=record.name, day=position, changes=[change], restored_ns=restore.time_ns
+                name=record.name,
+                day=position,
+                changes=[change],
+                restored_ns=restore.time_ns,
+                reset_ns=self.facts.removed_ns,
             )
             self.add_session(session)
             self._listener.on_day(session)
@@ -250,12 +271,20 @@ class FixState:
         self._check_mapping(session)
 
     def change(self, session: SessionState, change: Change) -> None:
-        """Apply new terms, or a restore."""
+        """Apply new terms, a restore, or carried messages."""
         session.changes.append(change)
         self._routes = None
         self._check_mapping(session)
         if change.skipped:
             self._add(session, change.skipped, b"", b"", change.position, change.time_ns)
+        for code, body in change.carried:
+            self._add(session, 1, code, body, change.position, change.time_ns)
+
+    def _carry(self, session: SessionState, unsent: Unsent, position: Position, time_ns: int) -> None:
+        if session.name not in self.doubts and unsent.entries:
+            session.discarded += unsent.dropped
+            restored_at = session.changes[-1].restored_at
+            self.change(session, Change(position, session.terms, restored_at, 0, time_ns, unsent.again()))
 
     def on_restore(self, restore: Restore) -> None:
         """Hold all sessions, and skip the outgoing numbers that the lost history may have used."""
@@ -269,15 +298,22 @@ class FixState:
         session.restored_ns, session.restored_below = restore.time_ns, 0
         self.change(session, Change(position, session.terms, restore.position, restore.skipped, time_ns))
 
-    def _begin_day(self, session: SessionState, position: Position) -> None:
+    def _begin_day(self, session: SessionState, position: Position, remainder: Remainder | None) -> Unsent:
+        """Reset the numbers, and return the messages that must get new ones."""
+        remainder = remainder or Remainder()
+        unsent, session.unsent = session.unsent, Unsent()
+        unsent.confirm(remainder.sent_below)
+        if not remainder.exists and self.doubts.pop(session.name, None):
+            unsent = Unsent()
         session.previous_day, session.day = session.day, position
         session.changes = [Change(position, session.terms, session.changes[-1].restored_at)]
         session.next_in = session.next_out = 1
         session.digest = session.last_position = session.checked_digest = session.restored_ns = 0
-        session.is_unconfirmed = False
-        self.doubts.pop(session.name, None)
+        session.reset_ns = session.first_logon = session.logons = session.discarded = 0
+        session.is_unconfirmed = session.is_reconciled = False
         self._check_mapping(session)
         self._listener.on_day(session)
+        return unsent
 
     def _check(self, record: Check, position: Position) -> None:
         is_next = record.before == self.facts.checked_at
@@ -289,6 +325,9 @@ class FixState:
                     f"the active gateway has computed other messages in front of position {record.before}. The "
                     "mapping has changed without a new version, or is not deterministic. Deploy the earlier code",
                 )
+            # With a later reset, the number is one of the day before.
+            if session.name in record.sent_below and session.day < record.before:
+                session.unsent.confirm(record.sent_below[session.name])
             session.is_unconfirmed = session.digest != session.checked_digest
             session.checked_digest = session.digest
         self.facts.checked_at = position
@@ -301,6 +340,8 @@ class FixState:
             data, session.digest = encode_entry(entry, position, session.digest)
             session.next_out += count
             session.last_position = position
+            if code not in _SESSION_CODES and self._keeps_unsent:
+                session.unsent.add(entry)
             self._listener.on_entry(session, entry, data, position)
 
     def _check_mapping(self, session: SessionState) -> None:

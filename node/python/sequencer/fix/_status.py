@@ -47,8 +47,14 @@ class SessionStatus(msgspec.Struct, frozen=True, kw_only=True):
     """MsgSeqNum of the gateway's next message. It is not kept up to date while the session is in doubt."""
     unsent: int
     """Outgoing numbers that wait for its connection; 0 without one."""
-    held_by: Literal["", "restore", "administrator"]
+    held_by: Literal["", "restore", "gateway", "administrator"]
     """Why its logons are refused until a release; empty if they are not."""
+    held_for: str = ""
+    """What shows that the counterparty has not reset its numbers, if the gateway holds it for that."""
+    undelivered: int = 0
+    """Reports that no gateway is known to have sent. A reset gives them new numbers."""
+    discarded: int = 0
+    """At most this many old reports were never sent, because they had found no room when the numbers changed."""
     doubt: str
     """Why this gateway cannot compute its messages; empty if it can."""
     unavailable: str
@@ -110,6 +116,9 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
     name, terms = session.name, session.terms
     connection, files = acceptor.connections.get(name), acceptor.store.days[name]
     event_ns, event = acceptor.last_events.get(name, (0, ""))
+    holder: Literal["restore", "gateway", "administrator"] = (
+        "restore" if session.is_held_by_restore else "gateway" if session.held_for else "administrator"
+    )
     return SessionStatus(
         name=name,
         comp_id=terms.counterparty.comp_id,
@@ -123,7 +132,10 @@ def status_of(acceptor: "Acceptor", session: SessionState) -> SessionStatus:
         next_in=session.next_in,
         next_out=session.next_out,
         unsent=0 if connection is None else connection.unsent,
-        held_by="" if not session.is_held else "restore" if session.is_held_by_restore else "administrator",
+        held_by=holder if session.is_held else "",
+        held_for=session.held_for,
+        undelivered=sum(one[0] >= acceptor.deliveries[name].sent_below for one in session.unsent.entries),
+        discarded=session.discarded,
         doubt=acceptor.state.doubts.get(name, "")[:TEXT_MAX],
         unavailable=files.trouble,
         resends_from=files.trusted.number,

@@ -12,6 +12,7 @@ use crate::{Fault, Item, Message, Reason, check, tag};
 const NUMBER_MAX: u64 = 1 << 62;
 /// EndSeqNo for "all" before FIX 4.2, whose engines may still send it. After a restore, our numbers are higher.
 const OLD_INFINITY: u64 = 999_999;
+const LOGOUT_TEXT_BYTES_MAX: usize = 200;
 /// BusinessRejectReason (380) for a cause that has no value of its own in all versions.
 const OTHER: u64 = 0;
 
@@ -30,6 +31,10 @@ impl Session {
         };
         let ids = [(tag::SENDER_COMP_ID, &route.target), (tag::TARGET_COMP_ID, &route.sender)];
         let foreign = ids.into_iter().find(|(tag, id)| message.get(*tag).is_some_and(|found| found != *id));
+        if message.code() == b"5" {
+            let text = message.get(tag::TEXT).unwrap_or_default();
+            self.logout_text = text[..text.len().min(LOGOUT_TEXT_BYTES_MAX)].escape_ascii().to_string();
+        }
         let is_reset = message.code() == b"A" && message.is_set(tag::RESET_SEQ_NUM_FLAG);
         if self.state == State::New {
             self.log_on(message, number);

@@ -158,6 +158,11 @@ impl FixSession {
         self.session.ending()
     }
 
+    #[getter]
+    fn logout_text(&self) -> &str {
+        self.session.logout_text()
+    }
+
     fn wanted(&self, next_out: u64) -> u64 {
         self.session.wanted(next_out).unwrap_or(0)
     }

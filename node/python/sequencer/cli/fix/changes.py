@@ -101,7 +101,7 @@ def reset(
     options: ConnectionOptions,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Set both numbers of an absent counterparty to 1. Reports that it has not received are never sent.
+    """Set both numbers of an absent counterparty to 1. Reports that were not sent get new numbers.
 
     The counterparty must reset its own numbers too. A held session stays held.
 
@@ -154,7 +154,12 @@ def _selected(names: list[str] | None, *, is_all: bool) -> list[str] | None:
 def _confirm_reset(seen: "SessionStatus", flags: str) -> None:
     print_note(
         f"The next numbers of {seen.name} are {seen.next_in} in and {seen.next_out} out. After a reset, no message "
-        "with a lower number is resent."
+        "with a lower number is resent. "
+        + (
+            "The reports that the gateway cannot compute are discarded, with all unsent ones."
+            if seen.doubt
+            else f"Unsent reports, which get new numbers: {seen.undelivered}."
+        )
     )
     try:
         is_confirmed = sys.stdin is not None and typer.confirm(f"Reset {seen.name}?", err=True)

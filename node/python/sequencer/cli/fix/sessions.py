@@ -81,8 +81,18 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
             yield f"{name}: This gateway cannot serve the session: {one.doubt}."
         if one.held_by == "restore":
             yield f"{name}: The cluster was restored. When the books of both sides agree, run {release}."
+        elif one.held_by == "gateway":
+            yield (
+                f"{name}: It seems not to have reset its numbers: {one.held_for}. Let it reset them, or add --next-in "
+                f"and --next-out with its numbers, and run {release}."
+            )
         elif one.held_by:
             yield f"{name}: An administrator holds it. To let it log on, run {release}."
+        if one.discarded:
+            yield (
+                f"{name}: Up to {one.discarded} old reports were never sent. "
+                f"`sequencer fix log {name} --previous-day{flags}` shows them."
+            )
         if not one.is_configured:
             yield f"{name}: This gateway's file lacks it. Add it there, or run `sequencer fix remove {name}{flags}`."
         if one.unavailable:
