@@ -263,7 +263,8 @@ def _types(schema: dict[str, Any]) -> set[str]:
 
 
 def _rust() -> str:
-    files = (ROOT / "node/crates").glob("sequencer-*/src/**/*.rs")
+    # The FIX crate has an enum of the same name as one of the client protocol.
+    files = (one for one in (ROOT / "node/crates").glob("*/src/**/*.rs") if "sequencer-fix" not in one.parts)
     return "\n".join(file.read_text(encoding="utf-8") for file in sorted(files))
 
 

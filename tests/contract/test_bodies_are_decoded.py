@@ -12,7 +12,9 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "node/python/sequencer"
 OWN_FORMATS = {
+    "gateway/_decoding.py": {"found[PAYLOAD][len(prefix):]"},
     "gateway/_evidence.py": {"payload[len(MAGIC):]"},
+    "gateway/_requests.py": {"payload[len(_MAGIC):]"},
     "gateway/_role.py": {"payload[len(_RELAY_MAGIC):]", "payload[len(_SIGN_MAGIC):]"},
 }
 """Expressions that read the payload of a message, which is opaque to the log and has no layout in `sequencer-wire`."""

@@ -82,7 +82,7 @@ class FixMessage(dict[str | int, Any]):
         """Return a message of the same type with the same fields."""
         return self | {}
 
-    def __or__(self, fields: dict[Any, Any]) -> "FixMessage":
+    def __or__(self, fields: dict[Any, Any]) -> "FixMessage":  # type: ignore[override]  # keys stay names or tags
         """Return a copy with further or other fields."""
         message = FixMessage(self.type)
         message.update(self)

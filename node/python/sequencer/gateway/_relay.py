@@ -198,18 +198,18 @@ class Relay:
             self._listens_until_s = float("-inf")
         elif member.state is GatewayState.GRANTED or member.may_speak:
             self._listens_until_s = now_s + 2 * self._settings.timeout_s
-        try:
-            for door in self._doors.values():
+        for door in self._doors.values():
+            try:
                 door.port.listen(is_wanted=now_s < self._listens_until_s)
-        except OSError as error:
-            # The previous gateway on this host may not have read yet that its role has ended.
-            self._taken_since_s = self._taken_since_s or now_s
-            if now_s - self._taken_since_s > self._settings.timeout_s:
+            except OSError as error:
+                # The previous gateway on this host may not have read yet that its role has ended.
+                self._taken_since_s = self._taken_since_s or now_s
+                if now_s - self._taken_since_s <= self._settings.timeout_s:
+                    return
                 raise StartError(
                     f"Gateway {self._settings.session} cannot listen at port {door.port.address[1]}: {error.strerror}."
                 ) from error
-        else:
-            self._taken_since_s = 0.0
+        self._taken_since_s = 0.0
 
     def _close(self, door: int) -> None:
         del self._doors[door]
