@@ -130,12 +130,14 @@ class FixState:
                 sender.method(message.value, change.terms.counterparty), self.dictionary(change.terms)
             )
         except Exception as error:  # noqa: BLE001  # the application's code; other sessions continue
-            self._doubt(
-                session,
-                f"{sender.method.__qualname__} has failed at position {message.position}: {error!r}. Correct the "
-                "mapping, and restart the gateways",
-                error,
-            )
+            why = f"{sender.method.__qualname__} has failed at position {message.position}: {error!r}"
+            advice = "Correct the mapping, and restart the gateways"
+            if any(one.terms.dictionary != change.terms.dictionary for one in session.changes):
+                advice += (
+                    ". The dictionary has changed since the last reset, and the log keeps the new one for this "
+                    f"message. If it lacks a field of earlier reports, only `sequencer fix reset {session.name}` helps"
+                )
+            self._doubt(session, f"{why}. {advice}", error)
             return
         # A restored service answers its last inputs again. The counterparty may have these under other numbers.
         may_be_known = 0 < message.cause < change.restored_at
