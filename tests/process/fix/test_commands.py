@@ -134,6 +134,7 @@ def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
     assert follow(venue, refused.error).code == 0
 
     assert "can only rise" in fix(venue, "release", "numbers", "--next-out", 3).error
+    assert "must be 1 to" in fix(venue, "release", "numbers", "--next-out", 2**31).error
     assert (
         "run twice. If that is intended, add --accept-repeats"
         in fix(venue, "release", "numbers", "--next-in", 2).error

@@ -253,6 +253,9 @@ def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue
     reload(venue)
     with log_on(venue, "hours") as peer:
         assert trade(peer, "b").number == 2
+        venue.counterparties["hours"]["schedule"]["end"] = f"{end - timedelta(minutes=30):%T}"
+        reload(venue)
+        assert peer.receive()[58] == "The hours of the session have changed, and it is closed now."
 
 
 def test_tls_with_and_without_client_certificates_and_after_a_renewal(venue):

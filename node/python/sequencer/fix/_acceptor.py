@@ -120,6 +120,8 @@ class Acceptor:
                 old.dictionary,
             ):
                 connection.log_out("The terms of the session have changed. Please log on again.")
+            elif new.schedule is not None and not new.schedule.is_open(self.clocks()[0]):
+                connection.log_out("The hours of the session have changed, and it is closed now.")
         elif isinstance(record, Hold) and record.is_held:
             connection.log_out("The operator has suspended the session.")
         else:

@@ -10,7 +10,8 @@ from sequencer.fix._records import Hold, NewDay, Removed
 from sequencer.fix._requests import Change, HoldSessions, ReleaseSessions, RemoveSession, ResetSession
 from sequencer.fix._status import SessionStatus, refusal
 
-NUMBER_MAX: Final = 2**53
+NUMBER_MAX: Final = 2_000_000_000
+"""Many engines keep a number in 31 bits, and an outgoing number cannot be lowered again."""
 
 
 def plan(change: Change, session: SessionStatus) -> Hold | NewDay | Removed | None:
@@ -61,7 +62,7 @@ def _release(change: ReleaseSessions, session: SessionStatus) -> Hold | None:
             f"out. If it was not just released, run `sequencer fix hold {name}` first.",
         )
     session.check_absent()
-    if not (0 < next_in <= NUMBER_MAX and 0 < next_out <= NUMBER_MAX):
+    if not (0 <= change.next_in <= NUMBER_MAX and 0 <= change.next_out <= NUMBER_MAX):
         raise refusal("invalid", f"A number must be 1 to {NUMBER_MAX}.")
     if change.next_out and session.doubt:
         raise refusal(

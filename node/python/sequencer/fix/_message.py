@@ -38,7 +38,8 @@ class Refuse(Exception):
     """
 
     def __init__(self, text: str, *, field: str = "", reason: int = OTHER) -> None:
-        if not (isinstance(reason, int) and 0 <= reason < 1 << 31):
+        given: object = reason
+        if not (isinstance(given, int) and 0 <= given < 1 << 31):
             raise ValueError(
                 f"`reason` of Refuse must be a value of BusinessRejectReason, such as 0; not {reason!r}"
             )
