@@ -71,7 +71,9 @@ class Audit:
         """Return the function that checks the output of one connection."""
         buffer, day = bytearray(), None
         held_at = getattr(self.ledger.books.get(peer.name), "held_at", 0)
-        is_held = 0 < held_at < host.position
+        is_held = 0 < held_at < host.position and not (
+            self.ledger.books[peer.name].held_for and peer.next_out == 1
+        )
 
         def on_write(data):
             nonlocal day
@@ -90,6 +92,11 @@ class Audit:
                     day = [one for one in book.days if one.position <= host.position][-1]
                 self._check_written(peer.name, day, message)
                 self._check_blame(host, peer, day, message)
+                if message.get(58, "").startswith("The period") and not peer.is_reading:
+                    # A counterparty that is still connected must not lose what waits in the buffers.
+                    self._offered[peer.name] -= {
+                        it.fields[17] for it in day.messages.values() if it.kind == "8"
+                    } - {one for name, one in self._reports if name == peer.name}
                 if message[35] == "8" and not (peer.is_out_of_step and int(message[34]) < peer.next_in):
                     self._offered[peer.name].add(message[17])
                 self._served_ns[peer.name] = self._ground.now_ns()
@@ -160,6 +167,7 @@ class Audit:
                 is_new or message.get(97) == "Y", "a report arrives once", f"{peer.name} gets {message} again"
             )
             self._reports.add((peer.name, message[17]))
+            self._offered[peer.name].add(message[17])
             return
         orders, text = self._orders[peer.name], message[58]
         place = peer.resets, int(message.get(45, 0))

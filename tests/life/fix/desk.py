@@ -12,6 +12,7 @@ from sequencer.state_machine import message
 from sequencer.types import FrameKind
 
 PLACE, CANCEL_ALL, REPORT, NOTICE = 3801, 3802, 3803, 3804
+_FILL = 3805
 PASSWORD = "open-sesame"  # noqa: S105  # of no system
 GRACE_S = 3
 TOLERANCE_S = 30
@@ -72,6 +73,11 @@ class Service:
         self._outbox.clear()
         for frame in self._cluster.frames:
             self._read(frame)
+
+    def fill(self, account):
+        """Cause a report, as another client of the cluster would."""
+        payload = msgspec.msgpack.encode([account, ""])
+        self._cluster.append(FrameKind.MESSAGE, 800, 1, payload, schema_id=_FILL)
 
     def _read(self, frame):
         if frame.kind is FrameKind.OUTPUT:

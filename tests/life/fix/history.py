@@ -295,7 +295,8 @@ class History(System):
         await self._recover(dice)
         name = (peer := self._peer(dice)).name
         await self.request(lambda _: HoldSessions((name,)))
-        raised = self.books[name].days[-1].next_out + 500
+        is_short = peer.next_in < 60 and dice.random() < 0.6
+        raised = 0 if is_short else self.books[name].days[-1].next_out + 500
         await self.request(
             lambda _: ReleaseSessions((name,), next_out=raised * bool(self.books[name].held_at))
         )
@@ -304,7 +305,12 @@ class History(System):
         await self.request(lambda _: HoldSessions((name,)))
         peer.is_out_of_step = True
         await self._burst(dice)
-        if dice.random() < 0.3:
+        if is_short:
+            # More reports wait than it has ever received, so our Logon is not too low.
+            for _ in range(peer.next_in + 3):
+                self.service.fill(self.terms[name]["account"])
+            await self.until(lambda: self.service.is_idle, "the session comes back", "the service is busy")
+        if dice.random() < 0.3 and not is_short:
             await self._begin_again(name)
         else:
             await self._reset_ours(name)
@@ -316,10 +322,20 @@ class History(System):
         peer.away_until_s = float("inf")
         peer.drop()
         await asyncio.sleep(1)
-        if next_in := peer.next_out * dice.choice((0, 1)):
-            self.audit.give_up_orders(peer)
-        await self.request(lambda _: ReleaseSessions((name,), next_in, peer.next_in))
-        peer.is_out_of_step, peer.away_until_s, peer.upsets = False, 0.0, peer.upsets + 1
+        peer.is_out_of_step, peer.upsets = False, peer.upsets + 1
+        if dice.random() < 0.4 and self.books[name].days[-1].next_in == 1:
+            self.tell(f"{name} resets late, and needs no person")
+            peer.reset()
+            peer.wants_reset, peer.away_until_s = dice.random() < 0.3, 0.0
+            await self.until(
+                lambda: not self.books[name].held_for, "the session comes back", f"{name} stays held"
+            )
+        else:
+            if next_in := peer.next_out * dice.choice((0, 1)):
+                self.audit.give_up_orders(peer)
+            next_out = peer.next_in * (peer.next_in > self.books[name].days[-1].next_out)
+            await self.request(lambda _: ReleaseSessions((name,), next_in, next_out))
+            peer.away_until_s = 0.0
         await self.settle()
 
     # Counterparties.
@@ -361,6 +377,13 @@ class History(System):
         peer = self._peer(dice)
         peer.deaf_until_s, peer.has_stalled = self._in(dice, 0.1, 1, 4), True
         await self._burst(dice)
+
+    async def _deaf_end(self, dice):
+        """Stop reading until after the end of the period."""
+        if (peer := self.peers["firm1"]).periods == 0 and self.setting.period_s:
+            await asyncio.sleep(max(0, self.setting.period_s - 1 - self.ground.time()))
+            peer.deaf_until_s, peer.has_stalled = self.setting.period_s + 2, True
+            await self._burst(dice)
 
     async def _ask_again(self, dice):
         for peer in self.peers.values():

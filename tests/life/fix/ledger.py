@@ -39,6 +39,7 @@ class Day:
 
     position: int
     next_out: int = 1
+    next_in: int = 1
     messages: dict = field(default_factory=dict)
     unsent: list = field(default_factory=list)
     moved: set = field(default_factory=set)
@@ -143,6 +144,8 @@ class Ledger:
 
     def _on_record(self, record, frame):
         book = self.books.get(getattr(record, "name", ""))
+        if isinstance(record, Step | Mark) and record.next_in:
+            book.days[-1].next_in = record.next_in
         match record:
             case Agreed():
                 first = Day(frame.position, 1 + self._skipped * self._holds_new)
@@ -157,10 +160,11 @@ class Ledger:
                     if day.position < record.before:
                         day.unsent = [one for one in day.unsent if one >= record.sent_below.get(name, 0)]
             case Hold():
+                day, is_reconciling = book.days[-1], book.held_for and not record.reason
                 book.held_at, book.held_for = frame.position * record.is_held, record.reason
                 self._holds_new &= record.is_held
-                if record.next_out > (day := book.days[-1]).next_out:
-                    day.next_out = record.next_out
+                if record.next_out > day.next_out or is_reconciling:
+                    day.next_out = max(day.next_out, record.next_out)
                     book.carry(day, 0, frame)
             case Removed():
                 del self.books[record.name]
@@ -180,6 +184,8 @@ class Ledger:
             case Step():
                 book.days += [Day(frame.position)] * (record.kind == "reset")
                 book.logons += bool(record.logon_number)
+                if book.held_for and record.logon_number and record.next_in > 1:
+                    book.held_at, book.held_for = 0, ""
                 for kind, body in record.replies:
                     book.add(kind.decode(), fields_of(body), frame)
                     book.is_leaving = kind == b"5" or (book.is_leaving and kind != b"A")

@@ -101,8 +101,19 @@ MUTATIONS = {
     "one-sided-reset-is-not-noticed": _mutation(
         "one-sided reset", 0, (f"{_CONNECTION}._hold_unless_reset", "", "return")
     ),
+    "late-reset-needs-a-person": _mutation(
+        "one-sided reset",
+        0,
+        ("sequencer.fix._reset_guard:logon_obstacle", "session.held_for and is_reset", "False"),
+    ),
+    "skipped-reports-are-not-noticed": _mutation(
+        "one-sided reset", 2, ("sequencer.fix._reset_guard:ResetGuard.on_logon", "", "return")
+    ),
+    "buffers-count-as-delivered": _mutation(
+        "deaf end", 0, (f"{_CONNECTION}.close", "self._delivery.sent_below = 0", "pass")
+    ),
     "orders-of-the-day-before-run-again": _mutation(
-        "one-sided reset", 2, ("sequencer.fix._reset_guard:ResetGuard.is_old", "", "return False")
+        "one-sided reset", 1, ("sequencer.fix._reset_guard:ResetGuard.is_old", "", "return False")
     ),
     "repair-lacks-carried-reports": _mutation(
         "absent reset",

@@ -206,5 +206,5 @@ def _has_happened(acceptor: Acceptor, change: Change, name: str) -> bool:
     if (session := acceptor.state.sessions.get(name)) is None or isinstance(change, RemoveSession):
         return session is None
     if isinstance(change, HoldSessions | ReleaseSessions):
-        return session.is_held == isinstance(change, HoldSessions)
+        return session.is_held == isinstance(change, HoldSessions) and not session.held_for
     return session.day != change.day

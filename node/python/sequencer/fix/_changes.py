@@ -23,7 +23,7 @@ def plan(change: Change, session: SessionStatus) -> Hold | NewDay | Removed | No
     name = session.name
     match change:
         case HoldSessions():
-            return None if session.held_by else Hold(name, is_held=True)
+            return Hold(name, is_held=True) if session.held_by in ("", "gateway") else None
         case ReleaseSessions():
             return _release(change, session)
         case ResetSession():

@@ -34,6 +34,7 @@ RESEND_PAUSE_S: Final = 0.001
 _PAUSED_NS_MAX: Final = 10 * 10**9
 """While the gateway cannot speak, as in an election, a connection stays open for this long."""
 _LINGER_S: Final = 2.0
+_ONE_SIDED: Final = "The session is suspended, because its numbers were reset on our side only."
 
 
 class SessionSettings(NamedTuple):
@@ -89,7 +90,7 @@ class Connection(asyncio.Protocol):
         self._ticked_ns = self._clocks()[1]
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
-        self._is_full = self._is_closed = self._is_leaving = self._has_garbled = False
+        self._is_full = self._is_closed = self._is_leaving = self._has_logged_out = self._has_garbled = False
         self._next_step: asyncio.Handle | None = None
 
     @property
@@ -126,7 +127,9 @@ class Connection(asyncio.Protocol):
         if self._delivery.awaited:
             is_held_up = self._is_full or self._paused_ns is not None or not self._guard.has_counted
             self._delivery.wait(clocks[1], is_busy=is_held_up or self._session.is_resending)
-            self.send()
+            if not self._delivery.awaited:
+                self._guard.on_resend(self._state.next_out)
+                self.work()
         if may_speak:
             self._silenced_ns, self._ticked_ns = None, clocks[1]
             if not self._session.tick(self._state.next_out, clocks) and self._paused_ns is None:
@@ -166,6 +169,9 @@ class Connection(asyncio.Protocol):
         if self._is_closed:
             return
         self._is_closed = True
+        if self._is_leaving and not self._has_logged_out and 0 < self._state.ends_ns <= self._clocks()[0]:
+            # Buffers of kernels and relays may hold much that a slow reader will never get.
+            self._delivery.sent_below = 0
         text = self._session.logout_text
         self._acceptor.on_closed(self, f'{why} Its Logout says: "{text}"' if text else why)
         if not is_orderly:
@@ -218,13 +224,18 @@ class Connection(asyncio.Protocol):
         if guard.reason and not self._is_leaving:
             # If the record is dropped, the counterparty's next attempt gives the same reason.
             self._publisher.publish(Hold(self._name, is_held=True, reason=guard.reason))
-            self.log_out("The session is suspended, because its numbers were reset on our side only.")
+            self._is_leaving = True
+            self._session.give_up(_ONE_SIDED, self._clocks())
+            self._acceptor.waiting[self] = None
 
     def _on_step(self, step: Step) -> None:
         if step.kind == "reset":
             step = msgspec.structs.replace(step, remainder=self._acceptor.remainder(self._state))
         elif step.kind == "refusal":
             self._guard.on_refusal(step.received)
+        elif step.kind == "logon":
+            self._guard.on_logon(step.logon_number)
+        self._has_logged_out |= b"\x0135=5\x01" in step.received
         self._guard.has_counted |= step.next_in > 1
         self._publisher.publish(step)
 
@@ -286,10 +297,16 @@ class Connection(asyncio.Protocol):
 
     def _note_sent(self) -> None:
         # A counterparty that has not reset its numbers ignores our messages.
-        if not self._is_full and self._guard.has_counted:
+        if not self._is_full and self._guard.has_counted and not self._guard.reason:
             self._delivery.on_flushed()
 
     def _write_stored(self, number: int) -> None:
+        if self._guard.owed and self._session.is_resending:
+            self._guard.on_resend(number)
+            if self._guard.reason:
+                self._acceptor.waiting[self] = None
+                self._continue_in(RESEND_PAUSE_S)
+                return
         files, clocks = self._acceptor.store.days[self._name], self._clocks()
         try:
             with storage_errors(files.directory):

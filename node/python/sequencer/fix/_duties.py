@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 CHECK_EVERY_NS: Final = 10**9
+_BACKLOG_NS_MAX: Final = 120 * 10**9
+"""Engines disconnect when they read a message that is older."""
 _OLDER_FILE: Final = (
     "the log keeps the terms of a newer file. Copy that file to this gateway, or save this one again"
 )
@@ -193,7 +195,13 @@ class Duties:
     def _check(self) -> None:
         state = self._acceptor.state
         sure = [one for name, one in state.sessions.items() if name not in state.doubts]
-        found = ((one, self._acceptor.deliveries[one.name].sent_below) for one in sure if one.unsent.entries)
+        # Before the end of a period, only the answer to our Logout proves that the counterparty has its reports.
+        soon_ns = state.facts.time_ns + _BACKLOG_NS_MAX
+        found = (
+            (one, self._acceptor.deliveries[one.name].sent_below)
+            for one in sure
+            if one.unsent.entries and not 0 < one.ends_ns <= soon_ns
+        )
         sent = {one.name: below for one, below in found if below > one.unsent.entries[0][0]}
         if sent or any(one.is_unconfirmed or one.digest != one.checked_digest for one in sure):
             digests = {one.name: one.checked_digest for one in sure if one.is_unconfirmed}

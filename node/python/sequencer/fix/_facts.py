@@ -75,15 +75,20 @@ class SessionState(msgspec.Struct, kw_only=True):
     """Number of the first Logon since the restore."""
     reset_ns: int = 0
     """Until when orders may have run under the numbers before; 0 if the counterparty has asked for the reset."""
+    old_next_in: int = 0
+    """The next incoming number before the reset. A counterparty that has not reset logs on with at least this one."""
     first_logon: int = 0
-    """Number of the first Logon of the day."""
+    """Lowest number of a Logon of the day."""
     logons: int = 0
     """Logons since the reset, or since the last hold."""
     is_reconciled: bool = False
     """Whether a person has released it after `held_for`."""
     unsent: Unsent = msgspec.field(default_factory=Unsent)
     discarded: int = 0
-    """At most this many unsent messages have found no room, and got no new number in this day."""
+    """At most this many unsent messages have found no room, and got no new number.
+
+    The count lasts until the end of a day with a Logon.
+    """
 
     @property
     def terms(self) -> Terms:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from sequencer.fix._admission import Caller, objection
 from sequencer.fix._dictionary import session_dictionary
+from sequencer.fix._reset_guard import logon_obstacle
 from sequencer.fix._setup import Identity, Party, identity_of
 
 if TYPE_CHECKING:
@@ -128,10 +129,8 @@ class Handshake(asyncio.Protocol):
             return "" if acceptor.link.sees_restores else NOT_FINALIZED
         if name in acceptor.state.doubts:
             return f"this gateway cannot serve the session: {acceptor.state.doubts[name]}"
-        if session.is_held:
-            return (
-                f"the session is held. When the books of both sides agree, run `sequencer fix release {name}`"
-            )
+        if why := logon_obstacle(session, self.received):
+            return why
         # The log keeps the schedule of a newer file.
         schedule = session.terms.schedule if party.written_ns < session.written_ns else party.config.schedule
         if schedule is not None and not schedule.is_open(acceptor.clocks()[0]):

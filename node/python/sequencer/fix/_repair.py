@@ -152,6 +152,8 @@ class _Rebuild:
             self._state.route(message)
         elif isinstance(record := decode_record(message.value, message.position), Step | Mark | Hold):
             self._state.apply_record(record, message)
+        # Invariant: a part never ends within a frame, so the messages that it carries over follow at once.
+        self._reach(message.position + 1)
 
     def on_entry(self, session: SessionState, entry: Entry, data: bytes, position: Position) -> None:
         if position < self._gaps[session.name].end:

@@ -6,7 +6,7 @@ sign of this holds the session, and an order that may have run before the reset 
 """
 
 import re
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 
 from sequencer.fix._facts import SessionState
@@ -15,7 +15,28 @@ from sequencer.fix._message import FixMessage
 REJECT: Final = "The numbers were reset after this message may have been received. It is not executed now."
 _VAIN_LOGONS_MAX: Final = 8
 """For an engine that disconnects without a Logout."""
+_NUMBER: Final = re.compile(rb"\x0134=(\d{1,19})\x01")
+_SENDING_TIME: Final = re.compile(rb"\x0152=(\d{8}-\d\d:\d\d:\d\d)")
 _NEXT_EXPECTED: Final = re.compile(rb"\x01789=(\d{1,19})\x01")
+
+
+def shows_reset(session: SessionState, logon_number: int) -> bool:
+    """Return whether the number of a Logon proves that the counterparty has reset too, so that it needs no release."""
+    return session.next_in == 1 and 0 < logon_number < max(2, session.old_next_in)
+
+
+def logon_obstacle(session: SessionState, logon: bytes) -> str:
+    """Return why a Logon is not admitted, because of a hold or a reset; empty if it is."""
+    number, sent = _NUMBER.search(logon), _SENDING_TIME.search(logon)
+    is_reset = shows_reset(session, int(number[1]) if number else 0)
+    if session.is_held and not (session.held_for and is_reset):
+        return f"the session is held. When the books of both sides agree, run `sequencer fix release {session.name}`"
+    # It has waited for a gateway, or its sender's clock is behind. The sender may reset its numbers at any moment.
+    if session.reset_ns and session.next_in == 1 and sent and not (is_reset or session.is_reconciled):
+        reset = datetime.fromtimestamp(session.reset_ns // 10**9, UTC)
+        if sent[1].decode() < f"{reset:%Y%m%d-%H:%M:%S}":
+            return "its Logon has a time and a number from before the reset"
+    return ""
 
 
 class ResetGuard:
@@ -24,12 +45,29 @@ class ResetGuard:
     Attributes:
         has_counted: Whether a message of the counterparty has counted since the reset.
         old_below: Messages below this number may be from before the reset.
+        owed: Number of the first unsent message, if the counterparty may take it for one of the day before; else 0.
         reason: Why the session must be held; empty if nothing speaks for that.
     """
 
     def __init__(self, state: SessionState, tolerance_ns: int) -> None:
         self._state, self._tolerance_ns = state, tolerance_ns
-        self.has_counted, self.old_below, self.reason = state.next_in > 1, 0, ""
+        self.has_counted, self.reason = state.next_in > 1, ""
+        self.old_below = self.owed = 0
+
+    def on_logon(self, number: int) -> None:
+        """The first Logon of the connection is accepted."""
+        state = self._state
+        is_open_question = state.reset_ns and not (
+            self.has_counted or state.is_reconciled or state.restored_ns
+        )
+        if is_open_question and state.unsent.entries and not shows_reset(state, number):
+            self.owed = state.unsent.entries[0][0]
+
+    def on_resend(self, first: int) -> None:
+        """The counterparty lacks the messages from this number on, and no others."""
+        if first > self.owed > 0:
+            self.reason = f"it does not ask for our message {self.owed}, which was never sent"
+        self.owed = 0
 
     def on_opened(self) -> None:
         """The answer to a Logon is in the log."""
@@ -52,8 +90,9 @@ class ResetGuard:
     def is_old(self, message: FixMessage) -> bool:
         """Return whether a message below `old_below` may have run before the reset."""
         first = message.get("OrigSendingTime")
-        if not isinstance(first, datetime):
-            return True
+        if not (message.get("PossDupFlag") and isinstance(first, datetime)):
+            # Without the flag, it is sent for the first time.
+            return bool(message.get("PossDupFlag"))
         early_ns = self._state.reset_ns - first.timestamp() * 1e9
         if early_ns > self._tolerance_ns and not self._state.is_reconciled:
             self.reason = f"it resends a message of {first:%Y-%m-%dT%H:%M:%SZ}, from before the reset"

@@ -30,6 +30,7 @@ from sequencer.fix._records import (
     Terms,
     decode_record,
 )
+from sequencer.fix._reset_guard import shows_reset
 from sequencer.fix._unsent import Unsent, with_poss_resend
 from sequencer.gateway import LogMessage, Note
 from sequencer.state_machine import schema_of
@@ -184,7 +185,9 @@ class FixState:
                 if record.logon_number:
                     session.is_logged_on, session.left_ns = True, None
                     session.restored_below = session.restored_below or record.logon_number
-                    session.first_logon = session.first_logon or record.logon_number
+                    session.first_logon = min(session.first_logon or record.logon_number, record.logon_number)
+                    if session.held_for and shows_reset(session, record.logon_number):
+                        session.is_held, session.held_for, session.logons = False, "", 0
                     session.logons += 1
                 session.next_in = record.next_in or session.next_in
                 if record.received:
@@ -203,14 +206,16 @@ class FixState:
                     self._skip_lost_history(session, position, time_ns)
                 self._carry(session, unsent, position, time_ns)
             case Hold():
-                session.is_reconciled |= bool(session.held_for)
+                is_reconciling = bool(session.held_for) and not record.reason
+                session.is_reconciled |= is_reconciling
                 session.held_for, session.logons = record.reason, 0
                 session.is_held_by_restore = False
                 session.is_held, session.next_in = record.is_held, record.next_in or session.next_in
                 if not record.is_held:
                     self.facts.restore.holds_until_ns = 0
-                if record.next_out > session.next_out:
+                if is_raised := record.next_out > session.next_out:
                     self._add(session, record.next_out - session.next_out, b"", b"", position, time_ns)
+                if is_raised or is_reconciling:
                     unsent, session.unsent = session.unsent, Unsent()
                     self._carry(session, unsent, position, time_ns)
             case Removed():
@@ -307,11 +312,15 @@ class FixState:
         unsent.confirm(remainder.sent_below)
         if not remainder.exists and self.doubts.pop(session.name, None):
             unsent = Unsent()
+        if session.first_logon or not remainder.exists:
+            session.discarded = 0
+        if session.next_in > 1:
+            session.old_next_in = session.next_in
         session.previous_day, session.day = session.day, position
         session.changes = [Change(position, session.terms, session.changes[-1].restored_at)]
         session.next_in = session.next_out = 1
         session.digest = session.last_position = session.checked_digest = session.restored_ns = 0
-        session.reset_ns = session.first_logon = session.logons = session.discarded = 0
+        session.reset_ns = session.first_logon = session.logons = 0
         session.is_unconfirmed = session.is_reconciled = False
         self._check_mapping(session)
         self._listener.on_day(session)

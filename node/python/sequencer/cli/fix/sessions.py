@@ -83,15 +83,15 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
             yield f"{name}: The cluster was restored. When the books of both sides agree, run {release}."
         elif one.held_by == "gateway":
             yield (
-                f"{name}: It seems not to have reset its numbers: {one.held_for}. Let it reset them, or add --next-in "
-                f"and --next-out with its numbers, and run {release}."
+                f"{name}: It seems not to have reset its numbers: {one.held_for}. It can log on once it has. Or run "
+                f"{release}, with its numbers as --next-in and --next-out."
             )
         elif one.held_by:
             yield f"{name}: An administrator holds it. To let it log on, run {release}."
         if one.discarded:
             yield (
                 f"{name}: Up to {one.discarded} old reports were never sent. "
-                f"`sequencer fix log {name} --previous-day{flags}` shows them."
+                f"`sequencer fix log {name} --previous-day{flags}` shows those of the day before."
             )
         if not one.is_configured:
             yield f"{name}: This gateway's file lacks it. Add it there, or run `sequencer fix remove {name}{flags}`."
