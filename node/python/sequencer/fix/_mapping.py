@@ -37,7 +37,7 @@ class Mapping:
     again, and must get the same bytes. Keep whatever needs memory in a state machine.
 
     Class attributes:
-        version: Raise it with every change, and keep the old class until all sessions were reset since they used it.
+        version: Raise it with every change, and keep the old class: gateways need it to read the earlier log.
         commands: Classes of the messages that the mapping publishes.
     """
 
