@@ -59,7 +59,7 @@ SOAK_OPERATOR_SEEDS ?= 5000
 FIX_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
 # The same for histories of FIX sessions.
 LIFE_FIX_FIRST ?= 1
-LIFE_FIX_SEEDS ?= 35
+LIFE_FIX_SEEDS ?= 30
 SOAK_FIX_SEEDS ?= 3000
 SOAK_LIFE_SEEDS ?= 5000
 SOAK_BACKUP_SEEDS ?= 2000

@@ -67,8 +67,8 @@ class Audit:
 
     # What gateways write.
 
-    def tap(self, host, peer):
-        """Return the function that checks the output of one connection."""
+    def tap(self, host, peer, *, is_read=True):
+        """Return the function that checks the output of one connection, which the counterparty may have closed."""
         buffer, day = bytearray(), None
         held_at = getattr(self.ledger.books.get(peer.name), "held_at", 0)
         is_held = 0 < held_at < host.position and not (
@@ -97,7 +97,11 @@ class Audit:
                     self._offered[peer.name] -= {
                         it.fields[17] for it in day.messages.values() if it.kind == "8"
                     } - {one for name, one in self._reports if name == peer.name}
-                if message[35] == "8" and not (peer.is_out_of_step and int(message[34]) < peer.next_in):
+                if (
+                    message[35] == "8"
+                    and is_read
+                    and not (peer.is_out_of_step and int(message[34]) < peer.next_in)
+                ):
                     self._offered[peer.name].add(message[17])
                 self._served_ns[peer.name] = self._ground.now_ns()
 

@@ -367,6 +367,28 @@ class History(System):
         peer.away_until_s, peer.is_hasty = max(peer.away_until_s, self.ground.time() + 0.5), True
         peer.drop()
 
+    async def _abandoned_logon(self, dice):
+        """Let a Logon with a reset arrive from a socket that the counterparty has closed."""
+        name = (peer := self._peer(dice)).name
+        away_until_s, peer.away_until_s = peer.away_until_s, float("inf")
+        peer.wants_reset = True
+        peer.drop()
+        await asyncio.sleep(0.3)
+        if self.cluster.is_up:
+            self.service.fill(self.terms[name]["account"])
+        await asyncio.sleep(0.1)
+        if (host := self.active) is not None:
+            pipe = Pipe(host, None, self.audit.tap(host, peer, is_read=False))
+            pipe.send(self._logon(name, PASSWORD, (141, "Y"), (1137, 9)))
+            await asyncio.sleep(0.2)
+            pipe.cut()
+            await self.until(pipe.is_closing, "all comes to rest", "a closed connection stays")
+        peer.away_until_s = away_until_s
+
+    def _logon(self, name, password, *more):
+        head = [(35, "A"), (49, name), (56, "DESK"), (34, 1), (52, stamp(self.ground.now_ns()))]
+        return seal(self.terms[name]["version"], [*head, (98, 0), (108, 1), (554, password), *more])
+
     async def _garble(self, dice):
         if (peer := self._peer(dice)).pipe is not None:
             peer.has_stalled = True
@@ -396,5 +418,4 @@ class History(System):
             pipe = Pipe(
                 host, None, lambda data: require(not data, "strangers get nothing", f"one gets {data}")
             )
-            head = [(35, "A"), (49, name), (56, "DESK"), (34, 1), (52, stamp(self.ground.now_ns()))]
-            pipe.send(seal(self.terms[name]["version"], [*head, (98, 0), (108, 1), (554, f"{PASSWORD}?")]))
+            pipe.send(self._logon(name, f"{PASSWORD}?"))

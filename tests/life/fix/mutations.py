@@ -86,7 +86,7 @@ MUTATIONS = {
         ("sequencer.fix._gateway:FixGateway.snapshot", "", "return msgspec.msgpack.encode(self._facts)"),
     ),
     "state-depends-on-the-classes-of-the-code": _mutation(
-        "old code", 2, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
+        "old code", 1, (f"{_STATE}.apply", "", "self.facts.time_ns = message.timestamp_ns")
     ),
     # A reset loses no report, and lets no order run again.
     "order-runs-behind-the-logout": _mutation(
@@ -96,7 +96,7 @@ MUTATIONS = {
         "end of a period", 0, (f"{_ACCEPTOR}.remainder", "", "return Remainder(session.next_out)")
     ),
     "logon-counts-as-a-resend": _mutation(
-        "absent reset", 0, ("sequencer.fix._unsent:Unsent.last_below", "", "return 0")
+        "absent reset", 1, ("sequencer.fix._unsent:Unsent.last_below", "", "return 0")
     ),
     "one-sided-reset-is-not-noticed": _mutation(
         "one-sided reset", 0, (f"{_CONNECTION}._hold_unless_reset", "", "return")
@@ -111,6 +111,12 @@ MUTATIONS = {
     ),
     "buffers-count-as-delivered": _mutation(
         "deaf end", 0, (f"{_CONNECTION}.close", "self._delivery.sent_below = 0", "pass")
+    ),
+    "closed-socket-gets-the-reports": _mutation(
+        "abandoned logon", 0, (f"{_CONNECTION}.on_opened", "_PROVEN_AFTER_NS", "-(10**9)")
+    ),
+    "rebuilt-part-ends-within-a-frame": _mutation(
+        "small parts", 2, ("sequencer.fix._repair:_Rebuild._apply", "self._reach(message.position + 1)", "")
     ),
     "orders-of-the-day-before-run-again": _mutation(
         "one-sided reset", 1, ("sequencer.fix._reset_guard:ResetGuard.is_old", "", "return False")

@@ -69,6 +69,7 @@ _WEIGHTS = {
     "removal": 1,
     "one sided reset": 1,
     "outage": 1,
+    "abandoned logon": 1,
     "deaf end": 1,
     "hasty reset": 1,
     "steady flow": 2,
@@ -105,6 +106,8 @@ FOCUSED = {
     ),
     "one-sided reset": ("one sided reset", {"gateways": 1, "peers": 2}),
     "deaf end": ("deaf end", {"peers": 1, "period_s": 3}),
+    "abandoned logon": ("abandoned logon", {"peers": 1}),
+    "small parts": ("hasty reset, wait, damage, damage, damage", {"peers": 1, "part_bytes": 1}),
     "old code": ("burst, restart, " * 7 + "burst", {"gateways": 3, "has_old_code": True}),
 }
 """Short histories for the mutations. Each has `VARIANTS` negative seeds, which differ in their dice."""

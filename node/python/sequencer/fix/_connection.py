@@ -34,6 +34,8 @@ RESEND_PAUSE_S: Final = 0.001
 _PAUSED_NS_MAX: Final = 10 * 10**9
 """While the gateway cannot speak, as in an election, a connection stays open for this long."""
 _LINGER_S: Final = 2.0
+_PROVEN_AFTER_NS: Final = 5 * 10**9
+"""A Logon may come from a socket that is closed already. Further bytes, or this time, show that somebody reads."""
 _ONE_SIDED: Final = "The session is suspended, because its numbers were reset on our side only."
 
 
@@ -88,6 +90,7 @@ class Connection(asyncio.Protocol):
         self._session = FixSession(settings, self._dictionary, state.next_in, state.next_out, self._clocks())
         self._guard, self._delivery = ResetGuard(state, settings.clock_tolerance_ns), Delivery()
         self._ticked_ns = self._clocks()[1]
+        self._unproven_until_ns = 0
         self._paused_ns: int | None = None
         self._silenced_ns: int | None = None
         self._is_full = self._is_closed = self._is_leaving = self._has_logged_out = self._has_garbled = False
@@ -103,6 +106,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if not self._is_closed:
+            self._unproven_until_ns = 0
             self._session.feed(data)
             self.work()
 
@@ -144,6 +148,7 @@ class Connection(asyncio.Protocol):
         """The answer to its Logon is in the log, with this number."""
         self._session.open(number)
         self._guard.on_opened()
+        self._unproven_until_ns = self._clocks()[1] + _PROVEN_AFTER_NS
         self._delivery = self._acceptor.deliveries[self._name]
         self._delivery.open(number, self._state.unsent, self._clocks()[1])
         self._acceptor.waiting[self] = None
@@ -221,7 +226,7 @@ class Connection(asyncio.Protocol):
         guard = self._guard
         if not guard.has_counted and (text := self._session.logout_text):
             guard.on_logout(text)
-        if guard.reason and not self._is_leaving:
+        if guard.reason and not self._is_leaving and self._publisher.is_ready:
             # If the record is dropped, the counterparty's next attempt gives the same reason.
             self._publisher.publish(Hold(self._name, is_held=True, reason=guard.reason))
             self._is_leaving = True
@@ -296,6 +301,8 @@ class Connection(asyncio.Protocol):
             self.close(why, is_orderly=True)
 
     def _note_sent(self) -> None:
+        if self._ticked_ns < self._unproven_until_ns:
+            return
         # A counterparty that has not reset its numbers ignores our messages.
         if not self._is_full and self._guard.has_counted and not self._guard.reason:
             self._delivery.on_flushed()
@@ -304,7 +311,8 @@ class Connection(asyncio.Protocol):
         if self._guard.owed and self._session.is_resending:
             self._guard.on_resend(number)
             if self._guard.reason:
-                self._acceptor.waiting[self] = None
+                # This cannot wait for the end of the counterparty's own resend, which the connection may not see.
+                self._hold_unless_reset()
                 self._continue_in(RESEND_PAUSE_S)
                 return
         files, clocks = self._acceptor.store.days[self._name], self._clocks()

@@ -84,7 +84,8 @@ def _remarks(status: "GatewayStatus", flags: str) -> Iterator[str]:
         elif one.held_by == "gateway":
             yield (
                 f"{name}: It seems not to have reset its numbers: {one.held_for}. It can log on once it has. Or run "
-                f"{release}, with its numbers as --next-in and --next-out."
+                f"{release}, with its next number as --next-in, and the one that it expects as --next-out if that is "
+                f"above {one.next_out}."
             )
         elif one.held_by:
             yield f"{name}: An administrator holds it. To let it log on, run {release}."
