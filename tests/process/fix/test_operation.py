@@ -4,6 +4,7 @@ The tests share one cluster, and each has counterparties of its own. A restore i
 """
 
 import contextlib
+import re
 import shutil
 import ssl
 from datetime import UTC, datetime, timedelta
@@ -16,6 +17,7 @@ from sequencer.admin import Admin, Connection
 from sequencer.fix import MessageFilter
 from sequencer.node.config import Limits
 from sequencer_operator.certificates import issue, new_authority
+from support.alert_series import ALERTS
 from support.fix.operation import (
     administration,
     fix,
@@ -225,6 +227,12 @@ def test_a_dictionary_that_lacks_a_name_waits_for_consent_while_the_session_cont
         reload(venue)
         assert "terms of the session have changed" in receive(peer, "5")[58]
     assert not administration(venue).sessions().ignored
+
+
+def test_the_gateway_has_each_metric_that_an_alert_uses(venue):
+    used = set(re.findall(r"sequencer_fix_\w+", ALERTS.read_text(encoding="utf-8")))
+    served = re.findall(r"^# TYPE (\w+)", venue.probe(venue.active().name, "/metrics"), re.MULTILINE)
+    assert len(used) > 5 and used <= set(served)
 
 
 def test_the_end_of_a_period_logs_out_resets_and_closes_until_the_next_one(venue):

@@ -44,28 +44,40 @@ RUNS = {
 SESSIONS = [terms for attempts in RUNS.values() for terms in attempts]
 
 
-def play_all(acceptor, port):
-    """Play all cases, and fail with the history of each that has gone wrong."""
+def play_all(acceptor, port, keys=RUNS):
+    """Play cases, and return the history of each that has gone wrong, by its key."""
 
     def run(key):
         case, version = CASES[key[0]], key[1]
         for terms in RUNS[key]:
             try:
-                return play(case.script(acceptor, version), port, terms.comp_id, version)
+                play(case.script(acceptor, version), port, terms.comp_id, version)
+                return None
             except AssertionError as error:
                 failure = f"=== {version}: the counterparty {case.action}\n{error}"
         return failure
 
-    slow_first = sorted(RUNS, key=lambda key: "timed" not in CASES[key[0]].options)
+    slow_first = sorted(keys, key=lambda key: "timed" not in CASES[key[0]].options)
     with ThreadPoolExecutor(THREADS) as pool:
-        failures = [failure for failure in pool.map(run, slow_first) if failure]
+        return {key: text for key, text in zip(slow_first, pool.map(run, slow_first), strict=True) if text}
+
+
+def require_none(failures):
     if failures:
-        pytest.fail("\n".join([*failures, f"{len(failures)} of {len(RUNS)} runs have failed"]), pytrace=False)
+        pytest.fail(
+            "\n".join([*failures.values(), f"{len(failures)} of {len(RUNS)} runs have failed"]), pytrace=False
+        )
 
 
 def test_quickfix_behaves_as_the_cases_say(tmp_path):
-    with Acceptor(tmp_path, SESSIONS) as acceptor:
-        play_all(THEIRS, acceptor.port)
+    # QuickFIX/J has short timeouts of its own, such as for a Logout, which a busy host can trip in any case.
+    failures = RUNS
+    for attempt in range(TIMED_ATTEMPTS):
+        if failures:
+            (directory := tmp_path / str(attempt)).mkdir()
+            with Acceptor(directory, [terms for key in failures for terms in RUNS[key]]) as acceptor:
+                failures = play_all(THEIRS, acceptor.port, failures)
+    require_none(failures)
 
 
 def make_patient(config):
@@ -86,7 +98,7 @@ def venue(tmp_path_factory):
 
 
 def test_our_gateway_behaves_as_the_cases_say(venue):
-    play_all(OURS, venue.port)
+    require_none(play_all(OURS, venue.port))
 
 
 @pytest.mark.parametrize("version", VERSIONS)
