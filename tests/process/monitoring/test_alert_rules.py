@@ -42,7 +42,7 @@ CHECK = {"service": "risk", "handler": "Risk.check"}
 OF_FIX = {"namespace": "trading", "group": "fix"}
 OF_ACME = {**OF_FIX, "session": "acme"}
 ONLY_IN_TROUBLE = {
-    *("sequencer_verdict", "sequencer_fix_is_in_doubt"),
+    *("sequencer_verdict", "sequencer_fix_is_in_doubt", "sequencer_fix_discarded_messages"),
     *("sequencer_fix_lacks_messages", "sequencer_fix_mapping_errors_total"),
 }
 NOT_READY: Changes = {
@@ -298,6 +298,12 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         {fix("lacks_messages", "1", one): always(1) for one in ("acme", "closed")},
         {**OF_FIX, "name": "1"},
         "Gateway 1 of trading/fix lacks FIX messages of the day, and cannot resend them.",
+    ),
+    (
+        "SequencerFixReportsDiscarded",
+        {fix("discarded_messages"): always(508)},
+        OF_ACME,
+        "A reset has discarded unsent reports of the FIX session acme of trading/fix.",
     ),
     (
         "SequencerFixConfigIgnored",

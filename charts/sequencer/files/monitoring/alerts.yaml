@@ -370,6 +370,16 @@ groups:
             and cannot resend them.
           runbook_url: docs/guides/alerts.md#sequencerfixcannotresend
 
+      - alert: SequencerFixReportsDiscarded
+        expr: max by (namespace, group, session) (sequencer_fix_discarded_messages)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A reset has discarded unsent reports of the FIX session {{ $labels.session }} of
+            {{ $labels.namespace }}/{{ $labels.group }}.
+          runbook_url: docs/guides/alerts.md#sequencerfixreportsdiscarded
+
       - alert: SequencerFixConfigIgnored
         expr: max by (namespace, group) (sequencer_fix_config_is_ignored) == 1
         for: 5m

@@ -310,7 +310,7 @@ class FixState:
         remainder = remainder or Remainder()
         unsent, session.unsent = session.unsent, Unsent()
         unsent.confirm(remainder.sent_below)
-        if not remainder.exists and self.doubts.pop(session.name, None):
+        if not remainder.exists and self.doubts.pop(session.name, ""):
             unsent = Unsent()
         if session.first_logon or not remainder.exists:
             session.discarded = 0
