@@ -141,7 +141,7 @@ class FixAdmin:
         return self._run(lambda asker: _change(asker, request, names))
 
     def reset(self, seen: SessionStatus) -> SessionChange:
-        """Set both numbers of an absent counterparty to 1. Messages that it has not received are never sent.
+        """Set both numbers of an absent counterparty to 1. Unsent reports get new numbers.
 
         Args:
             seen: The session, from `sessions`. If it was reset since, nothing happens; if it has received a message

@@ -90,8 +90,8 @@ class Duties:
         if not acceptor.link.sees_restores or not self._unagreed:
             return
         owners = {identity_of(one.terms.counterparty): name for name, one in sessions.items()}
-        # A dictionary stays in the state only while a session uses it. So it is left out only for a session that does,
-        # or directly behind a record that has it.
+        # A dictionary stays in the state only while a session uses it. So a record omits the dictionary only if its
+        # own session uses it already, or an earlier record of this loop carries it.
         sent: set[str] = set()
         for name, party in list(self._unagreed.items()):
             session = sessions.get(name)

@@ -1,8 +1,6 @@
 """A connection up to its Logon. Nothing of it enters the log, and it gets no message, which would need a number."""
 
 import asyncio
-import contextlib
-import socket
 import ssl
 from typing import TYPE_CHECKING, Final, cast
 
@@ -41,10 +39,6 @@ class Handshake(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         self.address = (transport.get_extra_info("peername") or ("0.0.0.0",))[0]  # noqa: S104  # it is gone already
-        if (own := transport.get_extra_info("socket")) is not None:
-            # If a session has no heartbeats, only the kernel can find that its connection is dead.
-            with contextlib.suppress(OSError):
-                own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._acceptor.on_connected(self)
         if (context := self._acceptor.setup.tls) is not None:
             self.transport.pause_reading()

@@ -8,7 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from sequencer.errors import ConfigError, FailedError
-from sequencer.fix._day_files import list_parts, part_path
+from sequencer.fix._day_files import BEGINNING, list_parts, part_path
 from sequencer.fix._entries import Entry, Point, decode_entries
 
 _ENTRIES_PER_STEP: Final = 128
@@ -148,7 +148,7 @@ def read_day(
     directory = days[-1 - previous]
     parts = sorted(list_parts(directory))
     if parts and not parts[0].is_beginning:
-        yield missing(Point(0, 1, 0), parts[0])
+        yield missing(BEGINNING, parts[0])
     for part, following in zip(parts, [*parts[1:], None], strict=False):
         for found in scan_part(directory, part, following, wanted or MessageFilter()):
             if found is not None:
