@@ -8,8 +8,9 @@ import re
 from pathlib import Path
 
 from sequencer.local.setup import free_ports
-from support.fix.jars import CACHE, FRUGAL
+from support.fix.jars import CACHE
 from support.processes.dev_cluster import running
+from support.processes.maven import FRUGAL
 from support.processes.needs import need
 from support.shown_output import Guide, blocks, run_shell
 

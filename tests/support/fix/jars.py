@@ -6,22 +6,18 @@ Everything goes into `.cache/quickfix` at first use, under a lock. None of it ma
 import functools
 import os
 import shutil
-import subprocess
 import zipfile
-from collections.abc import Callable
 from pathlib import Path
 
+from support.processes import maven
+from support.processes.maven import FRUGAL, JDK
 from support.processes.needs import need
 
-from e2e.cluster.cache import REPOSITORY, key_of, locked, mark_used
+from e2e.cluster.cache import REPOSITORY, key_of
 
 SOURCES = Path(__file__).parent / "java"
 CACHE = REPOSITORY / ".cache" / "quickfix"
-FRUGAL = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xmx512m")
-"""Options of a JVM that starts fast and takes little CPU time from other tests."""
 DICTIONARIES = {"FIX.4.2": ("FIX42",), "FIX.4.4": ("FIX44",), "FIXT.1.1": ("FIXT11", "FIX50SP2")}
-_JDK = "default-jdk-headless"
-_BUILD_S = 600
 
 
 def dictionary(name: str) -> Path:
@@ -43,24 +39,22 @@ def java(main: str, *arguments: object, is_frugal: bool = True) -> list[str]:
     """Return the command that runs a class of `java/`. A benchmark wants `is_frugal=False`."""
     classes = os.pathsep.join([str(_compiled()), str(_fetched() / "*")])
     options = FRUGAL if is_frugal else ()
-    return [need("java", package=_JDK), *options, "-cp", classes, main, *map(str, arguments)]
+    return [need("java", package=JDK), *options, "-cp", classes, main, *map(str, arguments)]
 
 
 @functools.cache
 def _fetched() -> Path:
     def fetch(folder: Path) -> None:
-        need("java", package=_JDK)
-        repository = folder / "repository"
-        maven = [need("mvn", package="maven"), "--batch-mode", "--quiet", f"-Dmaven.repo.local={repository}"]
-        _run([*maven, "--file", str(SOURCES / "pom.xml"), "validate"])
-        for name in ("quickfixj-core", "mina-core", "slf4j-api"):
-            shutil.copy(next(repository.rglob(f"{name}-*.jar")), folder)
-        for name in ("quickfixj-core", "fix-standard"):
-            with zipfile.ZipFile(next(repository.rglob(f"{name}-*.jar"))) as jar:
-                jar.extractall(folder, [it for it in jar.namelist() if it.endswith(".xml") and "/" not in it])
-        shutil.rmtree(repository)
+        with maven.fetching(SOURCES / "pom.xml", folder) as repository:
+            for name in ("quickfixj-core", "mina-core", "slf4j-api"):
+                shutil.copy(next(repository.rglob(f"{name}-*.jar")), folder)
+            for name in ("quickfixj-core", "fix-standard"):
+                with zipfile.ZipFile(next(repository.rglob(f"{name}-*.jar"))) as jar:
+                    jar.extractall(
+                        folder, [it for it in jar.namelist() if it.endswith(".xml") and "/" not in it]
+                    )
 
-    return _once("jars", key_of(SOURCES / "pom.xml"), fetch)
+    return maven.once(CACHE, "jars", key_of(SOURCES / "pom.xml"), fetch)
 
 
 @functools.cache
@@ -68,29 +62,7 @@ def _compiled() -> Path:
     sources, jars = sorted(SOURCES.glob("*.java")), _fetched()
 
     def compile_into(folder: Path) -> None:
-        javac = [need("javac", package=_JDK), *(f"-J{option}" for option in FRUGAL), "--release", "17"]
-        _run([*javac, "-cp", str(jars / "*"), "-d", str(folder), *map(str, sources)])
+        javac = [need("javac", package=JDK), *(f"-J{option}" for option in FRUGAL), "--release", "17"]
+        maven.run([*javac, "-cp", str(jars / "*"), "-d", str(folder), *map(str, sources)])
 
-    return _once("classes", key_of(jars.name, *sources), compile_into)
-
-
-def _once(kind: str, key: str, build: Callable[[Path], None]) -> Path:
-    folder = CACHE / f"{kind}-{key}"
-    with locked(CACHE / "lock"):
-        if not folder.exists():
-            partial = CACHE / "partial"
-            shutil.rmtree(partial, ignore_errors=True)
-            partial.mkdir()
-            build(partial)
-            partial.rename(folder)
-        mark_used(folder, f"{kind}-*")
-    return folder
-
-
-def _run(command: list[str]) -> None:
-    options = " ".join([*FRUGAL, os.environ.get("MAVEN_OPTS", "")])
-    environment = os.environ | {"MAVEN_OPTS": options}
-    done = subprocess.run(
-        command, env=environment, capture_output=True, text=True, check=False, timeout=_BUILD_S
-    )
-    assert done.returncode == 0, f"`{' '.join(command)}` failed:\n{(done.stdout + done.stderr)[-3000:]}"
+    return maven.once(CACHE, "classes", key_of(jars.name, *sources), compile_into)

@@ -13,6 +13,7 @@ from sequencer.local.setup import free_ports
 from support.fix import jars
 from support.fix.wire import ACCEPTOR, Message, to_bytes
 from support.processes.dev_cluster import WAIT_S
+from support.processes.maven import FRUGAL
 from support.processes.needs import need
 
 _STORE_PASSWORD = "not-secret"  # noqa: S105  # Java opens no key store without one.
@@ -294,7 +295,7 @@ def tls_settings(
     """Convert PEM files into Java's stores, and return the settings of an initiator that uses them."""
     directory.mkdir(parents=True, exist_ok=True)
     trusted, own = directory / "trusted.p12", directory / "own.p12"
-    keytool = [need("keytool", package="default-jdk-headless"), *(f"-J{option}" for option in jars.FRUGAL)]
+    keytool = [need("keytool", package="default-jdk-headless"), *(f"-J{option}" for option in FRUGAL)]
     keytool += [
         "-importcert",
         "-noprompt",
