@@ -202,6 +202,20 @@ class SubscriptionEndedError(RejectedError):
         self.position = position
 
 
+class UndecodableError(RejectedError):
+    """A message in the log does not match the class with which the program reads it.
+
+    Attributes:
+        position: Position of the message.
+        end: Position from which a subscription continues behind it.
+    """
+
+    def __init__(self, message: str, *, position: Position, end: Position) -> None:
+        super().__init__(message, kind="undecodable")
+        self.position = position
+        self.end = end
+
+
 class TooLargeError(RejectedError):
     """The payload exceeds the size of a frame. Split it, or store it elsewhere and publish a reference.
 

@@ -12,6 +12,7 @@ from sequencer.client._positions import Positions
 from sequencer.client._queries import RawAnswer
 from sequencer.client._restores import Restore
 from sequencer.client._session import Session
+from sequencer.client._typed import Received
 from sequencer.types import QueryAnswer
 
 __all__ = [
@@ -21,6 +22,7 @@ __all__ = [
     "Positions",
     "QueryAnswer",
     "RawAnswer",
+    "Received",
     "Restore",
     "Session",
     "connect",

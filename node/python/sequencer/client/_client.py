@@ -20,6 +20,7 @@ from sequencer.client._environment import arguments_from_environment
 from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed, Shortcut
+from sequencer.client._typed import Received, Receiver
 from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message, schema_filter
 from sequencer.client.refusals import ConnectionErrors
 from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
@@ -302,6 +303,30 @@ class Client:
                         yield frame
         finally:
             await batches.aclose()
+
+    async def subscribe_messages(
+        self,
+        messages: "TypeForm[A]",
+        from_position: int | None = 0,
+        *,
+        live: bool = True,
+        at: str | None = None,
+    ) -> AsyncGenerator[Received[A], None]:
+        """Read the messages and outputs of some classes as objects, with their upcasters. As `subscribe_batches`.
+
+        Args:
+            messages: A message class, or a union of classes: `Booked | Refused`.
+
+        Raises:
+            UndecodableError: A message does not match its class. All messages before it were returned.
+            MisuseError: A class is not a message.
+        """
+        receiver = Receiver(messages)
+        batches = self.subscribe_batches(from_position, live=live, schemas=receiver.schemas, at=at)
+        async with contextlib.aclosing(batches):
+            async for batch in batches:
+                for received in receiver.receive(batch):
+                    yield received
 
     async def subscribe_batches(
         self,

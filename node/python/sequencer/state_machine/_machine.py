@@ -79,7 +79,7 @@ class StateMachine:
         check_no_shared_defaults(cls, StateMachine)
         check_snapshot_hooks(cls)
         spec = MachineSpec(name or cls.__name__, {}, {}, {}, {}, {}, [])
-        for attribute, mark in _marks_of(cls, path):
+        for attribute, mark in marks_of(cls, path):
             _note(spec, attribute, mark, f"{path}.{attribute}")
         for attribute in spec.invariants:
             check_invariant(cls, attribute)
@@ -179,7 +179,8 @@ def _marker(mark: Mark) -> Callable[[Any], Any]:
     return decorate
 
 
-def _marks_of(cls: type[StateMachine], path: str) -> list[tuple[str, Mark]]:
+def marks_of(cls: type, path: str) -> list[tuple[str, Mark]]:
+    """Return the marks on the methods of a class, each with the name of its method."""
     found: list[tuple[str, Mark]] = []
     for attribute in dict.fromkeys(name for base in cls.__mro__ for name in base.__dict__):
         marks = getattr(getattr(cls, attribute, None), _MARKS, ())

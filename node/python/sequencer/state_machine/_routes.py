@@ -120,11 +120,17 @@ def _with_payload(method: Callable[..., None]) -> Method:
 def _route(
     struct: type[msgspec.Struct], schema: Schema, calls: Sequence[Call], validators: Sequence[Call]
 ) -> Route:
+    older = decoders_of(struct, schema)
+    return Route(older.pop(schema.version), calls, schema.version, older, validators)
+
+
+def decoders_of(struct: type[msgspec.Struct], schema: Schema) -> dict[int, Decode]:
+    """Return the functions that decode a message and convert it to its current version, by version."""
     older = {
         version: _upcasting(Decoder(old).decode, function)
         for version, (old, function) in schema.upcasters.items()
     }
-    return Route(Decoder(struct).decode, calls, schema.version, older, validators)
+    return {**older, schema.version: Decoder(struct).decode}
 
 
 def _upcasting(decode: Decode, function: Callable[[Any], msgspec.Struct]) -> Decode:

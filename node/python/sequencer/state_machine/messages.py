@@ -154,9 +154,13 @@ def message_classes(answer: "TypeForm[S]") -> dict[int, type[S]]:
     Raises:
         MisuseError: One of them is not a message.
     """
-    form: Any = answer
-    classes = get_args(form) if get_origin(form) in (Union, UnionType) else (form,)
-    return {schema_of(struct, _name_of(struct)).schema_id: struct for struct in classes}
+    return {schema_of(struct, _name_of(struct)).schema_id: struct for struct in classes_in(answer)}
+
+
+def classes_in(messages: "TypeForm[S]") -> tuple[type[S], ...]:
+    """Return the members of a union, or the one class that is given."""
+    form: Any = messages
+    return get_args(form) if get_origin(form) in (Union, UnionType) else (form,)
 
 
 @cache

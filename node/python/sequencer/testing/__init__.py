@@ -8,6 +8,7 @@ need a real cluster do not belong here.
 from sequencer.testing._frames import LoggedFrame
 from sequencer.testing._incident import Incident
 from sequencer.testing._log import START_NS, MemoryLog
+from sequencer.testing._reading import TestedReader
 from sequencer.testing._replicas import InvariantError, ReplayMismatchError
 from sequencer.testing._service import TestedService
 
@@ -18,5 +19,6 @@ __all__ = [
     "LoggedFrame",
     "MemoryLog",
     "ReplayMismatchError",
+    "TestedReader",
     "TestedService",
 ]

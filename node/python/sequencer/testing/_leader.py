@@ -17,6 +17,7 @@ from sequencer.state_machine.inputs import KIND, SOURCE_ID
 from sequencer.state_machine.query_failures import skipped_positions
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._frames import LoggedFrame, make_input
+from sequencer.testing._reading import TestedReader
 from sequencer.testing._replicas import InvariantError, Replicas
 from sequencer.testing._transfer import transfer
 from sequencer.types import FrameKind, Position
@@ -38,6 +39,7 @@ class MemoryLeader:
         self._services: list[Replicas] = []
         self._replaced: list[Replicas] = []
         """Replicas whose state another version has continued."""
+        self._readers: list[TestedReader] = []
         self._known: dict[tuple[int, int], type[msgspec.Struct]] = {}
         self.readers: list[Callable[[Input], None]] = []
         """Functions that receive each new frame."""
@@ -172,6 +174,8 @@ class MemoryLeader:
                         "handles its own outputs"
                     )
                 self._admit(replicas.service, batch)
+        for reader in self._readers:
+            reader.catch_up()
 
     def _admit(self, service: int, batch: OutputBatch) -> None:
         for number, (schema_id, version, cause, payload) in enumerate(batch.records):

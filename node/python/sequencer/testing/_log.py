@@ -9,6 +9,7 @@ import msgspec
 from sequencer._bodies import service_body
 from sequencer._native import encode_body
 from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.reader import Reader
 from sequencer.state_machine import (
     BadInputPolicy,
     MisuseError,
@@ -23,6 +24,7 @@ from sequencer.state_machine.query_failures import read_failure
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
 from sequencer.testing._leader import MemoryLeader
+from sequencer.testing._reading import TestedReader
 from sequencer.testing._replicas import Replicas
 from sequencer.testing._service import TestedService, read_answer
 from sequencer.types import FrameKind, Position, QueryAnswer, service_id
@@ -104,6 +106,18 @@ class MemoryLog(MemoryLeader):
             added.apply(self._inputs, self.end)
         self._settle()
         return TestedService(self, added)
+
+    def read(self, reader: Reader) -> TestedReader:
+        """Run a reader: each later call returns only after the reader has had its effects.
+
+        The call raises what a handler raises, without retries. The reader then stays at that message.
+
+        Raises:
+            MisuseError: The reader is invalid.
+        """
+        self._readers.append(tested := TestedReader(reader, self._inputs))
+        tested.catch_up()
+        return tested
 
     def publish(self, message: msgspec.Struct, *, session: int = 1_000_001, cause: int = 0) -> Position:
         """Append a message to the log, like a client session.

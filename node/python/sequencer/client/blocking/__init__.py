@@ -9,9 +9,10 @@ from sequencer.client._batch import Batch
 from sequencer.client._positions import Positions
 from sequencer.client._queries import RawAnswer
 from sequencer.client._restores import Restore
+from sequencer.client._typed import Received
 from sequencer.client.blocking._client import Client, connect
 from sequencer.client.blocking._session import Session
-from sequencer.client.blocking._subscription import Batches, Frames
+from sequencer.client.blocking._subscription import Batches, Frames, Messages
 from sequencer.types import QueryAnswer
 
 __all__ = [
@@ -20,9 +21,11 @@ __all__ = [
     "Client",
     "Frame",
     "Frames",
+    "Messages",
     "Positions",
     "QueryAnswer",
     "RawAnswer",
+    "Received",
     "Restore",
     "Session",
     "connect",

@@ -19,9 +19,10 @@ from sequencer.client._client import Client as AsyncClient
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._environment import arguments_from_environment
 from sequencer.client._queries import RawAnswer
+from sequencer.client._typed import Receiver
 from sequencer.client.blocking._portal import Portal
 from sequencer.client.blocking._session import Session
-from sequencer.client.blocking._subscription import Batches, Frames
+from sequencer.client.blocking._subscription import Batches, Frames, Messages
 from sequencer.types import FrameKind, Position, QueryAnswer
 
 if TYPE_CHECKING:
@@ -231,6 +232,32 @@ class Client:
             self._portal,
             lambda: inner.subscribe_batches(from_position, live=live, schemas=schemas, at=at, verify=verify),
             kinds,
+        )
+
+    def subscribe_messages(
+        self,
+        messages: "TypeForm[A]",
+        from_position: int | None = 0,
+        *,
+        live: bool = True,
+        at: str | None = None,
+    ) -> Messages[A]:
+        """Read the messages and outputs of some classes as objects, with their upcasters. As `subscribe_batches`.
+
+        The iterator raises `UndecodableError` at a message that does not match its class, and ends there.
+
+        Args:
+            messages: A message class, or a union of classes: `Booked | Refused`.
+
+        Raises:
+            MisuseError: A class is not a message.
+        """
+        inner, receiver = self._inner, Receiver(messages)
+        return Messages(
+            self,
+            self._portal,
+            lambda: inner.subscribe_batches(from_position, live=live, schemas=receiver.schemas, at=at),
+            receiver.receive,
         )
 
     def subscribe_batches(

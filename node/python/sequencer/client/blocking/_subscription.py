@@ -9,9 +9,13 @@ from collections.abc import AsyncGenerator, Callable, Collection, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
+import msgspec
+
 from sequencer._native import Frame
 from sequencer.client._batch import Batch
+from sequencer.client._typed import Received
 from sequencer.client.blocking._portal import Portal
+from sequencer.errors import UndecodableError
 from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
@@ -21,6 +25,7 @@ READ_AHEAD_BYTES = 4 << 20
 """Size of queued batches, in bytes, at which the client stops reading ahead."""
 
 T = TypeVar("T")
+M = TypeVar("M", bound=msgspec.Struct)
 
 
 class Handoff:
@@ -118,7 +123,41 @@ class Batches(_Subscription[Batch]):
         return batch
 
 
-class Frames(_Subscription[Frame]):
+class _Items(_Subscription[T]):
+    """Iterator over the items into which a function splits each batch."""
+
+    def __init__(
+        self,
+        client: "Client",
+        portal: Portal,
+        batches: Callable[[], AsyncGenerator[Batch]],
+        split: Callable[[Batch], Iterator[T]],
+    ) -> None:
+        super().__init__(client, portal, batches)
+        self._split = split
+        self._items: Iterator[T] = iter(())
+
+    def __next__(self) -> T:
+        while True:
+            try:
+                for item in self._items:
+                    return item
+            except UndecodableError:
+                # The rest of the batch is gone, so a further call would leave a gap.
+                self.close()
+                raise
+            batch = self._handoff.take()
+            if batch is None:
+                raise StopIteration
+            self._items = self._split(batch)
+
+    def close(self) -> None:
+        """End the subscription and its iterators."""
+        super().close()
+        self._items = iter(())
+
+
+class Frames(_Items[Frame]):
     """Frames of the committed log, in order and without gaps, from `Client.subscribe`."""
 
     def __init__(
@@ -128,24 +167,17 @@ class Frames(_Subscription[Frame]):
         batches: Callable[[], AsyncGenerator[Batch]],
         kinds: Collection[FrameKind] | None,
     ) -> None:
-        super().__init__(client, portal, batches)
-        self._kinds = None if kinds is None else frozenset(kinds)
-        self._frames: Iterator[Frame] = iter(())
+        wanted = None if kinds is None else frozenset(kinds)
 
-    def __next__(self) -> Frame:
-        while True:
-            for frame in self._frames:
-                if self._kinds is None or frame.kind in self._kinds:
-                    return frame
-            batch = self._handoff.take()
-            if batch is None:
-                raise StopIteration
-            self._frames = iter(batch.frames())
+        def split(batch: Batch) -> Iterator[Frame]:
+            frames = batch.frames()
+            return iter(frames if wanted is None else [one for one in frames if one.kind in wanted])
 
-    def close(self) -> None:
-        """End the subscription and its iterators."""
-        super().close()
-        self._frames = iter(())
+        super().__init__(client, portal, batches, split)
+
+
+class Messages(_Items[Received[M]]):
+    """Decoded messages of the committed log, in order and without gaps, from `Client.subscribe_messages`."""
 
 
 async def _feed(batches: AsyncGenerator[Batch], handoff: Handoff) -> None:

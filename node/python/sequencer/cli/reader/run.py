@@ -1,0 +1,98 @@
+"""`sequencer reader run`: runs one instance of a reader."""
+
+import sys
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from sequencer.cli.connection import ConnectionOptions
+from sequencer.cli.log_level import LogLevelOption
+from sequencer.cli.option_groups import StdinOption
+from sequencer.errors import ConfigError
+from sequencer.node.logs import LogLevel, start_logging
+
+
+def run(
+    reader: Annotated[str, typer.Argument(metavar="MODULE:CLASS", help="Class derived from Reader.")],
+    name: Annotated[
+        str,
+        typer.Option(
+            "--name", metavar="NAME", help="Name of the reader, under which the log keeps its cursor."
+        ),
+    ],
+    options: ConnectionOptions,
+    instance: Annotated[
+        str,
+        typer.Option(
+            "--instance",
+            metavar="NAME",
+            help="Name of this process among those of the reader; one is active.",
+        ),
+    ] = "a",
+    config: Annotated[
+        Path | None,
+        typer.Option(
+            "--config", metavar="PATH", help="TOML configuration of the class; may contain ${VARIABLE}."
+        ),
+    ] = None,
+    config_json: Annotated[
+        str | None, typer.Option("--config-json", metavar="JSON", help="The same as a JSON object.")
+    ] = None,
+    state: Annotated[
+        Path | None,
+        typer.Option(
+            "--state",
+            metavar="DIRECTORY",
+            help="Directory for files of the reader, such as an SQLite database; all its instances share it.",
+            show_default="below --dir or .sequencer",
+        ),
+    ] = None,
+    takeover_after: Annotated[
+        float,
+        typer.Option(
+            "--takeover-after",
+            metavar="SECONDS",
+            help="Time after its last sign of life until another instance takes over; at least 4 election timeouts.",
+            min=0.1,
+        ),
+    ] = 3.0,
+    read_at: Annotated[
+        str,
+        typer.Option(
+            "--read-at", metavar="near|any|leader|near:HOST|ADDRESS", help="Node to read the log from."
+        ),
+    ] = "near",
+    metrics: Annotated[
+        str | None, typer.Option("--metrics", metavar="HOST:PORT", help="Address for metrics and probes.")
+    ] = None,
+    log_level: LogLevelOption = LogLevel.INFO,
+    stop_with_stdin: StdinOption = False,
+) -> None:
+    """Run one instance of a reader until SIGTERM or SIGINT. It then stores its cursor and hands over its role.
+
+    Example: sequencer reader run receipts:Receipts --name receipts --instance a
+    """
+    if config is not None and config_json is not None:
+        raise ConfigError("Give either --config or --config-json.", path="config")
+    found = options.admin().resolved()
+    # Import the SDK only here: it loads slowly, and other commands do not need it.
+    from sequencer.reading import ReaderSettings
+    from sequencer.reading.process import load_reader, run_reader_process
+
+    settings = ReaderSettings(
+        cluster=found.cluster,
+        addresses=tuple(found.addresses),
+        identity=found.identity,
+        secret=found.secret,
+        tls=found.tls,
+        stores=tuple(found.stores),
+        name=name,
+        instance=instance,
+        state=state or options.local_directory() / "readers" / name,
+        timeout_s=takeover_after,
+        read_at=read_at,
+    )
+    settings.check()
+    made = load_reader(reader, config or config_json)
+    start_logging({"reader": name, "name": instance}, level=log_level)
+    run_reader_process(settings, made, metrics=metrics, stdin=sys.stdin.fileno() if stop_with_stdin else None)

@@ -1,0 +1,47 @@
+"""The place of a reader in the log, which a sink stores together with its effects."""
+
+from typing import Self
+
+import msgspec
+
+from sequencer.reader._errors import StopReading
+
+
+class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
+    """How far a reader has come. A target stores it as text; only the host interprets it."""
+
+    cluster: str
+    """UUID of the cluster whose reader has written it."""
+    position: int
+    """All messages before this position have had their effects, and no other message has."""
+    token: int
+    """Fencing token of the instance that has written it: the position of the record that made the instance active."""
+    rewind: int = 0
+    """Position of the newest order to rebuild that it includes; 0 for none."""
+    since: int = 0
+    """Position at which the reader began."""
+    anchor: tuple[int, int, int] | None = None
+    """Position, end and time of the frame in front of `position`, by which the host recognises the history."""
+    last: tuple[int, int, int] | None = None
+    """The same for the newest message that was delivered."""
+    counts: tuple[tuple[int, int, int], ...] = ()
+    """For each schema: its id, the cause of its newest output, and the number of that output within the cause."""
+
+    def to_text(self) -> str:
+        """Encode it as JSON. Equal checkpoints have equal texts."""
+        return msgspec.json.encode(self).decode()
+
+    @classmethod
+    def from_text(cls, text: str | bytes) -> Self:
+        """Decode a text of `to_text`.
+
+        Raises:
+            StopReading: The text is no checkpoint.
+        """
+        try:
+            return msgspec.json.decode(text, type=cls)
+        except (msgspec.MsgspecError, UnicodeError) as error:
+            raise StopReading(
+                f"The stored checkpoint is damaged: {error}. Restore the target from its backup, or delete the "
+                "checkpoint there and run `sequencer reader rebuild`."
+            ) from error

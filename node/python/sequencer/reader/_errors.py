@@ -1,0 +1,32 @@
+"""Exceptions with which a reader tells its host how to go on.
+
+The texts of these exceptions appear in `sequencer status`, and so enter the log. Keep secrets and personal data out of
+them. Of other exceptions, only the class and the line enter the log.
+"""
+
+from sequencer.errors import SequencerError
+
+
+class Retry(SequencerError):
+    """The target is down or busy. The host repeats the message until it succeeds, as after an `OSError`."""
+
+
+class StopReading(SequencerError):
+    """The reader cannot go on until a person acts. The text says what is wrong and what to do.
+
+    Attributes:
+        position: The message at which the reader stops, which `sequencer reader skip` accepts; 0 for none. Without a
+            message, the host looks again every half minute.
+    """
+
+    def __init__(self, message: str, *, position: int = 0) -> None:
+        super().__init__(message)
+        self.position = position
+
+
+class EffectRefused(SequencerError):
+    """The target refuses the data of a transaction, and has stored none of it. The host searches for the message."""
+
+
+class CheckpointMoved(SequencerError):
+    """The checkpoint in the target is not the expected one, so the transaction has had no effect."""

@@ -1,0 +1,143 @@
+"""Base classes of readers and sinks."""
+
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, ClassVar, Generic, Literal, TypeVar
+
+import msgspec
+
+from sequencer.reader._checkpoint import Checkpoint
+from sequencer.state_machine import handles as mark_handler
+
+Effect = TypeVar("Effect")
+R = TypeVar("R", bound="Reader")
+Msg = TypeVar("Msg", bound=msgspec.Struct)
+Result = TypeVar("Result")
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class Delivery(msgspec.Struct, frozen=True, gc=False):
+    """Facts about the message that a handler of a reader gets."""
+
+    position: int
+    """Position of the message in the log."""
+    timestamp_ns: int
+    """Time at which the leader admitted it, in nanoseconds since the Unix epoch."""
+    source_id: int
+    """Id of the service or session that sent it."""
+    cause: int
+    """Position of the frame that it answers; 0 for none."""
+    schema_id: int
+    number: int
+    """Its number among the outputs of this schema and cause, from 1 on.
+
+    It is 0 for the message of a client, and for an output whose cause lies before the reader's start.
+    """
+
+    @property
+    def time(self) -> datetime:
+        """`timestamp_ns` in UTC, cut to microseconds."""
+        return _EPOCH + timedelta(microseconds=self.timestamp_ns // 1000)
+
+    @property
+    def key(self) -> str:
+        """Idempotency key for the receiver: the same in each repeat of this message, and different for any other.
+
+        The key of an output names its cause. So it stays the same if a restored cluster emits a lost output again.
+        """
+        if self.number:
+            return f"{self.source_id}-{self.cause}-{self.schema_id}-{self.number}"
+        return str(self.position)
+
+
+def handles(
+    message: type[Msg],
+) -> Callable[[Callable[[R, Msg, Delivery], Result]], Callable[[R, Msg, Delivery], Result]]:
+    """Mark the method of a reader that handles a message: `async def method(self, message, delivery) -> None`."""
+    marker: Any = mark_handler(message)
+    return marker  # type: ignore[no-any-return]  # the same mark as for state machines, with other types
+
+
+class Reader:
+    """Base class of a reader, which causes each effect at least once. Mark its methods with `handles`.
+
+    The host calls one handler at a time, in the order of the log. A handler that is no coroutine runs in a thread. After
+    a crash, the messages of the last moments are delivered again, so pass `Delivery.key` to the receiver.
+
+    If a handler raises `Retry` or `OSError`, or takes too long, the host repeats it until it succeeds. After any other
+    exception it tries `attempts` times, and then stops the reader at that message.
+
+    Class attributes:
+        config_type: Struct with the fields of the configuration; None for no configuration.
+        start: Where a new reader begins: `now`, when it is first deployed, or at the `beginning` of the log.
+        attempts: Number of failures of one message after which the reader stops.
+        timeout_s: Longest time for a handler, or for a transaction of a sink.
+
+    Attributes:
+        config: The configuration, an instance of `config_type`.
+        name: Name of the reader in the cluster; set before `open`.
+        directory: Place for files that outlive the process; None if there is none. It may not exist yet.
+    """
+
+    config_type: ClassVar[type[msgspec.Struct] | None] = None
+    start: Literal["now", "beginning"] = "now"
+    attempts: int = 5
+    timeout_s: float = 60.0
+
+    name: str = ""
+    directory: Path | None = None
+
+    def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # each class has its own type
+        self.config = config
+
+    async def open(self) -> None:
+        """Prepare for messages, for example connect. Called at the activation, and after each failure."""
+
+    async def close(self) -> None:
+        """Release what `open` has taken. Called after each failure, also of `open`, and when the role ends."""
+
+
+class Sink(Reader, Generic[Effect]):
+    """Base class of a reader whose effects commit together with its checkpoint, and so happen exactly once.
+
+    Its handlers are plain methods that only append to `effects`. The host may call them again for the same message, so
+    they must keep nothing else. Derive from this class to connect a new kind of target.
+
+    Class attributes:
+        batch_size: Largest number of messages in one transaction.
+        can_clear: Whether `commit` can remove all earlier effects. Such a sink begins again if its checkpoint is gone;
+            any other sink stops.
+
+    Attributes:
+        effects: Effects of the transaction that the host is preparing.
+        delivery: That of the handler which is running.
+    """
+
+    batch_size: int = 1000
+    can_clear: ClassVar[bool] = False
+
+    effects: list[Effect]
+    delivery: Delivery
+
+    async def read_checkpoint(self) -> Checkpoint | None:
+        """Return the committed checkpoint in the target; None if it has none. Called after each `open`."""
+        raise NotImplementedError
+
+    async def commit(
+        self, effects: Sequence[Effect], expected: Checkpoint | None, new: Checkpoint, *, clear: bool = False
+    ) -> None:
+        """Store the effects and the new checkpoint in one transaction, if the target still has the expected one.
+
+        The host treats any other exception than those below as an outage, after which the result is unclear.
+
+        Args:
+            clear: First remove all earlier effects, if the target can.
+
+        Raises:
+            CheckpointMoved: The target has another checkpoint than `expected`.
+            EffectRefused: The target refuses the data.
+            StopReading: A person must act.
+        """
+        raise NotImplementedError

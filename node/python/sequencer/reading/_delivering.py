@@ -1,0 +1,234 @@
+"""Delivers the log to a reader or sink: the work of a turn.
+
+1. An attempt reads the checkpoint, then confirms the role, and then replaces the checkpoint by one with its own token.
+   From then on no transaction of an earlier instance can commit, since each expects the checkpoint that it knows.
+2. The cursor in the log moves only after the commit. So the hold never passes the checkpoint.
+3. Every failure ends the attempt. The next one reads the checkpoint again, so an unclear commit needs no other rule.
+4. The reader stops at a message only if that message has failed alone, several times, and not by an outage.
+
+A reader without a target keeps its checkpoint in the cursor record, so it repeats what it did after the last record.
+"""
+
+import asyncio
+import contextlib
+import inspect
+import logging
+from collections.abc import AsyncGenerator, Sequence
+from typing import Final
+
+from sequencer._anchors import Anchor
+from sequencer._threads import DaemonThreads
+from sequencer.client import Batch
+from sequencer.errors import SubscriptionEndedError, UndecodableError
+from sequencer.reader import Checkpoint, EffectRefused, Reader, Sink, StopReading
+from sequencer.reader.dispatch import Dispatcher, Pass
+from sequencer.reading._backlog import Backlog
+from sequencer.reading._resume import lost_history, resume
+from sequencer.reading._turn import POLL_S, REPORT_S, Turn, TurnOver, describe, is_outage
+from sequencer.state_machine import Input
+from sequencer.state_machine.inputs import AT, SCHEMA_ID, TIMESTAMP_NS
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+_IDLE_BYTES: Final = 1 << 20
+_IDLE_S: Final = 60.0
+"""Without messages, the checkpoint follows the log after so many bytes, or after this time."""
+
+
+class _Failed(Exception):
+    """A delivery has failed; the cause says why.
+
+    Attributes:
+        suspects: Messages that may be to blame, beginning with the first one of the delivery; none for an outage.
+    """
+
+    def __init__(self, first: int, suspects: Sequence[Input] = ()) -> None:
+        self.first = first
+        self.suspects = suspects
+
+
+class Deliverer:
+    """Delivers to one reader, in each turn of its instance.
+
+    Raises:
+        MisuseError: The reader is invalid.
+    """
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+        self._sink = reader if isinstance(reader, Sink) else None
+        self.dispatcher = Dispatcher(reader)
+        self._thread = DaemonThreads("handlers", 1)
+        self._narrowed = 0, 0
+        """Position up to which the search for a refused message goes on, and the size of its transactions."""
+        self._failures = 0, 0
+        """Position of the message that has failed last, and the number of its failures."""
+
+    async def attempt(self, turn: Turn) -> None:
+        """Deliver messages until something fails.
+
+        Raises:
+            StopReading: A person must act.
+        """
+        checkpoint = await self._claim(turn)
+        try:
+            async with Backlog(_follow(turn, checkpoint), self.dispatcher.decoders) as backlog:
+                await self._drain(turn, checkpoint, backlog)
+        except SubscriptionEndedError as error:
+            raise self._unreadable(turn, error) from error
+        except _Failed as failure:
+            await self._blame(turn, failure)
+
+    async def _claim(self, turn: Turn) -> Checkpoint:
+        reader, sink = self._reader, self._sink
+        if sink is None:
+            turn.store_every_s = POLL_S
+            stored = Checkpoint.from_text(turn.data) if turn.data else None
+        else:
+            async with asyncio.timeout(reader.timeout_s):
+                stored = await sink.read_checkpoint()
+        await turn.confirm()
+        cluster = turn.settings.cluster
+        checkpoint, clears = resume(
+            reader, stored, turn.facts, cluster=cluster, token=turn.token, cursor=turn.cursor
+        )
+        if stored is None or clears:
+            # Begin, and above all remove effects, only if the log can be read.
+            try:
+                async with contextlib.aclosing(_follow(turn, checkpoint, live=False)) as batches:
+                    await anext(batches, None)
+            except SubscriptionEndedError as error:
+                raise self._unreadable(turn, error) from error
+        if sink is not None:
+            async with asyncio.timeout(reader.timeout_s):
+                await sink.commit([], stored, checkpoint, clear=clears)
+        is_first = not turn.facts.data
+        turn.cursor, turn.data = Position(checkpoint.position), checkpoint.to_text().encode()
+        if is_first:
+            # From this record on, a missing checkpoint is a loss, and the order to rebuild is done.
+            await turn.store()
+            await turn.confirm()
+        return checkpoint
+
+    async def _drain(self, turn: Turn, checkpoint: Checkpoint, backlog: Backlog) -> None:
+        now = asyncio.get_running_loop().time
+        moved_s = now()
+        while True:
+            await backlog.wait(POLL_S if turn.state != "running" else REPORT_S)
+            inputs = backlog.inputs[: self._limit(checkpoint)]
+            if inputs:
+                turn.waiting_ns, anchor = inputs[0][TIMESTAMP_NS], inputs[-1][:3]
+            else:
+                turn.waiting_ns, behind = 0, backlog.end - checkpoint.position
+                if turn.problem_at < max(backlog.end, checkpoint.position) or not turn.problem_at:
+                    turn.recover()
+                is_due = behind >= _IDLE_BYTES or (behind > 0 and now() - moved_s >= _IDLE_S)
+                if not is_due or (newest := backlog.anchor) is None:
+                    continue
+                anchor = newest.at, newest.end, newest.time_ns
+            async with turn.busy:
+                checkpoint = await self._deliver(turn, checkpoint, inputs, anchor)
+                turn.advance(checkpoint.position, checkpoint.to_text().encode())
+            turn.counts["messages"] += len(inputs)
+            backlog.drop(len(inputs))
+            turn.waiting_ns, moved_s = (backlog.inputs[0][TIMESTAMP_NS] if backlog.inputs else 0), now()
+            # A handler need not await anything.
+            await asyncio.sleep(0)
+
+    def _limit(self, checkpoint: Checkpoint) -> int:
+        until, size = self._narrowed
+        if self._sink is None:
+            return 1
+        return size if checkpoint.position <= until and size else self._sink.batch_size
+
+    async def _deliver(
+        self, turn: Turn, checkpoint: Checkpoint, inputs: list[Input], anchor: tuple[int, int, int]
+    ) -> Checkpoint:
+        """Cause the effects of consecutive messages, and return the checkpoint behind a frame."""
+        run, sink = self.dispatcher.pass_from(checkpoint, frozenset(turn.facts.skips)), self._sink
+        first = inputs[0][AT] if inputs else 0
+        if sink is None:
+            await turn.confirm_if_old()
+        try:
+            await self._call_handlers(run, inputs)
+        except TurnOver:
+            raise
+        except Exception as error:
+            handled = inputs if run.current is None else inputs[: inputs.index(run.current) + 1]
+            raise _Failed(first, () if is_outage(error) else handled) from error
+        new = run.after(anchor)
+        if sink is not None:
+            try:
+                async with asyncio.timeout(sink.timeout_s):
+                    await sink.commit(sink.effects, checkpoint, new)
+            except StopReading:
+                raise
+            except Exception as error:
+                raise _Failed(first, inputs if isinstance(error, EffectRefused) else ()) from error
+        return new
+
+    async def _call_handlers(self, run: Pass, inputs: list[Input]) -> None:
+        if (sink := self._sink) is not None:
+            sink.effects = []
+            for handler, message, sink.delivery in run.calls(inputs):  # the sink is not iterated
+                handler(message, sink.delivery)
+            return
+        for handler, message, delivery in run.calls(inputs):
+            async with asyncio.timeout(self._reader.timeout_s):
+                if inspect.iscoroutinefunction(handler):
+                    result = handler(message, delivery)
+                else:
+                    result = await asyncio.wrap_future(self._thread.submit(handler, message, delivery))
+                # A decorator may hide a coroutine in a plain function.
+                if inspect.isawaitable(result):
+                    await result
+
+    async def _blame(self, turn: Turn, failure: _Failed) -> None:
+        """Narrow a failure down to one message, and stop there if it keeps failing."""
+        error, suspects = failure.__cause__, failure.suspects
+        assert isinstance(error, Exception)  # noqa: S101  # it is always raised from one
+        if len(suspects) > 1:
+            self._narrowed = suspects[-1][AT], len(suspects) // 2
+            return
+        if suspects:
+            at, count = self._failures
+            self._failures = failure.first, (count + 1 if at == failure.first else 1)
+            is_final = isinstance(error, (UndecodableError, StopReading))
+            if is_final or self._failures[1] >= self._reader.attempts:
+                self._failures = self._narrowed = 0, 0
+                _LOG.error(
+                    "a message has failed", extra={"facts": {"position": failure.first}}, exc_info=error
+                )
+                raise self._poisoned(turn, suspects[0], error) from error
+        await turn.back_off(error, failure.first)
+
+    def _poisoned(self, turn: Turn, item: Input, error: Exception) -> StopReading:
+        name, at = turn.settings.name, item[AT]
+        message = self.dispatcher.decoders.classes[item[SCHEMA_ID]].__qualname__
+        if isinstance(error, UndecodableError):
+            what = str(error)
+        else:
+            why = str(error) if isinstance(error, StopReading) else describe(error)
+            what = f"{message} at position {at} has failed: {why[:600].rstrip('.')}."
+        return StopReading(
+            f"{what} Deploy corrected code, run `sequencer reader retry {name}` once the cause is gone, or leave the "
+            f"message out with `sequencer reader skip {name} {at}`.",
+            position=at,
+        )
+
+    def _unreadable(self, turn: Turn, error: SubscriptionEndedError) -> StopReading:
+        if error.reason != "trimmed":
+            return lost_history(self._reader, turn.facts, turn.cursor)
+        return StopReading(
+            f"The reader needs the log from position {turn.cursor} on, but the nodes have it only from "
+            f"{error.position} on, and no store gave it the rest. Give the reader the stores of the cluster with "
+            f"--store. To do without the older messages, run `sequencer reader rebuild {turn.settings.name} --from "
+            f"{error.position}`."
+        )
+
+
+def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGenerator[Batch, None]:
+    found = checkpoint.anchor
+    after = None if found is None else Anchor(Position(found[0]), Position(found[1]), found[2])
+    at = turn.settings.read_at if live else None
+    return turn.client._follow(Position(checkpoint.position), after, live=live, at=at)  # it checks the anchor

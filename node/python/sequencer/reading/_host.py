@@ -1,0 +1,190 @@
+"""Runs one instance of a reader: it waits for the role, and works while it has it."""
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+import msgspec
+
+from sequencer.client import Client, Session
+from sequencer.client._facts import ReaderFacts
+from sequencer.environment import SYSTEM
+from sequencer.errors import ConfigError, FencedError, RejectedError, RetryableError, SequencerError
+from sequencer.gateway._member import TIMEOUT_REFUSAL
+from sequencer.gateway._settings import group_id
+from sequencer.reader import Reader
+from sequencer.reading._delivering import Deliverer
+from sequencer.reading._settings import ReaderSettings
+from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver
+
+_LOG = logging.getLogger(__name__)
+_HAS_READERS: Final = 4
+"""Cluster version from which the log has cursors."""
+_FINISH_S: Final = 10.0
+"""Longest wait for the current delivery after a stop request."""
+_WAITS: Final = {
+    "unfinalized": "waiting: readers need cluster version 4; upgrade all members, and run `sequencer finalize`",
+    "off": "waiting: this cluster is a restored copy or was replaced; `sequencer backup activate` starts its readers",
+    "warm": "ready: in line for the role",
+}
+
+
+class ReaderHost:
+    """One instance of a reader. Create it in the event loop that runs it.
+
+    Attributes:
+        state: `starting`, `unfinalized`, `off`, `warm` or `active`.
+        turn: The current turn; None while the instance is not active.
+        counts: Event counters by name.
+
+    Raises:
+        MisuseError: The reader is invalid.
+    """
+
+    def __init__(self, settings: ReaderSettings, reader: Reader, client: Client | None = None) -> None:
+        self.settings, self.reader = settings, reader
+        reader.name, reader.directory = settings.name, settings.state
+        self._attempt = reader.run if isinstance(reader, Source) else Deliverer(reader).attempt
+        self._client = client or Client(
+            settings.addresses,
+            cluster=settings.cluster,
+            identity=settings.identity,
+            secret=settings.secret,
+            stores=settings.stores,
+            tls=settings.tls,
+        )
+        self._session: Session | None = None
+        self.state = "starting"
+        self.turn: Turn | None = None
+        self.counts: Counter[str] = Counter()
+
+    async def run(self, stopping: asyncio.Event) -> None:
+        """Run until a stop request. Then finish the current delivery, store the cursor, and hand over the role.
+
+        Raises:
+            ConfigError: The cluster does not admit `timeout_s`.
+            FencedError: Another process has opened the session's name.
+            RejectedError: The cluster refuses the session, the credentials or the reader.
+        """
+        serving, stop = asyncio.create_task(self._serve()), asyncio.create_task(stopping.wait())
+        try:
+            await asyncio.wait((serving, stop), return_when=asyncio.FIRST_COMPLETED)
+            if serving.done():
+                serving.result()
+            if (turn := self.turn) is not None:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_FINISH_S):
+                        await turn.busy.acquire()
+            await _end(serving)
+            # Without these steps, the successor waits for the timeout, and repeats a little more.
+            with contextlib.suppress(TimeoutError, TurnOver, SequencerError):
+                async with asyncio.timeout(self.settings.timeout_s):
+                    if turn is not None and turn.has_news:
+                        await turn.store()
+                    if self._session is not None:
+                        await self._session.close()
+        finally:
+            await _end(serving, stop)
+            await self._client.close()
+
+    async def _serve(self) -> None:
+        while True:
+            try:
+                session = await self._open_session()
+                facts = await self._client._facts().reader(self.settings.name)
+                if facts.cluster_version < _HAS_READERS:
+                    self._wait_as("unfinalized")
+                elif facts.is_off:
+                    self._wait_as("off")
+                elif (facts.holder, facts.holder_epoch) != (session.id, session.epoch):
+                    self._wait_as("warm")
+                else:
+                    await self._take_turn(session, facts)
+            except TurnOver:
+                _LOG.info("the turn is over")
+            except RetryableError as error:
+                _LOG.warning("the cluster does not answer", extra={"facts": {"why": str(error)}})
+            await asyncio.sleep(POLL_S)
+
+    async def _take_turn(self, session: Session, facts: ReaderFacts) -> None:
+        turn = Turn(self.settings, self._client, session, facts, start=self.reader.start, counts=self.counts)
+        turn.token = await turn.store()
+        if session.end is not None:
+            return
+        session.set_role(facts.role_epoch)
+        self.state, self.turn = "active", turn
+        self.counts["promotions"] += 1
+        _LOG.info("active", extra={"facts": {"token": turn.token, "position": turn.cursor}})
+        try:
+            await _until_one_ends(turn.keep(), turn.work(self.reader, self._attempt))
+        finally:
+            self.state, self.turn = "warm", None
+
+    async def _open_session(self) -> Session:
+        session, settings = self._session, self.settings
+        if session is not None and isinstance(session.end, FencedError):
+            raise session.end
+        if session is None or session.end is not None:
+            try:
+                session = self._session = await self._client.open_session(
+                    settings.session, idle_timeout_s=settings.timeout_s, group=group_id(settings.name)
+                )
+            except RejectedError as error:
+                if (bounds := TIMEOUT_REFUSAL.search(str(error))) is None:
+                    raise
+                raise ConfigError(
+                    f"The takeover timeout is {settings.timeout_s:g} s, but this cluster admits "
+                    f"{int(bounds[1]) / 1e9:g} to {int(bounds[2]) / 1e9:g} s. Set it with --takeover-after.",
+                    path="timeout_s",
+                ) from error
+        return session
+
+    def _wait_as(self, state: str) -> None:
+        if state != self.state:
+            self.state = state
+            _LOG.info(_WAITS[state])
+
+
+async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
+    tasks = [asyncio.create_task(work) for work in works]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        done.pop().result()
+    finally:
+        await _end(*tasks)
+
+
+async def _end(*tasks: "asyncio.Task[Any]") -> None:
+    """Cancel tasks and wait for them. A handler or a library may swallow a cancellation, so it is repeated."""
+    while waiting := [task for task in tasks if task.cancel()]:
+        await asyncio.wait(waiting, timeout=_FINISH_S)
+    for task in tasks:
+        if not task.cancelled():
+            task.exception()
+
+
+async def run_reader(
+    settings: ReaderSettings,
+    reader: Reader,
+    stopping: asyncio.Event,
+    *,
+    on_start: Callable[[ReaderHost], None] = lambda _: None,
+) -> None:
+    """Run an instance of a reader until a stop request.
+
+    Args:
+        on_start: Called with the host before it starts, to monitor it.
+
+    Raises:
+        ConfigError: A setting is out of bounds.
+        MisuseError: The reader is invalid.
+        SequencerError: As `ReaderHost.run`.
+    """
+    settings.check()
+    read_at = await asyncio.to_thread(SYSTEM.transport.nearest, settings.read_at, settings.addresses)
+    host = ReaderHost(msgspec.structs.replace(settings, read_at=read_at), reader)
+    on_start(host)
+    await host.run(stopping)

@@ -1,0 +1,109 @@
+"""Decides where a reader continues, from its stored checkpoint and from the facts in the log.
+
+Invariant: a reader continues only from a checkpoint whose effects all belong to the history that the cluster has now.
+In any other case it stops, and never takes "the first position that is available".
+"""
+
+from typing import NamedTuple
+
+import msgspec
+
+from sequencer.client._facts import ReaderFacts
+from sequencer.reader import Checkpoint, Reader, Sink, StopReading
+
+
+class Resumption(NamedTuple):
+    """The first checkpoint of an attempt, and whether the earlier effects must be removed."""
+
+    checkpoint: Checkpoint
+    clears: bool
+
+
+def resume(
+    reader: Reader, stored: Checkpoint | None, facts: ReaderFacts, *, cluster: str, token: int, cursor: int
+) -> Resumption:
+    """Return where the holder of the role continues.
+
+    Args:
+        facts: From a lookup that began after `stored` was read, and has confirmed the role. So no later instance of
+            this cluster has written the checkpoint.
+        cursor: The start of a reader without a checkpoint.
+
+    Raises:
+        StopReading: The checkpoint does not belong to this history, or is missing.
+    """
+
+    def begin(at: int) -> Checkpoint:
+        return Checkpoint(cluster=cluster, position=at, token=token, rewind=facts.rewind, since=at)
+
+    if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts, cluster)):
+        return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)
+    if stored is None:
+        if facts.data and not _can_clear(reader):
+            raise StopReading(
+                f"The target has no checkpoint, although the reader has come to position {facts.cursor}. Check that "
+                f"the configuration names the right target. For a new one, run {_rebuild(facts)}, with --from "
+                f"{facts.cursor} to leave out the earlier messages."
+            )
+        first = Checkpoint.from_text(facts.data).since if facts.data else cursor
+        return Resumption(_over_gaps(begin(first), facts), clears=False)
+
+    began = facts.restores[-1].start if facts.restores else 0
+    if stored.cluster != cluster and stored.token >= began:
+        raise StopReading(
+            f"The checkpoint in the target belongs to another cluster, {stored.cluster}. Give this reader a target or "
+            f"a name of its own. If the other cluster is gone for good, {advice(reader, facts)}"
+        )
+    if stored.token > token or stored.position > facts.end:
+        raise lost_history(reader, facts, stored.position)
+    for restore in facts.restores:
+        if stored.last is not None and restore.position < stored.last[1] <= restore.start:
+            raise StopReading(
+                f"The target is ahead of the restored cluster: it has the effects of a message at position "
+                f"{stored.last[0]}, but the backup ended at {restore.position}. Check the effects of the lost "
+                f"messages. Then {advice(reader, facts, restore.start)}"
+            )
+    continued = msgspec.structs.replace(stored, cluster=cluster, token=token, rewind=facts.rewind)
+    return Resumption(_over_gaps(continued, facts), clears=False)
+
+
+def lost_history(reader: Reader, facts: ReaderFacts, position: int) -> StopReading:
+    """Return the error for a checkpoint that names frames which the log does not have."""
+    return StopReading(
+        f"The reader has read up to position {position} of a log that this cluster does not have: the cluster has lost "
+        f"committed log, or the target belongs to another one. Check the target. Then {advice(reader, facts)}"
+    )
+
+
+def advice(reader: Reader, facts: ReaderFacts, go_on_at: int | None = None) -> str:
+    """Return the end of a sentence that says how to get a reader going whose checkpoint is useless."""
+    if _can_clear(reader):
+        return f"run {_rebuild(facts)}, which replaces all its effects."
+    if go_on_at is None:
+        return f"run {_rebuild(facts, ' --from POSITION')}; the earlier effects stay."
+    return f"run {_rebuild(facts, f' --from {go_on_at}')} to go on; the earlier effects stay."
+
+
+def _rebuild(facts: ReaderFacts, options: str = "") -> str:
+    return f"`sequencer reader rebuild {facts.name}{options}`"
+
+
+def _can_clear(reader: Reader) -> bool:
+    return isinstance(reader, Sink) and reader.can_clear
+
+
+def _includes_rewind(stored: Checkpoint, facts: ReaderFacts, cluster: str) -> bool:
+    """Whether the target has obeyed the newest order, although the log does not say so yet, or no longer."""
+    if stored.cluster == cluster:
+        return stored.rewind == facts.rewind
+    return any(stored.token < restore.start for restore in facts.restores) and (
+        facts.rewind <= stored.rewind < facts.restores[-1].start
+    )
+
+
+def _over_gaps(checkpoint: Checkpoint, facts: ReaderFacts) -> Checkpoint:
+    """Move a checkpoint over the positions that a restore has left out. It has read nothing of importance there."""
+    for restore in facts.restores:
+        if restore.position <= checkpoint.position <= restore.start:
+            checkpoint = msgspec.structs.replace(checkpoint, position=restore.start, anchor=checkpoint.last)
+    return checkpoint

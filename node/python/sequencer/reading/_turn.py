@@ -1,0 +1,257 @@
+"""One turn of an instance: the time in which it holds the role, between two orders to rebuild.
+
+1. The turn begins with a cursor record that changes nothing. The leader admits it only from the holder of the role, and
+   its position is the fencing token.
+2. The work notes its progress in the turn, which stores it in the log from time to time.
+3. The work runs again after each failure. A failure that needs a person waits for an order.
+"""
+
+import asyncio
+import contextlib
+import logging
+import traceback
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from sequencer.client import Client, Session
+from sequencer.client._facts import ReaderFacts
+from sequencer.errors import NotActiveError, RejectedError, SequencerError
+from sequencer.reader import CheckpointMoved, EffectRefused, Reader, Retry, StopReading
+from sequencer.reading._settings import ReaderSettings
+from sequencer.types import Position
+
+_LOG = logging.getLogger(__name__)
+POLL_S: Final = 0.25
+"""Interval at which an instance asks the leader for its role and for orders."""
+REPORT_S: Final = 2.0
+"""Longest interval between two cursor records while there is progress, work or trouble."""
+_BACKOFF_S: Final = (0.1, 10.0)
+_LOOK_AGAIN_S: Final = 30.0
+_PROBLEM_BYTES_MAX: Final = 1000
+
+
+class TurnOver(Exception):
+    """The instance has lost the role, or an order to rebuild has come."""
+
+
+class Progress(NamedTuple):
+    """The fields of a cursor record that the work decides."""
+
+    cursor: Position
+    data: bytes
+    waiting_ns: int = 0
+    state: str = "running"
+    problem: str = ""
+    problem_at: Position = Position(0)
+
+
+class Turn:
+    """Interface of the active instance to the cluster.
+
+    Attributes:
+        client: Client of the cluster.
+        session: Session of the instance, with the role.
+        facts: What the leader has last said about the reader.
+        token: Fencing token: the position of the record that has made this instance active.
+        cursor: The reader holds the log from here on.
+        data: What the reader must remember at its cursor; empty for a new reader, and after an order to rebuild.
+        waiting_ns: Log time of the oldest message that the reader has seen and not finished; 0 for none.
+        state: `running`, `retrying` or `stopped`.
+        busy: Hold this lock during work that a stop request should let finish.
+        store_every_s: Shortest interval between two records that only move the cursor.
+        counts: Event counters by name, for the metrics.
+    """
+
+    def __init__(
+        self,
+        settings: ReaderSettings,
+        client: Client,
+        session: Session,
+        facts: ReaderFacts,
+        *,
+        start: str,
+        counts: Counter[str],
+    ) -> None:
+        self.settings, self.client, self.session, self.facts = settings, client, session, facts
+        self.counts = counts
+        self._claim = self._claim_in(facts)
+        self._now = asyncio.get_running_loop().time
+        self._confirmed_s = self._stored_s = float("-inf")
+        self._stored: Progress | None = None
+        self._storing = asyncio.Lock()
+        self._backoff_s = _BACKOFF_S[0]
+        self.token = Position(0)
+        self.cursor = facts.cursor if facts.is_known else facts.end
+        if start == "beginning" and not facts.data and not facts.rewind:
+            self.cursor = Position(0)
+        self.data = facts.data
+        self.waiting_ns = 0
+        self.state, self.problem, self.problem_at = "running", "", Position(0)
+        self.busy = asyncio.Lock()
+        self.store_every_s = REPORT_S
+
+    def advance(self, cursor: int, data: bytes) -> None:
+        """Note progress, which also ends any trouble. The turn stores it within `store_every_s`."""
+        self.cursor, self.data = Position(cursor), data
+        self.recover()
+
+    def recover(self) -> None:
+        """Note that the work runs again."""
+        if self.state != "running":
+            _LOG.info("running again", extra={"facts": {"position": self.cursor}})
+            self.state, self.problem, self.problem_at = "running", "", Position(0)
+        self._backoff_s = _BACKOFF_S[0]
+
+    async def store(self) -> Position:
+        """Write the progress to the log, and return the position of the committed record."""
+        async with self._storing:
+            progress, self._stored_s = self._progress(), self._now()
+            try:
+                position = await self.client._facts().store_cursor(
+                    self.settings.name,
+                    session=self.session.id,
+                    role_epoch=self.facts.role_epoch,
+                    rewind=self.facts.rewind,
+                    reads_archive=bool(self.settings.stores),
+                    **progress._asdict(),
+                )
+            except NotActiveError as error:
+                raise TurnOver from error
+            except RejectedError as error:
+                if error.kind == "reader_rewound":
+                    raise TurnOver from error
+                raise
+            self._stored = progress
+            return position
+
+    async def confirm(self) -> None:
+        """Ask the leader whether the turn goes on, and update `facts`. If it does not, the work is ended."""
+        asked_s = self._now()
+        facts = await self.client._facts().reader(self.settings.name)
+        if facts.is_off or self._claim_in(facts) != self._claim:
+            raise TurnOver
+        if facts.end >= self.facts.end:
+            self.facts = facts
+        self._confirmed_s = max(self._confirmed_s, asked_s)
+
+    async def confirm_if_old(self) -> None:
+        """As `confirm`, if the last confirmation is so old that another instance might have the role."""
+        if self._now() - self._confirmed_s > self.settings.timeout_s / 2:
+            await self.confirm()
+
+    async def stop(self, problem: str, at: int = 0) -> None:
+        """Report that a person must act, and wait for the next order. Without a message, wait at most half a minute."""
+        if (self.state, self.problem) != ("stopped", _cut(problem)):
+            _LOG.error("stopped", extra={"facts": {"why": problem, "position": at}})
+        ordered = self.facts.ordered
+        self.state, self.problem, self.problem_at = "stopped", _cut(problem), Position(at)
+        until_s = float("inf") if at else self._now() + _LOOK_AGAIN_S
+        while self.facts.ordered == ordered and self._now() < until_s:  # noqa: ASYNC110  # `keep` polls the leader
+            await asyncio.sleep(POLL_S)
+        if self.facts.ordered != ordered:
+            self.state, self.problem, self.problem_at = "retrying", "An order has come.", Position(0)
+
+    async def keep(self) -> None:
+        """Keep `facts` fresh and store the progress, until the turn is over."""
+        while True:
+            await self.confirm()
+            if self._is_store_due():
+                await self.store()
+            await asyncio.sleep(POLL_S)
+
+    async def work(self, reader: Reader, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
+        """Run attempts, until the turn is over."""
+        while True:
+            try:
+                try:
+                    async with asyncio.timeout(reader.timeout_s):
+                        await reader.open()
+                    await attempt(self)
+                finally:
+                    await _close(reader)
+            except TurnOver:
+                raise
+            except StopReading as stop:
+                await self.stop(str(stop), stop.position)
+            except Exception as error:  # noqa: BLE001  # the work is the user's, and the target may fail in any way
+                await self.back_off(error)
+
+    async def back_off(self, error: Exception, at: int = 0) -> None:
+        """Report a failure that may pass, and wait before the next attempt; an order ends the wait."""
+        self.counts["failures"] += 1
+        problem = _cut(describe(error))
+        trace = None if problem == self.problem or is_outage(error) else error
+        facts = {"why": f"{type(error).__name__}: {error}", "position": at, "wait_s": self._backoff_s}
+        _LOG.warning("failed, and will try again", extra={"facts": facts}, exc_info=trace)
+        self.state, self.problem, self.problem_at = "retrying", problem, Position(at)
+        ordered, until_s = self.facts.ordered, self._now() + self._backoff_s
+        self._backoff_s = min(self._backoff_s * 2, _BACKOFF_S[1])
+        while self.facts.ordered == ordered and (left_s := until_s - self._now()) > 0:  # noqa: ASYNC110  # as in `stop`
+            await asyncio.sleep(min(POLL_S, max(left_s, 0.001)))
+
+    @property
+    def has_news(self) -> bool:
+        """Whether the progress differs from the last cursor record."""
+        return self._progress() != self._stored
+
+    def _is_store_due(self) -> bool:
+        age_s = self._now() - self._stored_s
+        if self._stored is None or (self.state, self.problem_at) != (
+            self._stored.state,
+            self._stored.problem_at,
+        ):
+            return True
+        if self.has_news:
+            return age_s >= self.store_every_s
+        return age_s >= REPORT_S and (self.waiting_ns > 0 or self.state != "running")
+
+    def _progress(self) -> Progress:
+        return Progress(self.cursor, self.data, self.waiting_ns, self.state, self.problem, self.problem_at)
+
+    @staticmethod
+    def _claim_in(facts: ReaderFacts) -> tuple[int, int, int, int]:
+        return facts.holder, facts.holder_epoch, facts.role_epoch, facts.rewind
+
+
+class Source(Reader):
+    """Base class of a reader of the outside world, which publishes commands. It has no handlers."""
+
+    async def run(self, turn: Turn) -> None:
+        """Publish through `turn.session` until the task is cancelled. Called again after each exception.
+
+        Raises:
+            StopReading: A person must act.
+        """
+        raise NotImplementedError
+
+
+def is_outage(error: BaseException) -> bool:
+    """Return whether an error says that the target is away, and nothing about the message."""
+    return isinstance(error, (Retry, OSError, CheckpointMoved))
+
+
+def describe(error: BaseException) -> str:
+    """Describe an error for the log, which cannot forget: a foreign text may hold a secret or personal data."""
+    if isinstance(error, (Retry, EffectRefused, CheckpointMoved)):
+        return str(error) or type(error).__name__
+    if isinstance(error, TimeoutError):
+        return "no answer within the timeout"
+    if isinstance(error, SequencerError) and type(error).__module__ == SequencerError.__module__:
+        return str(error)
+    places = traceback.extract_tb(error.__traceback__)
+    own = [one for one in places if "site-packages" not in one.filename and "/lib/python" not in one.filename]
+    place = (own or places or [None])[-1]
+    where = "" if place is None else f" in {Path(place.filename).name}, line {place.lineno}"
+    return f"{type(error).__name__}{where}"
+
+
+def _cut(text: str) -> str:
+    return text.encode(errors="replace")[:_PROBLEM_BYTES_MAX].decode(errors="ignore")
+
+
+async def _close(reader: Reader) -> None:
+    with contextlib.suppress(Exception):
+        async with asyncio.timeout(reader.timeout_s):
+            await reader.close()

@@ -1,0 +1,92 @@
+"""Delivers the messages of a `MemoryLog` to a reader."""
+
+import asyncio
+import inspect
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from sequencer.reader import Checkpoint, Reader, Sink
+from sequencer.reader.dispatch import Dispatcher
+from sequencer.state_machine import Input
+
+_CLUSTER = "memory"
+
+
+class TestedReader:
+    """A reader on a `MemoryLog`; see `MemoryLog.read`.
+
+    Attributes:
+        reader: The reader.
+    """
+
+    __test__ = False
+
+    def __init__(self, reader: Reader, inputs: Sequence[Input]) -> None:
+        self.reader = reader
+        reader.name = reader.name or type(reader).__name__.lower()
+        self._dispatcher = Dispatcher(reader)
+        self._inputs = inputs
+        start = 0 if reader.start == "beginning" else inputs[-1][1]
+        self._first = self._checkpoint = Checkpoint(cluster=_CLUSTER, position=start, token=1, since=start)
+        self._stored: Checkpoint | None = None
+        self._skips: set[int] = set()
+        self._next = 0
+        self._clears = False
+
+    def catch_up(self) -> None:
+        """Deliver all new messages. `MemoryLog` calls this after each step.
+
+        Raises:
+            Exception: Whatever a handler or the target raises. The next call begins with the same message.
+        """
+        selected = self._dispatcher.decoders.select(self._inputs[self._next :])
+        due = [item for item in selected if item[0] >= self._checkpoint.position]
+        if due or (isinstance(self.reader, Sink) and (self._stored is None or self._clears)):
+            # The test may run in an event loop of its own.
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(asyncio.run, self._deliver(due)).result()
+        self._next = len(self._inputs)
+
+    def skip(self) -> None:
+        """Leave out the message at which a handler has failed, like `sequencer reader skip`, and catch up."""
+        selected = self._dispatcher.decoders.select(self._inputs[self._next :])
+        self._skips.update([item[0] for item in selected if item[0] >= self._checkpoint.position][:1])
+        self.catch_up()
+
+    def rebuild(self) -> None:
+        """Deliver all messages again, with the same keys, like `sequencer reader rebuild`.
+
+        A projection first removes its rows. For any other reader, this shows whether its receiver copes with repeats.
+        """
+        self._checkpoint, self._next, self._clears = self._first, 0, True
+        self.catch_up()
+
+    async def _deliver(self, due: list[Input]) -> None:
+        reader = self.reader
+        try:
+            await reader.open()
+            if isinstance(reader, Sink):
+                stored = await reader.read_checkpoint()
+                if stored is None or self._clears:
+                    await reader.commit([], stored, self._checkpoint, clear=self._clears)
+                    stored, self._clears = self._checkpoint, False
+                self._stored = stored
+            for item in due:
+                await self._deliver_one(item)
+        finally:
+            await reader.close()
+
+    async def _deliver_one(self, item: Input) -> None:
+        reader, run = self.reader, self._dispatcher.pass_from(self._checkpoint, self._skips)
+        if isinstance(reader, Sink):
+            reader.effects = []
+        for handler, message, delivery in run.calls([item]):
+            if isinstance(reader, Sink):
+                reader.delivery = delivery
+            if inspect.isawaitable(result := handler(message, delivery)):
+                await result
+        new = run.after(item[:3])
+        if isinstance(reader, Sink):
+            await reader.commit(reader.effects, self._stored, new)
+            self._stored = new
+        self._checkpoint = new
