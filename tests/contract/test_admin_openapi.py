@@ -39,6 +39,7 @@ PROMISED = {
         for action in ("rehearse", "switch", "void", "image", "withdraw", "skip")
     ),
     ("post", "/v1/trim"),
+    ("post", "/v1/readers/{name}/orders"),
     ("post", "/v1/backup/release"),
     ("post", "/v1/backup/close"),
     ("post", "/v1/checkpoint"),

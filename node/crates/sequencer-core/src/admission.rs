@@ -28,6 +28,7 @@ mod conversion;
 mod exports;
 mod members;
 mod outputs;
+mod readers;
 mod records;
 mod retention;
 mod sessions;

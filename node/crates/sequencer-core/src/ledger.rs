@@ -1,4 +1,4 @@
-//! State for admission, derived from the log alone: sessions, services, role groups, schemas, membership and retention.
+//! State for admission, derived from the log alone: sessions, services, role groups, readers, schemas, membership and retention.
 //!
 //! This module applies frames to the state; `undo` reverts them. The rules that decide whether a frame may be appended are in `admission`; state that only a
 //! leader keeps is in `leadership`.
@@ -18,6 +18,7 @@ use sequencer_wire::{
 mod codec;
 mod groups;
 mod journal;
+mod readers;
 mod records;
 mod retention;
 mod schemas;
@@ -31,6 +32,7 @@ pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
 pub use self::groups::{GROUP_SESSIONS_MAX, Group};
 use self::journal::{Before, Journal};
+pub use self::readers::{READER_SKIPS_MAX, READERS_MAX, ReaderEntry};
 pub(crate) use self::retention::bounded;
 pub use self::retention::{Holder, PINS_MAX, Pin, Retention};
 pub use self::schemas::SCHEMA_ID_MAX;
@@ -50,6 +52,7 @@ pub struct Ledger {
     pub(crate) sessions: Sessions,
     pub(crate) services: BTreeMap<u32, ServiceState>,
     pub(crate) groups: BTreeMap<u32, Group>,
+    pub(crate) readers: BTreeMap<u32, ReaderEntry>,
     pub(crate) schemas: Schemas,
     pub(crate) retention: Retention,
     /// `None` until the first membership frame: the voters are those of the configuration.
@@ -77,6 +80,7 @@ impl Ledger {
             sessions: Sessions::new(),
             services: BTreeMap::new(),
             groups: BTreeMap::new(),
+            readers: BTreeMap::new(),
             schemas: Schemas::default(),
             retention: Retention::default(),
             members: None,
@@ -463,6 +467,11 @@ impl Ledger {
     /// Name and class of a session, which show who may use it.
     pub fn session_name_and_class(&self, id: u32) -> Option<(&str, u16)> {
         self.sessions.name_and_class(id)
+    }
+
+    /// Epoch of a session.
+    pub fn session_epoch(&self, id: u32) -> Option<u32> {
+        self.sessions.find(id).map(|slot| self.sessions.hot(slot).epoch)
     }
 
     /// Approximate size of a snapshot, in bytes, so that its buffer does not have to grow.

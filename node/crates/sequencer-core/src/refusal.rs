@@ -163,6 +163,32 @@ pub enum Refusal {
     )]
     ReplicaOutdated { service: u32, replica: u32 },
 
+    // Readers, and lookups.
+    #[error("the cluster knows no reader with this name (group {group}); `sequencer reader list` shows all")]
+    UnknownReader { group: u32 },
+    #[error("a reader with another name has the same group {group}; rename this one")]
+    ReaderTaken { group: u32 },
+    #[error(
+        "the cluster has {limit} readers, which is the maximum; remove unused ones with `sequencer reader delete`"
+    )]
+    TooManyReaders { limit: usize },
+    #[error(
+        "this cluster is a restored copy, or was replaced, so no reader is active; `sequencer backup activate` changes that"
+    )]
+    ReadersOff,
+    #[error(
+        "the newest order to rewind the reader is at position {rewind}, not {found}; look up its cursor, and continue there"
+    )]
+    ReaderRewound { found: Position, rewind: Position },
+    #[error("an instance of the reader is active, in session {session}; stop all instances first")]
+    ReaderActive { session: u32 },
+    #[error(
+        "the reader cannot return to position {position}: the log is trimmed up to {floor}, and no store holds it; name a later position"
+    )]
+    RewindTrimmed { position: Position, floor: Position },
+    #[error("the leader does not know the topic of this lookup; upgrade the members")]
+    UnknownTopic,
+
     // Retention and membership.
     #[error("{holder} needs the log from position {limit} on, so the log cannot be trimmed to {floor}")]
     TrimHeld { floor: Position, limit: Position, holder: Holder },
@@ -272,6 +298,8 @@ impl Refusal {
                 | Self::ArchiverOutdated { .. }
                 | Self::ExportTaken { .. }
                 | Self::ReplicaOutdated { .. }
+                | Self::ReadersOff
+                | Self::ReaderActive { .. }
         )
     }
 }

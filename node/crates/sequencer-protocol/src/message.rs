@@ -389,6 +389,8 @@ pub enum Done {
     },
     /// Answer to the request `find_base`; `docs/reference/client-protocol.md` describes its fields.
     Whereabouts(serde_json::Map<String, serde_json::Value>),
+    /// Answer to the request `lookup`; its fields depend on the topic.
+    Found(serde_json::Map<String, serde_json::Value>),
     /// The heartbeat was accepted.
     Alive,
     /// Other replicas must send an equal output first.

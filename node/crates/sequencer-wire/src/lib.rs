@@ -56,6 +56,10 @@ pub use record::{
     RestoreRecord, Return, SchemaLimit, ServiceName, StartState, StoreName, Stored, SwitchKind, SwitchMethod,
     SwitchRecord, Variant, Void, VoidReason, Withdrawal,
 };
+pub use record::{
+    Lookup, OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState,
+    group_id,
+};
 pub use reserved::{
     Agreement, EndSequence, LogVersion, OutputSender, PinId, Reporter, ServiceHold, TickInterval,
 };

@@ -5,6 +5,7 @@
 
 mod envelope;
 mod named;
+mod readers;
 mod request;
 mod stores;
 mod switches;
@@ -19,7 +20,10 @@ use crate::{
 
 pub use self::envelope::RecordEnvelope;
 pub use self::named::{Carrier, Encoded, Named, Variant};
-pub use self::request::{Continuation, NamedRequest, ServiceName};
+pub use self::readers::{
+    OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState, group_id,
+};
+pub use self::request::{Continuation, Lookup, NamedRequest, ServiceName};
 pub use self::stores::{RestoreMode, RestoreRecord, StoreName, Stored};
 pub use self::switches::{
     ActiveImage, Converted, ExportPart, ExportPlace, ExportPurpose, ExportWanted, Exported, Objection,
@@ -82,6 +86,10 @@ named! {
         StoreReleased(body: StoreName<'a>) "store_released" since 4, Carrier::Typed(13);
         /// This log continues that of another cluster. It is the first record of a restored cluster, and only its leader writes it.
         Restored(body: RestoreRecord<'a>) "restored" since 4, Carrier::Typed(14);
+        /// The active instance of a reader stores its cursor and its state. The position of the record is a fencing token.
+        ReaderCursor(body: ReaderCursor<'a>) "reader_cursor" since 4, Carrier::Typed(15);
+        /// An administrator announces, directs or deletes a reader.
+        ReaderOrder(body: ReaderOrder<'a>) "reader_order" since 4, Carrier::Typed(16);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

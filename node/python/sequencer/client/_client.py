@@ -17,6 +17,7 @@ from sequencer.client._batch import Batch, select_schemas
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._driver import Driver
 from sequencer.client._environment import arguments_from_environment
+from sequencer.client._facts import Facts
 from sequencer.client._queries import Querying, RawAnswer
 from sequencer.client._session import Session
 from sequencer.client._subscription import Feed, Shortcut
@@ -79,6 +80,7 @@ class Client:
         self._is_connected = False
         self._open: set[Session | Feed] = set()
         self._querying: Querying | None = None
+        self._lookups: Facts | None = None
         self._native()
 
     @classmethod
@@ -276,6 +278,11 @@ class Client:
             )
         return self._querying
 
+    def _facts(self) -> Facts:
+        if self._lookups is None:
+            self._lookups = Facts(self._native, ConnectionErrors(self._addresses))
+        return self._lookups
+
     def _forget_querying(self) -> None:
         self._querying = None
 
@@ -447,6 +454,8 @@ class Client:
         """Disconnect. Sessions stay open in the cluster; subscriptions end."""
         if self._querying is not None:
             self._querying.close()
+        if self._lookups is not None:
+            self._lookups.close()
         for part in tuple(self._open):
             if isinstance(part, Session):
                 part.abandon()

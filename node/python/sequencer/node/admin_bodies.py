@@ -5,6 +5,7 @@ from uuid import UUID
 
 from msgspec import Meta, Struct
 
+from sequencer._reader_records import OrderKind
 from sequencer._switch_records import TEXT_BYTES_MAX
 from sequencer.canary._report import Gates
 from sequencer.node.config import NODE_ID_MAX
@@ -248,3 +249,11 @@ class Readiness(Struct, frozen=True, kw_only=True):
             "can recognize the cluster before it sends a token; null while the node has no status."
         ),
     ] = None
+
+
+class ReaderOrder(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Give a reader an order."""
+
+    kind: OrderKind
+    position: Annotated[int, Meta(ge=0, le=EXACT_MAX, description="Position for `skip` and `rewind`.")] = 0
+    lease: Lease | None = None

@@ -11,6 +11,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
+from sequencer._reader_records import READER_NAME_BYTES_MAX, encode_order, reader_group
 from sequencer.errors import UnavailableError
 from sequencer.node import logs, metrics
 from sequencer.node.admin_bodies import (
@@ -24,6 +25,7 @@ from sequencer.node.admin_bodies import (
     LogLevelSet,
     MemberAdd,
     MemberPromote,
+    ReaderOrder,
     Readiness,
     SavedState,
     ServicePromote,
@@ -51,6 +53,9 @@ from sequencer.performance.samples import Samples
 TEXT: Final = "text/plain; charset=utf-8"
 
 MemberId = Annotated[int, Meta(ge=1, le=NODE_ID_MAX, description="Id of the member.")]
+ReaderName = Annotated[
+    str, Meta(min_length=1, max_length=READER_NAME_BYTES_MAX, description="Name of the reader.")
+]
 
 
 def get_health(surface: Surface) -> Answer:
@@ -166,6 +171,14 @@ def promote_service(surface: Surface, service_id: ServiceId, data: ServicePromot
     return _command(surface, "service_promote", data, id=service_id)
 
 
+def order_reader(surface: Surface, name: ReaderName, data: ReaderOrder) -> Done:
+    """Append an order; returns when it is committed. The status shows when the reader has acted on it."""
+    body = encode_order(name, data.kind, data.position).hex()
+    return run_command(
+        surface, {"do": "service_record", "id": reader_group(name), "body": body, "lease": data.lease}
+    )
+
+
 def give_up_claim(surface: Surface, data: ClaimGiveUp) -> Done:
     """Accept that bytes which this node may have acknowledged are lost."""
     return _command(surface, "give_up_claim", data)
@@ -262,6 +275,7 @@ ROUTES: Final = (
         promote_service,
     ),
     *SWITCH_ROUTES,
+    change_route("POST", "/v1/readers/{name}/orders", "Announce, direct or delete a reader.", order_reader),
     change_route("POST", "/v1/claim/give-up", "Give up a claim.", give_up_claim),
     change_route("POST", "/v1/lease", "Take the lease for changes.", take_lease, LeaseTaken),
     Route(

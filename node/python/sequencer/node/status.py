@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from sequencer._certificate_dates import Validity
 from sequencer._switch_records import SwitchKind, SwitchMethod
 from sequencer.node.config import Durability, Idle
+from sequencer.node.reader_status import ReaderStatus
 from sequencer.performance.values import Performance
 
 
@@ -151,17 +152,19 @@ class Unverified(Struct, frozen=True, kw_only=True):
 
 
 class Holder(Struct, frozen=True, kw_only=True):
-    """Oldest retention hold: the service, pin or archive that needs the oldest part of the log."""
+    """Oldest retention hold: the service, reader, pin or archive that needs the oldest part of the log."""
 
     kind: Annotated[
         str,
         Meta(
-            description="`service`: only the log can restore its state; `pin`: a reader has requested the log; "
-            "`archive`: the archive does not have this part yet."
+            description="`service`: only the log can restore its state; `reader`: its cursor is there; "
+            "`pin`: a program has requested the log; `archive`: the archive does not have this part yet."
         ),
     ]
-    id: Annotated[int, Meta(description="Id of the service or pin; 0 for the archive.")] = 0
-    name: Annotated[str | None, Meta(description="Name of the service, or URL of the store.")] = None
+    id: Annotated[int, Meta(description="Id of the service, role group or pin; 0 for the archive.")] = 0
+    name: Annotated[str | None, Meta(description="Name of the service or reader, or URL of the store.")] = (
+        None
+    )
     position: Annotated[int, Meta(description="First position that it needs.")]
     held_bytes: Annotated[int, Meta(description="Size of the stored log from there to the commit position.")]
 
@@ -486,6 +489,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     connections: Annotated[int, Meta(description="Client connections.")] = 0
     subscribers: Annotated[int, Meta(description="Connections that subscribe to the log.")] = 0
     services: Annotated[tuple[ServiceStatus, ...], Meta(description="All services, by id.")] = ()
+    readers: Annotated[tuple[ReaderStatus, ...], Meta(description="All readers, by role group.")] = ()
     unattributed_outputs: Annotated[
         int,
         Meta(

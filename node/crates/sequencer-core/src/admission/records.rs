@@ -36,6 +36,8 @@ impl Core {
             Record::StoreAdded(name) => self.admit_store(name, now),
             Record::Stored(stored) => self.admit_stored(stored, now),
             Record::StoreReleased(name) => self.admit_store_release(name, now),
+            Record::ReaderCursor(report) => self.admit_cursor(service, &report, now),
+            Record::ReaderOrder(order) => self.admit_order(service, &order, now),
             Record::Restored(_) => Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion }),
             _ => unreachable!("an envelope contains only typed records"),
         }

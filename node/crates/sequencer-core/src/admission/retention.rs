@@ -10,6 +10,7 @@
 //! 4. Each store holds the part of the log that it lacks (`stores`). Below cluster version 4, all stores share one hold. Stores hold the log also for
 //!    those services whose replicas read archived log: they find everything else there. A replica declares this with a request that changes nothing else.
 //! 5. A pin holds the log from its position on, up to its limit in bytes. Two reserved pins hold nothing: see [`PinId`].
+//! 6. A reader holds the log from its cursor on. Stores hold it for a reader that reads archived log, as for services.
 //!
 //! Invariant: the trim floor never rises above a position that a hold needs. Only the leader enforces this rule. Followers apply every floor in the log,
 //! whatever rules the release had that wrote it.
@@ -182,6 +183,11 @@ impl Core {
             .filter_map(|(id, service)| Some((retention.held_by(service)?, Holder::Service(*id))));
         let pins = retention.pins.iter().filter(|_| !mutations::is_active(Bug::TrimAbovePin));
         let pins = pins.map(|pin| (bounded(pin.position, pin.bytes_max, end), Holder::Pin(pin.id)));
-        store.into_iter().chain(archive).chain(services).chain(pins).min_by_key(|(position, _)| *position)
+        let readers = self
+            .ledger
+            .readers()
+            .filter_map(|(group, reader)| Some((self.ledger.held_by_reader(reader)?, Holder::Reader(group))));
+        let holds = store.into_iter().chain(archive).chain(services).chain(readers).chain(pins);
+        holds.min_by_key(|(position, _)| *position)
     }
 }

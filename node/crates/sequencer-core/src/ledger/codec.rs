@@ -8,8 +8,9 @@
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
-//! its `versions`. Since version 4, `stores` follow the retention.
+//! its `versions`. Since version 4, `stores` and `readers` follow the retention.
 
+mod readers;
 mod stores;
 mod versions;
 
@@ -21,6 +22,7 @@ use sequencer_wire::{
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::readers::{put_readers, take_readers};
 use self::stores::{put_stores, take_stores};
 use self::versions::{put_versions, take_versions};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
@@ -121,6 +123,7 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
     put_retention(writer, ledger);
     if ledger.version >= ClusterVersion::STORES {
         put_stores(writer, &ledger.retention);
+        put_readers(writer, ledger);
     }
     let schemas: Vec<_> = ledger.schemas.iter().collect();
     writer.varint(schemas.len() as u64);
@@ -170,6 +173,7 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
     take_retention(reader, &mut ledger)?;
     if version >= ClusterVersion::STORES {
         take_stores(reader, &mut ledger.retention)?;
+        take_readers(reader, &mut ledger)?;
     }
     for _ in 0..reader.count(9)? {
         let (id, version) = (reader.u16()?, reader.u16()?);

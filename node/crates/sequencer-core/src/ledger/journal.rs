@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use sequencer_wire::{ClusterVersion, Membership, Position};
 
 use super::groups::Group;
+use super::readers::ReaderEntry;
 use super::retention::Retention;
 use super::schemas::SchemaEntry;
 use super::services::ServiceState;
@@ -29,6 +30,8 @@ pub(crate) enum Before {
     Service { id: u32, service: Option<Box<ServiceState>> },
     /// The whole role group; `None` if it did not exist.
     Group { id: u32, group: Option<Box<Group>> },
+    /// The whole reader; `None` if it did not exist.
+    Reader { group: u32, reader: Option<Box<ReaderEntry>> },
     /// A schema's owner and version.
     Schema { id: u16, entry: SchemaEntry },
     /// The member list, and the end of the frame that held it.

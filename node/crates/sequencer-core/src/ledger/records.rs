@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sequencer_wire::{
-    Body, ClusterVersion, Converted, ExportPurpose, Exported, FrameFields, LogVersion, Named, Position,
-    Record, SchemaLimit, StartState, SwitchKind, SwitchMethod, SwitchRecord, VoidReason,
+    Body, Converted, ExportPurpose, Exported, FrameFields, LogVersion, Named, Position, Record, SchemaLimit,
+    StartState, SwitchKind, SwitchMethod, SwitchRecord, VoidReason,
 };
 
 use super::services::{ServiceState, Switch};
@@ -28,9 +28,18 @@ impl Ledger {
         else {
             return;
         };
-        if record.variant().since == ClusterVersion::STORES {
-            self.keep_retention(at);
-            return self.retention.apply_record(&record);
+        match record {
+            Record::StoreAdded(_) | Record::Stored(_) | Record::StoreReleased(_) | Record::Restored(_) => {
+                self.keep_retention(at);
+                return self.retention.apply_record(&record);
+            }
+            Record::ReaderCursor(it) => {
+                return self.apply_cursor(fields.source_id, &it, at, fields.timestamp_ns);
+            }
+            Record::ReaderOrder(it) => {
+                return self.apply_order(fields.source_id, &it, at, fields.timestamp_ns);
+            }
+            _ => {}
         }
         self.keep_service(at, fields.source_id);
         let state = self.services.get_mut(&fields.source_id);

@@ -86,6 +86,8 @@ pub enum Holder {
     Store(u32),
     /// A service, whose state can be recomputed only from that position on.
     Service(u32),
+    /// A reader, by its role group.
+    Reader(u32),
     /// A pin.
     Pin(u64),
 }
@@ -97,6 +99,7 @@ impl fmt::Display for Holder {
             Self::Archive => formatter.write_str("the archive"),
             Self::Store(_) => formatter.write_str("a store"),
             Self::Service(id) => write!(formatter, "service {id}"),
+            Self::Reader(group) => write!(formatter, "reader {group}"),
             Self::Pin(id) => write!(formatter, "pin {id}"),
         }
     }

@@ -29,7 +29,11 @@ impl Audit {
             || matches!(
                 record,
                 Some(
-                    Record::ExportWanted(_) | Record::ExportPart(_) | Record::Exported(_) | Record::Stored(_)
+                    Record::ExportWanted(_)
+                        | Record::ExportPart(_)
+                        | Record::Exported(_)
+                        | Record::Stored(_)
+                        | Record::ReaderCursor(_)
                 )
             );
         let (outcome, position, limit) = match result {

@@ -20,7 +20,7 @@ use crate::node::connections::Stage;
 use crate::node::error::NodeError;
 use crate::node::hot_loop::Hot;
 use crate::node::pending_replies::{Asker, encode_reply};
-use crate::node::{retention, service_view};
+use crate::node::{reader_view, retention, service_view};
 use crate::replica::Replica;
 
 /// One request to the hot loop.
@@ -362,6 +362,7 @@ pub(crate) fn status<D: Disk, N: Listener>(hot: &Hot<N, D>, now: Now) -> Vec<u8>
         "connections": links.iter().map(|(_, link)| link).filter(is_client).count(),
         "subscribers": subscribers,
         "services": services,
+        "readers": reader_view::status(core),
         "unattributed_outputs": unattributed.admitted + unattributed.repeated + unattributed.voted,
         "tls": hot.tls_status(),
         "waits": waits.to_json(),

@@ -19,11 +19,11 @@ use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
 use crate::node::egress::{self, Egress};
 use crate::node::pending_replies::{Answers, Asker};
-use crate::node::permissions::is_of_replicas;
+use crate::node::permissions::{is_of_readers, is_of_replicas};
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
 use crate::node::samples::Samples;
-use crate::node::service_view;
+use crate::node::{lookup, service_view};
 use crate::replica::Replica;
 
 /// Limit of a client's unread and pending replies, in bytes. Above it the node reads nothing more from the client.
@@ -149,17 +149,18 @@ pub(crate) fn take_in<D: Disk>(
                 let schemas = schemas.iter().map(|id| u16::from_le_bytes(*id));
                 desk.queries.note_steady(Place { index, generation }, schemas, desk.now);
             }
-            Ask::Command(command) if permitted.is_ok() && is_find_base(&command) => {
-                let service = command.source_id;
-                let found = service_view::whereabouts(desk.replica.core(), service);
-                match service_view::confirm(desk.replica) {
-                    Ok(answer) => {
-                        desk.answers.answer_read(
-                            asker,
-                            answer,
-                            found.ok_or(Refusal::UnknownService { service }),
-                        );
+            Ask::Command(command)
+                if permitted.is_ok() && (is_find_base(&command) || lookup::of(&command).is_some()) =>
+            {
+                let (core, service) = (desk.replica.core(), command.source_id);
+                let found = match lookup::of(&command) {
+                    Some(asked) => lookup::answer(core, &asked),
+                    None => {
+                        service_view::whereabouts(core, service).ok_or(Refusal::UnknownService { service })
                     }
+                };
+                match service_view::confirm(desk.replica) {
+                    Ok(answer) => desk.answers.answer_read(asker, answer, found),
                     Err(refusal) => desk.answers.answer(asker, refused_at_once(refusal), None),
                 }
             }
@@ -393,7 +394,8 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
                 return Ok(request);
             }
             let is_record = kind == FrameKind::ClusterVersion && command.epoch == 0;
-            if client.role != Role::Operator && !(is_record && is_of_replicas(&command)) {
+            let is_for_all = is_record && (is_of_replicas(&command) || is_of_readers(&command));
+            if client.role != Role::Operator && !is_for_all {
                 return Err(Refusal::ReservedKind { kind });
             }
             if is_record {

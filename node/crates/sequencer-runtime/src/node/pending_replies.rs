@@ -191,10 +191,21 @@ impl Answers {
 /// Adds the names of what a refusal knows only by number.
 fn add_names(refusal: &Refusal, core: &Core, message: &mut String, facts: &mut Map<String, Value>) {
     match *refusal {
+        Refusal::TrimHeld { holder: Holder::Reader(group), .. } => {
+            if let Some(reader) = core.ledger().reader(group) {
+                *message = message.replace(&format!("reader {group}"), &format!("reader {}", reader.name));
+                facts.insert("reader".into(), (*reader.name).into());
+            }
+        }
         Refusal::LogFull | Refusal::TrimHeld { holder: Holder::Store(_), .. } => {
             if let Some(store) = holding_store(core) {
                 *message = format!("{message}; the store {store} holds the log");
                 facts.insert("store".into(), store.into());
+            } else if let Some((_, Holder::Reader(group))) = core.oldest_hold()
+                && let Some(reader) = core.ledger().reader(group)
+            {
+                *message = format!("{message}; the reader {} holds the log", reader.name);
+                facts.insert("reader".into(), (*reader.name).into());
             }
         }
         Refusal::NotOwner { owner: SchemaOwner::Service(id), .. } => {

@@ -2,10 +2,11 @@
 
 use sequencer_core::{Ledger, Refusal};
 use sequencer_protocol::{Ask, BatchKind, Command};
-use sequencer_wire::{Body, FrameFields, FrameKind, Record, SchemaOwner};
+use sequencer_wire::{Body, FrameFields, FrameKind, Lookup, Record, SchemaOwner, group_id};
 use serde::Deserialize;
 
 use crate::node::ingress::is_find_base;
+use crate::node::lookup;
 
 /// Ids of schemas or services; `None` for all.
 type Ids = Option<Vec<u32>>;
@@ -44,6 +45,18 @@ pub(crate) fn is_of_replicas(command: &Command<'_>) -> bool {
     ) || is_find_base(command)
 }
 
+/// Whether the instances of readers send this typed record. Only administrators give orders.
+pub(crate) fn is_of_readers(command: &Command<'_>) -> bool {
+    reporting_session(command).is_some()
+}
+
+fn reporting_session(command: &Command<'_>) -> Option<u32> {
+    match Record::of(&Body::ClusterVersion(command.body), command.epoch, 0)? {
+        Record::ReaderCursor(report) => Some(report.session),
+        _ => None,
+    }
+}
+
 impl Permissions {
     /// Checks a request, except for the schemas of its records, and for subscriptions.
     pub(crate) fn check(&self, ask: &Ask<'_>, ledger: &Ledger) -> Result<(), Refusal> {
@@ -55,7 +68,8 @@ impl Permissions {
                 self.check_session(batch.source, ledger)
             }
             Ask::Open(open) => {
-                need(self.has_sessions(), "publish", "a session of class", self.class.into())?;
+                let may_open = self.has_sessions() || (open.group != 0 && self.has_roles());
+                need(may_open, "publish", "a session of class", self.class.into())?;
                 need(open.group == 0 || has(&self.groups, open.group), "groups", "group", open.group)?;
                 need(
                     open.name.starts_with(&self.sessions),
@@ -67,7 +81,7 @@ impl Permissions {
             Ask::Close { session, .. } | Ask::KeepAlive { session, .. } => {
                 self.check_session(*session, ledger)
             }
-            Ask::Command(command) => self.check_command(command),
+            Ask::Command(command) => self.check_command(command, ledger),
             Ask::Query(query) => need(has(&self.ask, query.service), "ask", "service", query.service),
             Ask::Serve(serve) => self.check_run(serve.service),
             Ask::Sample { service, .. } => self.check_run(*service),
@@ -100,6 +114,11 @@ impl Permissions {
             && [&self.publish, &self.ask].iter().any(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()))
     }
 
+    /// An instance of a reader needs a session for its role, even if it publishes nothing.
+    fn has_roles(&self) -> bool {
+        self.run.is_none() && self.groups.as_ref().is_none_or(|groups| !groups.is_empty())
+    }
+
     /// Every reader knows the ids and epochs of all sessions, so they prove nothing. The core refuses an unknown session.
     fn check_session(&self, session: u32, ledger: &Ledger) -> Result<(), Refusal> {
         let is_own = ledger.session_name_and_class(session).is_none_or(|it| self.owns_session(it));
@@ -108,17 +127,36 @@ impl Permissions {
 
     /// Whether the identity may use the session with this name and class.
     pub(crate) fn owns_session(&self, (name, class): (&str, u16)) -> bool {
-        self.has_sessions() && class == self.class && name.starts_with(&self.sessions)
+        (self.has_sessions() || self.has_roles()) && class == self.class && name.starts_with(&self.sessions)
     }
 
     fn check_run(&self, service: u32) -> Result<(), Refusal> {
         need(self.run == Some(service), "run", "service", service)
     }
 
-    fn check_command(&self, command: &Command<'_>) -> Result<(), Refusal> {
+    fn check_group(&self, group: u32) -> Result<(), Refusal> {
+        need(has(&self.groups, group), "groups", "group", group)
+    }
+
+    fn check_lookup(&self, lookup: &Lookup<'_>) -> Result<(), Refusal> {
+        match lookup.topic.0 {
+            "reader" => self.check_group(group_id(lookup.key.0)),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_command(&self, command: &Command<'_>, ledger: &Ledger) -> Result<(), Refusal> {
         use FrameKind::{
             DivergenceReport, OutputEnd, Progress, SchemaRegistration, ServiceRegistration, SnapshotMarker,
         };
+        if let Some(asked) = lookup::of(command) {
+            return self.check_lookup(&asked);
+        }
+        if command.kind == FrameKind::ClusterVersion as u8
+            && let Some(session) = reporting_session(command)
+        {
+            return self.check_group(command.source_id).and(self.check_session(session, ledger));
+        }
         match FrameKind::try_from(command.kind) {
             Ok(OutputEnd | Progress | DivergenceReport | ServiceRegistration | SnapshotMarker) => {
                 self.check_run(command.source_id)

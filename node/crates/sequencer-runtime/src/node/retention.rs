@@ -1,6 +1,6 @@
 //! Retention part of a node's status: the hold that keeps the log from being trimmed, and whether the log will outgrow the disk.
 
-use sequencer_core::{Core, Holder};
+use sequencer_core::{Core, Holder, Restore};
 use serde_json::{Value, json};
 
 use crate::node::config::Limits;
@@ -12,29 +12,34 @@ pub(crate) fn status(core: &Core) -> Value {
             Holder::Snapshot => ("snapshot", 0),
             Holder::Archive | Holder::Store(_) => ("archive", 0),
             Holder::Service(id) => ("service", u64::from(id)),
+            Holder::Reader(group) => ("reader", u64::from(group)),
             Holder::Pin(id) => ("pin", id),
         };
         let name = match holder {
             Holder::Service(id) => core.ledger().service(id).map(|service| &*service.name),
+            Holder::Reader(group) => core.ledger().reader(group).map(|reader| &*reader.name),
             Holder::Store(_) => holding_store(core),
             _ => None,
         };
         json!({"kind": kind, "id": id, "name": name, "position": position, "held_bytes": held_bytes(core)})
     });
     let retention = core.ledger().retention();
-    let restores = retention.restores.iter().map(|it| {
-        json!({"ancestor": &*it.ancestor, "position": it.position, "start": it.start, "mode": it.mode.name()})
-    });
     json!({
         "floor": core.trim_floor(),
         "archived": retention.archive_end(),
         "stores": retention.stores,
-        "restores": restores.collect::<Vec<_>>(),
+        "restores": restores(core),
         "holder": holder,
         "is_replaced": retention.is_replaced(),
         "closed_at": retention.closed_at(),
         "are_gateways_off": retention.are_gateways_off(),
     })
+}
+
+/// The restores from which the log descends, oldest first.
+pub(crate) fn restores(core: &Core) -> Value {
+    let describe = |it: &Restore| json!({"ancestor": &*it.ancestor, "position": it.position, "start": it.start, "mode": it.mode.name()});
+    core.ledger().retention().restores.iter().map(describe).collect()
 }
 
 /// Name of the store that has the oldest hold, if a store has it.

@@ -3,7 +3,9 @@
 use super::envelope::{RecordEnvelope, enclose};
 use super::named::{Carrier, Encoded, Named, Variant, named};
 use crate::body::definitions::body;
-use crate::body::layout::{BodyError, Field, FieldLayout, Given, Layout, Shape, Source, Value, ValueError};
+use crate::body::layout::{
+    BodyError, Field, FieldLayout, Given, Layout, Shape, Source, Text, Value, ValueError,
+};
 use crate::{
     Agreement, Body, ClusterVersion, EndSequence, FrameKind, Position, Service, ServiceHold, SnapshotMarker,
     SnapshotStep, TickInterval,
@@ -29,6 +31,8 @@ named! {
         TakeOverIfReported "take_over_if_reported" since 2, Carrier::Reserved(FrameKind::OutputEnd, "the output sequence is 2^64 - 1");
         /// Changes nothing. The leader answers with the base and the epochs of the service, and with all schemas. This needs no finalization.
         FindBase "find_base" since 3, Carrier::Typed(9);
+        /// Changes nothing. The leader answers with the committed state of one entry of its ledger. This needs no finalization.
+        Lookup(body: Lookup<'a>) "lookup" since 4, Carrier::Typed(22);
     }
 }
 
@@ -37,6 +41,16 @@ body! {
     ServiceName<'a> {
         /// Name under which the service is registered.
         name: &'a str,
+    }
+}
+
+body! {
+    /// Subject of a lookup.
+    Lookup<'a> {
+        /// Part of the ledger, such as `reader`.
+        topic: Text<'a>,
+        /// Name of the entry.
+        key: Text<'a>,
     }
 }
 
@@ -96,7 +110,7 @@ impl<'a> NamedRequest<'a> {
             Encoded::of(&Body::Service(Service { version: 1, hold_bytes_max, tick_ns, agree, name }), 0)
         };
         match *self {
-            Self::FindBase => match self.variant().carrier {
+            Self::FindBase | Self::Lookup(_) => match self.variant().carrier {
                 Carrier::Typed(number) => enclose(self, number),
                 Carrier::Reserved(..) => unreachable!("the request is typed"),
             },

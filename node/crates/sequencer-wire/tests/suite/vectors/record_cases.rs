@@ -6,6 +6,7 @@ use sequencer_wire::{
     RecordEnvelope, RestoreMode, RestoreRecord, Return, Service, ServiceName, StartState, StoreName, Stored,
     SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason, Withdrawal,
 };
+use sequencer_wire::{Lookup, OrderKind, ReaderCursor, ReaderOrder, ReaderState};
 use serde_json::{Value, json};
 
 use super::frame_cases::hex;
@@ -79,6 +80,21 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             mode: RestoreMode::Replacement,
             ancestor: Text("00112233-4455-6677-8899-aabbccddeeff"),
         }),
+        Record::ReaderCursor(ReaderCursor {
+            session: 3,
+            role_epoch: 2,
+            rewind: Position(1024),
+            obeyed: Position(2048),
+            cursor: request,
+            waiting_ns: 1_700_000_000_000_000_000,
+            problem_at: Position(8192),
+            state: ReaderState::Stopped,
+            reads_archive: 1,
+            name: Text("report"),
+            problem: Text("no such table"),
+            data: b"offsets",
+        }),
+        Record::ReaderOrder(ReaderOrder { position: request, kind: OrderKind::Skip, name: Text("report") }),
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }
@@ -94,6 +110,7 @@ pub(crate) fn requests() -> Vec<NamedRequest<'static>> {
         NamedRequest::TakeOver,
         NamedRequest::TakeOverIfReported,
         NamedRequest::FindBase,
+        NamedRequest::Lookup(Lookup { topic: Text("reader"), key: Text("report") }),
     ]
 }
 

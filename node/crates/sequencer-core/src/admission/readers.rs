@@ -1,0 +1,96 @@
+//! Admission rules for the records about readers.
+//!
+//! 1. Only the session that holds the role of the reader's group stores a cursor, in the epoch of that role, and only while gateways are on.
+//! 2. It must know the newest `rewind`, so that a report that was on its way cannot undo the order.
+//! 3. Every admitted report is a new frame, whose position is the fencing token of the instance. Reports and orders are admitted on a full disk too,
+//!    because they release log.
+//! 4. A reader is deleted only while no instance is active.
+//!
+//! Invariant: after an instance has lost the role, or after a `rewind` that it has not seen, it moves no cursor.
+
+use sequencer_wire::{
+    OrderKind, Position, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, Record,
+    group_id,
+};
+
+use super::Ruling;
+use super::sessions::check_range;
+use crate::core::Core;
+use crate::event::Now;
+use crate::ledger::{READERS_MAX, ReaderEntry};
+use crate::refusal::Refusal;
+use crate::reply::Outcome;
+
+impl Core {
+    pub(super) fn admit_cursor(&mut self, group: u32, report: &ReaderCursor<'_>, now: Now) -> Ruling {
+        check_range("bytes of the reader's data", report.data.len() as u64, 0, READER_DATA_BYTES_MAX as u64)?;
+        let known = self.find_reader(group, report.name.0)?;
+        if self.ledger.retention.are_gateways_off() {
+            return Err(Refusal::ReadersOff);
+        }
+        let (session, found) = (report.session, report.role_epoch);
+        let (current, holder) = self.ledger.group(group).map_or((0, None), |role| (role.epoch, role.holder));
+        if (current, holder) != (found, Some(session)) {
+            return Err(Refusal::NotActive { session, group, found, current, holder });
+        }
+        let rewind = known.map_or(Position(0), |reader| reader.rewind);
+        if report.rewind != rewind {
+            return Err(Refusal::ReaderRewound { found: report.rewind, rewind });
+        }
+        self.check_committed(report.cursor)?;
+        if known.is_none() {
+            self.check_new_reader()?;
+        }
+        self.append_record(group, &Record::ReaderCursor(*report), false, now)
+    }
+
+    /// The answer to a repeated `expect` names the cursor.
+    pub(super) fn admit_order(&mut self, group: u32, order: &ReaderOrder<'_>, now: Now) -> Ruling {
+        match (order.kind, self.find_reader(group, order.name.0)?) {
+            (OrderKind::Expect, Some(known)) => return Ok(Outcome::AlreadyAdmitted { last: known.cursor.0 }),
+            (OrderKind::Expect, None) => self.check_new_reader()?,
+            (OrderKind::Delete, None) => return Ok(Outcome::AlreadyAdmitted { last: 0 }),
+            (_, None) => return Err(Refusal::UnknownReader { group }),
+            (OrderKind::Delete, Some(_)) => {
+                if let Some(session) = self.ledger.group(group).and_then(|role| role.holder) {
+                    return Err(Refusal::ReaderActive { session });
+                }
+            }
+            (OrderKind::Retry, Some(_)) => {}
+            (OrderKind::Skip, Some(_)) => self.check_committed(order.position)?,
+            (OrderKind::Rewind, Some(_)) => {
+                self.check_committed(order.position)?;
+                // A projection deletes its rows first, so the log must still be there when the hold moves back.
+                let retention = &self.ledger.retention;
+                if order.position < retention.floor && retention.archive_end().is_none() {
+                    return Err(Refusal::RewindTrimmed { position: order.position, floor: retention.floor });
+                }
+            }
+        }
+        self.append_record(group, &Record::ReaderOrder(*order), false, now)
+    }
+
+    fn find_reader(&self, group: u32, name: &str) -> Result<Option<&ReaderEntry>, Refusal> {
+        check_range("bytes of the reader's name", name.len() as u64, 1, READER_NAME_BYTES_MAX as u64)?;
+        let own = group_id(name).into();
+        check_range("the group of the reader", group.into(), own, own)?;
+        match self.ledger.reader(group) {
+            Some(known) if *known.name != *name => Err(Refusal::ReaderTaken { group }),
+            known => Ok(known),
+        }
+    }
+
+    fn check_new_reader(&self) -> Result<(), Refusal> {
+        if self.ledger.readers.len() >= READERS_MAX {
+            return Err(Refusal::TooManyReaders { limit: READERS_MAX });
+        }
+        Ok(())
+    }
+
+    fn check_committed(&self, position: Position) -> Result<(), Refusal> {
+        if position > self.commit {
+            return Err(Refusal::NotCommitted { position, committed: self.commit });
+        }
+        Ok(())
+    }
+}
