@@ -61,6 +61,10 @@ FIX_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
 LIFE_FIX_FIRST ?= 1
 LIFE_FIX_SEEDS ?= 30
 SOAK_FIX_SEEDS ?= 3000
+READER_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
+LIFE_READER_FIRST ?= 1
+LIFE_READER_SEEDS ?= 60
+SOAK_READER_SEEDS ?= 5000
 SOAK_LIFE_SEEDS ?= 5000
 SOAK_BACKUP_SEEDS ?= 2000
 SOAK_SEEDS ?= 50000
@@ -180,12 +184,16 @@ life: setup  ## Play SEEDS=200 lives of a service against an oracle, and plant t
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(LIFE_BACKUP_FIRST) --seeds $(LIFE_BACKUP_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(LIFE_OPERATOR_FIRST) --seeds $(LIFE_OPERATOR_SEEDS) $(LIFE))
 	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(LIFE_FIX_FIRST) --seeds $(LIFE_FIX_SEEDS) $(LIFE))
+	$(if $(filter file,$(origin LIFE)),PYTHONPATH=.:tests $(BIN)/python -m life.readers --first $(LIFE_READER_FIRST) --seeds $(LIFE_READER_SEEDS) $(LIFE))
 
 life-backups: setup  ## Play SEEDS=50 histories of backups and restores against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life.backups --first $(FIRST) --seeds $(BACKUP_SEEDS) $(LIFE)
 
 life-operator: setup  ## Play SEEDS=200 histories of clusters on a model of Kubernetes, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life.operator --first $(FIRST) --seeds $(OPERATOR_SEEDS) $(LIFE)
+
+life-readers: setup  ## Play SEEDS=200 histories of readers and sinks against an oracle, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
+	PYTHONPATH=.:tests $(BIN)/python -m life.readers --first $(FIRST) --seeds $(READER_SEEDS) $(LIFE)
 
 life-fix: setup  ## Play SEEDS=200 histories of FIX sessions against a reference counterparty, and plant the known faults. Each commit tests new seeds; FIRST=1 sets the first.
 	PYTHONPATH=.:tests $(BIN)/python -m life.fix --first $(FIRST) --seeds $(FIX_SEEDS) $(LIFE)
@@ -208,7 +216,8 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-protocol --test 'fuzz_*'
 	cd node && FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS) cargo test --release --locked -p sequencer-fix --test suite fuzz_
 	"$(MAKE)" life SEEDS=$(SOAK_LIFE_SEEDS) LIFE_BACKUP_FIRST=$(COMMIT_SEED) LIFE_BACKUP_SEEDS=$(SOAK_BACKUP_SEEDS) LIFE_OPERATOR_FIRST=$(COMMIT_SEED) LIFE_OPERATOR_SEEDS=$(SOAK_OPERATOR_SEEDS) \
-		LIFE_FIX_FIRST=$(COMMIT_SEED) LIFE_FIX_SEEDS=$(SOAK_FIX_SEEDS)
+		LIFE_FIX_FIRST=$(COMMIT_SEED) LIFE_FIX_SEEDS=$(SOAK_FIX_SEEDS) \
+		LIFE_READER_FIRST=$(COMMIT_SEED) LIFE_READER_SEEDS=$(SOAK_READER_SEEDS)
 	$(BIN)/pytest -n auto --hypothesis-profile=soak tests/property
 	FUZZ_EXAMPLES=50000 $(BIN)/pytest tests/property/test_parsers.py
 	for seed in $(SOAK_EXCHANGES); do \

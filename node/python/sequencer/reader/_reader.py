@@ -63,8 +63,8 @@ def handles(
 class Reader:
     """Base class of a reader, which causes each effect at least once. Mark its methods with `handles`.
 
-    The host calls one handler at a time, in the order of the log. A handler that is no coroutine runs in a thread. After
-    a crash, the messages of the last moments are delivered again, so pass `Delivery.key` to the receiver.
+    The host calls one handler at a time, in the order of the log. A handler that is no coroutine runs in a thread.
+    After a crash, the messages of the last moments are delivered again, so pass `Delivery.key` to the receiver.
 
     If a handler raises `Retry` or `OSError`, or takes too long, the host repeats it until it succeeds. After any other
     exception it tries `attempts` times, and then stops the reader at that message.

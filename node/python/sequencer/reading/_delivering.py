@@ -200,7 +200,7 @@ class Deliverer:
                     "a message has failed", extra={"facts": {"position": failure.first}}, exc_info=error
                 )
                 raise self._poisoned(turn, suspects[0], error) from error
-        await turn.back_off(error, failure.first)
+        await turn.back_off(error, failure.first, is_suspect=bool(suspects))
 
     def _poisoned(self, turn: Turn, item: Input, error: Exception) -> StopReading:
         name, at = turn.settings.name, item[AT]

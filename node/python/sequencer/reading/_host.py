@@ -9,20 +9,18 @@ from typing import Any, Final
 
 import msgspec
 
+from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.environment import SYSTEM
 from sequencer.errors import ConfigError, FencedError, RejectedError, RetryableError, SequencerError
 from sequencer.gateway._member import TIMEOUT_REFUSAL
-from sequencer.gateway._settings import group_id
 from sequencer.reader import Reader
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._settings import ReaderSettings
 from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver
 
 _LOG = logging.getLogger(__name__)
-_HAS_READERS: Final = 4
-"""Cluster version from which the log has cursors."""
 _FINISH_S: Final = 10.0
 """Longest wait for the current delivery after a stop request."""
 _WAITS: Final = {
@@ -95,7 +93,7 @@ class ReaderHost:
             try:
                 session = await self._open_session()
                 facts = await self._client._facts().reader(self.settings.name)
-                if facts.cluster_version < _HAS_READERS:
+                if facts.cluster_version < READERS_CLUSTER_VERSION:
                     self._wait_as("unfinalized")
                 elif facts.is_off:
                     self._wait_as("off")
@@ -130,7 +128,7 @@ class ReaderHost:
         if session is None or session.end is not None:
             try:
                 session = self._session = await self._client.open_session(
-                    settings.session, idle_timeout_s=settings.timeout_s, group=group_id(settings.name)
+                    settings.session, idle_timeout_s=settings.timeout_s, group=reader_group(settings.name)
                 )
             except RejectedError as error:
                 if (bounds := TIMEOUT_REFUSAL.search(str(error))) is None:

@@ -36,7 +36,7 @@ def resume(
     def begin(at: int) -> Checkpoint:
         return Checkpoint(cluster=cluster, position=at, token=token, rewind=facts.rewind, since=at)
 
-    if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts, cluster)):
+    if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts)):
         return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)
     if stored is None:
         if facts.data and not _can_clear(reader):
@@ -92,13 +92,11 @@ def _can_clear(reader: Reader) -> bool:
     return isinstance(reader, Sink) and reader.can_clear
 
 
-def _includes_rewind(stored: Checkpoint, facts: ReaderFacts, cluster: str) -> bool:
+def _includes_rewind(stored: Checkpoint, facts: ReaderFacts) -> bool:
     """Whether the target has obeyed the newest order, although the log does not say so yet, or no longer."""
-    if stored.cluster == cluster:
-        return stored.rewind == facts.rewind
-    return any(stored.token < restore.start for restore in facts.restores) and (
-        facts.rewind <= stored.rewind < facts.restores[-1].start
-    )
+    began = facts.restores[-1].start if facts.restores else 0
+    has_lost_order = facts.rewind < stored.rewind <= stored.token < began
+    return stored.rewind == facts.rewind or has_lost_order
 
 
 def _over_gaps(checkpoint: Checkpoint, facts: ReaderFacts) -> Checkpoint:

@@ -5,9 +5,9 @@ from typing import Final
 
 import msgspec
 
+from sequencer._reader_records import READER_NAME_BYTES_MAX
 from sequencer.errors import ConfigError
 
-_NAME_BYTES_MAX: Final = 40
 _SESSION_BYTES_MAX: Final = 64
 
 
@@ -48,9 +48,9 @@ class ReaderSettings(msgspec.Struct, frozen=True, kw_only=True):
         Raises:
             ConfigError: A field is out of bounds.
         """
-        if not 0 < len(self.name.encode()) <= _NAME_BYTES_MAX or "/" in self.name:
+        if not 0 < len(self.name.encode()) <= READER_NAME_BYTES_MAX or "/" in self.name:
             raise ConfigError(
-                f"The name of a reader must have 1 to {_NAME_BYTES_MAX} bytes, and no slash: {self.name!r}.",
+                f"The name of a reader must have 1 to {READER_NAME_BYTES_MAX} bytes, and no slash: {self.name!r}.",
                 path="name",
             )
         if not self.instance or len(self.session.encode()) > _SESSION_BYTES_MAX:

@@ -45,6 +45,7 @@ class Progress(NamedTuple):
     state: str = "running"
     problem: str = ""
     problem_at: Position = Position(0)
+    obeyed: int = 0
 
 
 class Turn:
@@ -89,6 +90,8 @@ class Turn:
         self.data = facts.data
         self.waiting_ns = 0
         self.state, self.problem, self.problem_at = "running", "", Position(0)
+        self._obeyed, self._obeying = facts.obeyed, facts.ordered
+        """Newest order whose result the state shows, and the newest one from before the current attempt."""
         self.busy = asyncio.Lock()
         self.store_every_s = REPORT_S
 
@@ -102,7 +105,7 @@ class Turn:
         if self.state != "running":
             _LOG.info("running again", extra={"facts": {"position": self.cursor}})
             self.state, self.problem, self.problem_at = "running", "", Position(0)
-        self._backoff_s = _BACKOFF_S[0]
+        self._backoff_s, self._obeyed = _BACKOFF_S[0], self.facts.ordered
 
     async def store(self) -> Position:
         """Write the progress to the log, and return the position of the committed record."""
@@ -145,7 +148,8 @@ class Turn:
         """Report that a person must act, and wait for the next order. Without a message, wait at most half a minute."""
         if (self.state, self.problem) != ("stopped", _cut(problem)):
             _LOG.error("stopped", extra={"facts": {"why": problem, "position": at}})
-        ordered = self.facts.ordered
+        # An order that came during the attempt may be the answer to this problem.
+        ordered = self._obeyed = max(self._obeying, self._obeyed)
         self.state, self.problem, self.problem_at = "stopped", _cut(problem), Position(at)
         until_s = float("inf") if at else self._now() + _LOOK_AGAIN_S
         while self.facts.ordered == ordered and self._now() < until_s:  # noqa: ASYNC110  # `keep` polls the leader
@@ -164,6 +168,7 @@ class Turn:
     async def work(self, reader: Reader, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
         """Run attempts, until the turn is over."""
         while True:
+            self._obeying = self.facts.ordered
             try:
                 try:
                     async with asyncio.timeout(reader.timeout_s):
@@ -178,8 +183,15 @@ class Turn:
             except Exception as error:  # noqa: BLE001  # the work is the user's, and the target may fail in any way
                 await self.back_off(error)
 
-    async def back_off(self, error: Exception, at: int = 0) -> None:
-        """Report a failure that may pass, and wait before the next attempt; an order ends the wait."""
+    async def back_off(self, error: Exception, at: int = 0, *, is_suspect: bool = False) -> None:
+        """Report a failure that may pass, and wait before the next attempt; an order ends the wait.
+
+        Args:
+            at: Position of the first message that waits.
+            is_suspect: The reader will soon stop at it, or get past it.
+        """
+        if not is_suspect:
+            self._obeyed = max(self._obeying, self._obeyed)
         self.counts["failures"] += 1
         problem = _cut(describe(error))
         trace = None if problem == self.problem or is_outage(error) else error
@@ -198,17 +210,16 @@ class Turn:
 
     def _is_store_due(self) -> bool:
         age_s = self._now() - self._stored_s
-        if self._stored is None or (self.state, self.problem_at) != (
-            self._stored.state,
-            self._stored.problem_at,
-        ):
+        if self._stored is None or (self.state, self._obeyed) != (self._stored.state, self._stored.obeyed):
             return True
         if self.has_news:
             return age_s >= self.store_every_s
         return age_s >= REPORT_S and (self.waiting_ns > 0 or self.state != "running")
 
     def _progress(self) -> Progress:
-        return Progress(self.cursor, self.data, self.waiting_ns, self.state, self.problem, self.problem_at)
+        return Progress(
+            self.cursor, self.data, self.waiting_ns, self.state, self.problem, self.problem_at, self._obeyed
+        )
 
     @staticmethod
     def _claim_in(facts: ReaderFacts) -> tuple[int, int, int, int]:

@@ -1,0 +1,138 @@
+"""Sends messages of the log to an HTTP endpoint, signed by the Standard Webhooks specification.
+
+A webhook has no transaction, so each arrives at least once. Its header `webhook-id` is the same in each repeat, and
+lets the receiver drop those. See docs/guides/readers.md.
+"""
+
+import base64
+import binascii
+import hmac
+import http.client
+import time
+import zlib
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import urlsplit
+
+import msgspec
+
+from sequencer.errors import ConfigError
+from sequencer.reader import Delivery, EffectRefused, Reader, Retry
+
+__all__ = ["Webhook", "WebhookConfig"]
+
+_SECRET_PREFIX: Final = "whsec_"  # noqa: S105  # only the prefix
+_SECRET_BYTES_MIN: Final = 24
+_ABOUT_THE_MESSAGE: Final = (
+    HTTPStatus.BAD_REQUEST,
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+    HTTPStatus.UNPROCESSABLE_ENTITY,
+)
+_ANSWER_BYTES_MAX: Final = 1 << 16
+
+
+class WebhookConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """Configuration of a `Webhook`. Derive from it to add fields."""
+
+    url: str
+    """The endpoint, with http or https. Redirects are not followed."""
+    secret: str
+    """`whsec_` and at least 24 random bytes in base64. During a change, give both with a space between."""
+    timeout_s: float = 15.0
+    """Longest silence of the endpoint."""
+
+
+class Webhook(Reader):
+    """Reader whose handlers call `post`. Write them without `async`; they run in a thread, one after another.
+
+    Raises:
+        ConfigError: The URL or a secret is invalid.
+    """
+
+    config_type = WebhookConfig
+    config: WebhookConfig
+
+    def __init__(self, config: WebhookConfig) -> None:
+        super().__init__(config)
+        self._keys = [_key_of(secret) for secret in config.secret.split() or [""]]
+        try:
+            url = urlsplit(config.url)
+            is_valid = url.scheme in ("http", "https") and url.hostname and url.port != 0 and not url.username
+        except ValueError:
+            is_valid = False
+        if not is_valid or not config.url.isascii() or " " in config.url:
+            raise ConfigError(
+                "The URL of a webhook must look like https://example.com/hooks, without a user or password.",
+                path="url",
+            )
+        self._url = urlsplit(config.url)
+        self._connection: http.client.HTTPConnection | None = None
+
+    def post(self, kind: str, data: object, delivery: Delivery) -> None:
+        """Send `{"type": kind, "timestamp": ..., "data": data}` as JSON, and wait for a status of 2xx.
+
+        Args:
+            kind: Type of the event, such as `payment.settled`. A handler may post several kinds, but each only once.
+            data: Any value that msgspec can encode, such as the message itself.
+
+        Raises:
+            EffectRefused: The endpoint refuses this message (400, 413, 422). If it keeps doing so, the reader stops.
+            Retry, OSError: Any other failure. The host repeats the message until it succeeds.
+        """
+        body = msgspec.json.encode({"type": kind, "timestamp": delivery.time, "data": data})
+        # The specification keeps full stops out of ids, because they separate the signed parts.
+        identifier, now = f"msg_{delivery.key}_{zlib.crc32(kind.encode()):08x}", str(int(time.time()))
+        signed = f"{identifier}.{now}.".encode() + body
+        signatures = (base64.b64encode(hmac.digest(key, signed, "sha256")).decode() for key in self._keys)
+        headers = {
+            "content-type": "application/json",
+            "webhook-id": identifier,
+            "webhook-timestamp": now,
+            "webhook-signature": " ".join(f"v1,{one}" for one in signatures),
+        }
+        status = self._send(body, headers)
+        if not HTTPStatus.OK <= status < HTTPStatus.MULTIPLE_CHOICES:
+            error = EffectRefused if status in _ABOUT_THE_MESSAGE else Retry
+            raise error(f"{self._url.hostname} answers the webhook with status {status}")
+
+    async def close(self) -> None:
+        """Drop the connection. A handler that still waits in its thread keeps its own."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()
+
+    def _send(self, body: bytes, headers: dict[str, str]) -> int:
+        url, kept = self._url, self._connection
+        self._connection = None
+        connect = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
+        connection = kept or connect(url.netloc, timeout=self.config.timeout_s)
+        try:
+            connection.request("POST", (url.path or "/") + f"?{url.query}" * bool(url.query), body, headers)
+            with connection.getresponse() as answer:
+                answer.read(_ANSWER_BYTES_MAX)
+                is_complete = answer.isclosed()
+        except (OSError, http.client.HTTPException) as error:
+            connection.close()
+            if kept is not None and isinstance(error, ConnectionError):
+                # The endpoint has closed an idle connection.
+                return self._send(body, headers)
+            raise Retry(f"{url.hostname} does not answer the webhook ({type(error).__name__})") from error
+        if is_complete:
+            self._connection = connection
+        else:
+            connection.close()
+        return answer.status
+
+
+def _key_of(secret: str) -> bytes:
+    try:
+        key = base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True)
+    except (binascii.Error, ValueError):
+        key = b""
+    if len(key) < _SECRET_BYTES_MIN:
+        raise ConfigError(
+            f"The secret of a webhook must be {_SECRET_PREFIX} and at least {_SECRET_BYTES_MIN} bytes in base64. Make "
+            f"one with `echo {_SECRET_PREFIX}$(openssl rand -base64 32)`.",
+            path="secret",
+        )
+    return key

@@ -1,0 +1,266 @@
+"""One history of a reader: its steps, an administrator who follows the advice, and the checks at the end."""
+
+import asyncio
+import re
+from typing import NamedTuple
+
+import msgspec
+from life.fix.ground import dice_of
+from life.readers.cluster import NAME, TIMEOUT_S, Cluster, Connection
+from life.readers.world import Paid, Process, Table, Target, Topic, Webhook
+from life.story import Violation
+from sequencer.reading import ReaderHost, ReaderSettings
+from sequencer.types import FrameKind
+
+_KINDS = {"table": Table, "topic": Topic, "webhook": Webhook}
+_STEPS = {
+    **{"pay": 8, "wait": 4, "kill": 2, "pause": 2, "pause_in_request": 3, "stop": 1, "elect": 1, "outage": 2},
+    **{
+        "lost_answers": 2,
+        "poison": 2,
+        "noise": 1,
+        "trim": 2,
+        "restore": 2,
+        "rebuild": 1,
+        "lose_target": 1,
+        "advice": 2,
+    },
+}
+_SETTLE_S = 45.0
+"""Longer than a takeover, the longest pause between two attempts, and the next look of a stopped reader."""
+
+
+class Setting(NamedTuple):
+    """What stays the same during a history."""
+
+    seed: int
+    kind: str
+    hop_s: float
+    has_stores: bool
+
+
+def plan(seed):
+    """Return the setting and the steps of a seed. Each step has a number from which it takes its choices."""
+    dice = dice_of(seed)
+    setting = Setting(seed, dice.choice(list(_KINDS)), dice.choice((0.001, 0.02)), dice.random() < 0.7)
+    names = dice.choices(list(_STEPS), list(_STEPS.values()), k=dice.randint(8, 30))
+    return setting, [(name, dice.getrandbits(16)) for name in names]
+
+
+class History:
+    """The real host and its readers, between the models of a cluster and of a target."""
+
+    def __init__(self, ground):
+        self.ground, self.setting, self.target = ground, ground.setting, Target(ground)
+        self.cluster = Cluster(ground, "cluster-0")
+        self.instances, self.outputs = [], {}
+        self.numbers = self.restores = self.since = 0
+        self.may_stop = {"skip"}
+        """Reasons for a stop that this history has given."""
+
+    async def play(self, steps):
+        """Play the steps, end all trouble, and check that nothing is missing."""
+        self.start()
+        self.start()
+        await asyncio.sleep(2 * TIMEOUT_S)
+        for name, number in steps:
+            self.ground.story.tell(f"{name} {number}")
+            self.ground.counts[f"step: {name}"] += 1
+            dice = dice_of(number)
+            await getattr(self, name)(dice)
+            await asyncio.sleep(dice.choice((0, 0.003, 0.05, 1)))
+        self.target.traps.clear()
+        await self.pay(dice_of(0))
+        if steps and steps[-1][1] % 2:
+            await self.noise(None)
+        for _ in range(2 * len(steps) + 2):
+            await asyncio.sleep(_SETTLE_S)
+            if not await self.advice(dice_of(0)):
+                break
+        self.check_end()
+
+    def check_end(self):
+        """Check that the reader has caught up, and says so."""
+        cluster, ledger = self.cluster, self.cluster.ledger
+        due = self.target.due(cluster, self.since, cluster.end)
+        found = [number for number, _ in self.target.rows]
+        if self.setting.kind == "webhook":
+            found = sorted(set(found) & set(due), key=due.index)
+        if found != due or (ledger.state, ledger.waiting_ns, ledger.obeyed) != ("running", 0, ledger.ordered):
+            raise Violation("the reader catches up", f"{found} instead of {due}; {ledger}")
+        if cluster.end - ledger.cursor > 1 << 20:
+            raise Violation("the hold follows the log", f"{ledger.cursor} of {cluster.end}")
+
+    def start(self):
+        """Start an instance."""
+        cluster, process, stopping = self.cluster, Process(self.ground), asyncio.Event()
+        reader = _KINDS[self.setting.kind]((self.target, cluster, process))
+        reader.start = "beginning"
+        settings = ReaderSettings(
+            cluster=cluster.uuid, addresses=(), name=NAME, instance="a", timeout_s=TIMEOUT_S
+        )
+        host = ReaderHost(settings, reader, Connection(cluster, process, has_stores=self.setting.has_stores))
+        task = asyncio.create_task(host.run(stopping))
+        task.add_done_callback(lambda _: (process.freeze(), task.cancelled() or task.result()))
+        self.instances.append((host, process, stopping, task))
+
+    def _active(self):
+        return max(self.instances, key=lambda one: one[0].turn is not None)
+
+    # Steps.
+
+    async def pay(self, dice, flaw=""):
+        """Let a service answer some causes, with several outputs for each."""
+        for _ in range(dice.randint(1, 12)):
+            cause = self.cluster.append(FrameKind.MESSAGE, b"x", schema_id=300, schema_version=1)
+            self.outputs[cause] = []
+            for _ in range(dice.randint(1, 3)):
+                self.numbers += 1
+                self.outputs[cause].append(Paid(self.numbers, flaw if dice.random() < 0.3 else ""))
+                flaw = "" if self.outputs[cause][-1].flaw else flaw
+                self._emit(cause, self.outputs[cause][-1])
+                await asyncio.sleep(dice.choice((0, 0, self.setting.hop_s)))
+
+    def _emit(self, cause, paid):
+        payload = b"\xc1" if paid.flaw == "decoder" else msgspec.msgpack.encode(paid)
+        self.cluster.append(
+            FrameKind.OUTPUT, payload, paid, source_id=7, cause=cause, schema_id=301, schema_version=1
+        )
+
+    async def poison(self, dice):
+        """Emit a message that fails."""
+        self.target.is_mended = False
+        await self.pay(dice, dice.choice(("handler", "target", "decoder")))
+
+    async def noise(self, dice):
+        """Write much log that does not concern the reader."""
+        for _ in range(5):
+            self.cluster.append(FrameKind.MESSAGE, bytes(250_000))
+
+    async def wait(self, dice):
+        """Let time pass."""
+        await asyncio.sleep(dice.choice((0.3, 3, 8, 70)))
+
+    async def kill(self, dice):
+        """Kill the active instance, and start another."""
+        self.instances.remove(instance := self._active())
+        instance[1].freeze()
+        instance[3].cancel()
+        self.start()
+
+    async def stop(self, dice):
+        """Ask the active instance to stop, and start another."""
+        self.instances.remove(instance := self._active())
+        instance[2].set()
+        self.start()
+
+    async def pause(self, dice):
+        """Pause the active instance."""
+        self._active()[1].freeze(dice.uniform(1, 12))
+
+    async def pause_in_request(self, dice):
+        """Pause the next instance that begins a request to the target."""
+        self.target.traps[dice.choice(("read", "commit"))] = lambda process: process.freeze(
+            dice.uniform(4, 12)
+        )
+        await (self.elect if dice.random() < 0.5 else self.pay)(dice)
+
+    async def elect(self, dice):
+        """Lose the leader."""
+        self.cluster.elect(dice.uniform(0.2, 4))
+
+    async def outage(self, dice):
+        """Take the target away."""
+        self.target.down_until_s = self.ground.time() + dice.choice((0.05, 2, 20))
+        await self.pay(dice)
+
+    async def lost_answers(self, dice):
+        """Let the target commit without saying so."""
+        self.target.mute_until_s = self.ground.time() + dice.choice((0.05, 2))
+        await self.pay(dice)
+
+    async def trim(self, dice):
+        """Trim the log."""
+        self.cluster.trim()
+
+    async def rebuild(self, dice):
+        """Order a rebuild, if the log is there."""
+        if self.cluster.ledger.is_known and (self.setting.has_stores or not self.cluster.ledger.floor):
+            self._rewind(0)
+
+    async def lose_target(self, dice):
+        """Lose the database, or return it to a copy of itself."""
+        target = self.target
+        if self.setting.kind != "webhook":
+            before = (target.rows, target.checkpoint) if dice.random() < 0.5 else ([], None)
+            self.may_stop |= {"no checkpoint", "needs the log"}
+            await self.pay(dice)
+            await asyncio.sleep(1)
+            if self._is_rebuilt(before[1]):
+                target.rows, target.checkpoint = before
+            await self.pay(dice)
+
+    def _is_rebuilt(self, checkpoint):
+        ledger = self.cluster.ledger
+        return bool(ledger.data) and (checkpoint is None or checkpoint.rewind == ledger.rewind)
+
+    async def restore(self, dice):
+        """Restore the cluster, with or without a loss. The old cluster and its readers may go on."""
+        if not self.setting.has_stores:
+            return
+        old, mode = self.cluster, dice.choice(("copy", "replacement"))
+        self.restores += 1
+        count = max(1, len(old.entries) - dice.choice((0, 1, 2, 5, 30)))
+        new = self.cluster = old.restore(f"cluster-{self.restores}", count, self.restores, mode)
+        new.is_inactive_copy = mode == "copy"
+        self.since = new.ledger.rewind_to if self.setting.kind == "webhook" else self.since
+        if dice.random() < 0.5:
+            old.record(is_off=True)
+        kept = {one.message for one in new.entries}
+        for entry in list(new.entries):
+            for paid in self.outputs.get(entry.at, ()):
+                if paid not in kept:
+                    self._emit(entry.at, paid)
+        self.may_stop.add("ahead")
+        before, self.instances = self.instances, []
+        self.start()
+        self.start()
+        await asyncio.sleep(dice.choice((0, 8)))
+        new.is_inactive_copy = False
+        new.record(is_off=False)
+        await asyncio.sleep(dice.choice((0, 8)))
+        for _, process, _, task in before:
+            process.freeze()
+            task.cancel()
+
+    async def advice(self, dice):
+        """Do what a stopped reader asks for, if it has a reason to stop. Return whether it had stopped."""
+        ledger, target = self.cluster.ledger, self.target
+        if ledger.state != "stopped" or ledger.obeyed != ledger.ordered:
+            return False
+        reason = next((one for one in sorted(self.may_stop) if one in ledger.problem), None)
+        self.ground.counts[f"stops: {reason}"] += 1
+        if reason is None:
+            raise Violation("a reader stops only for a reason", ledger.problem)
+        if reason == "skip":
+            at = int(re.search(rf"reader skip {NAME} (\d+)", ledger.problem)[1])
+            flaw = next(one.message.flaw for one in self.cluster.entries if one.at == at)
+            if not flaw:
+                raise Violation("a reader stops only at a poisoned message", ledger.problem)
+            if flaw == "decoder" or dice.random() < 0.5:
+                target.skipped.add(at)
+                self.cluster.order("skip", at)
+            else:
+                target.is_mended = True
+                self.cluster.order("retry")
+            return True
+        lost = (target.delivered | target.skipped) - {one.at for one in self.cluster.entries}
+        if reason == "ahead" and not any(f"message at position {at}," in ledger.problem for at in lost):
+            raise Violation("a reader stops only for a reason", ledger.problem)
+        found = re.search(r"--from (\d+)", ledger.problem)
+        self._rewind(int(found[1]) if found else 0)
+        return True
+
+    def _rewind(self, position):
+        self.cluster.order("rewind", position)
+        self.since = position

@@ -1,0 +1,33 @@
+"""Plays the seeds of histories of readers."""
+
+import logging
+import time
+import traceback
+from functools import partial
+from unittest.mock import patch
+
+from life import search
+from life.fix.ground import Ground
+from life.readers.history import History, plan
+from life.search import Outcome
+from life.story import Story, Violation
+
+
+def play(seed, kept=None, *, tells=False):
+    """Play the history of a seed, or some of its steps."""
+    setting, steps = plan(seed)
+    kept = tuple(range(len(steps))) if kept is None else tuple(kept)
+    story, began_s, broken, text = Story(), time.process_time(), "", ""
+    ground = Ground(setting, None, story, is_verbose=tells)
+    try:
+        with patch.multiple(logging.getLogger("sequencer"), handlers=[story], propagate=False):
+            ground.play(History(ground).play([steps[index] for index in kept]))
+    except Violation as violation:
+        broken, text = violation.name, str(violation)
+    except Exception as error:  # noqa: BLE001  # the other seeds go on
+        broken, text = "no crash", "".join(traceback.format_exception(error, limit=-8))
+    told = f"{setting}\n{story}" if broken or tells else ""
+    return Outcome(seed, kept, broken, text, told, ground.counts, "", time.process_time() - began_s)
+
+
+shrink = partial(search.shrink, tries=60, play=play)
