@@ -97,7 +97,7 @@ K ?=
 RUN ?=
 
 .PHONY: help setup build check fix gen unit quick test rust-tests released-builds test-rust test-python test-process test-released chaos chaos-released sim \
-	second-opinion sim-mutations life life-backups life-operator life-fix sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
+	second-opinion sim-mutations life life-backups life-operator life-fix life-readers sim-teeth bench-core soak soak-kind replay run demo story demo-down bench e2e e2e-programs e2e-down images release push audit clean
 
 help:  ## List the targets.
 	@echo "usage: make TARGET [NAME=value]"

@@ -208,6 +208,9 @@ class History:
         """Restore the cluster, with or without a loss. The old cluster and its readers may go on."""
         if not self.setting.has_stores:
             return
+        if dice.random() < 0.3:
+            await self.noise(dice)
+            await asyncio.sleep(TIMEOUT_S)
         old, mode = self.cluster, dice.choice(("copy", "replacement"))
         self.restores += 1
         count = max(1, len(old.entries) - dice.choice((0, 1, 2, 5, 30)))

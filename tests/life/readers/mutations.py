@@ -11,7 +11,7 @@ SEEDS = mutations.SEEDS
 _DELIVERER = "sequencer.reading._delivering:Deliverer"
 _RESUME = "sequencer.reading._resume"
 _TURN = "sequencer.reading._turn:Turn"
-_PASS = "sequencer.reader.dispatch:Pass"
+_NUMBERS = "sequencer.reader.dispatch:Pass"
 
 
 def _mutation(hint, needs, *edits):
@@ -21,7 +21,7 @@ def _mutation(hint, needs, *edits):
 MUTATIONS = {
     # The target fences.
     "stale-instance-claims": _mutation(
-        3,
+        13,
         "pause_in_request",
         (f"{_DELIVERER}._claim", "await turn.confirm()\n    cluster", "cluster"),
         (f"{_RESUME}:resume", "stored.token > token or stored.position > facts.end", "False"),
@@ -67,7 +67,7 @@ MUTATIONS = {
         (f"{_RESUME}:_over_gaps", "anchor=checkpoint.last", "anchor=None"),
     ),
     "idle-sink-counts-as-ahead": _mutation(
-        1, "restore", (f"{_RESUME}:resume", "< stored.last[1] <=", "< stored.position <=")
+        40, "restore", (f"{_RESUME}:resume", "< stored.last[1] <=", "< stored.position <=")
     ),
     "rebuild-is-done-twice": _mutation(1, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return False")),
     "old-cluster-repeats-a-rebuild": _mutation(
@@ -93,12 +93,12 @@ MUTATIONS = {
         1, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")
     ),
     "undecodable-message-is-skipped": _mutation(
-        11, "poison", (f"{_PASS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
+        11, "poison", (f"{_NUMBERS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
     ),
     # Keys.
-    "numbers-begin-again-in-each-batch": _mutation(1, "pay", (f"{_PASS}.calls", "", "self._counts.clear()")),
+    "numbers-begin-again-in-each-batch": _mutation(1, "pay", (f"{_NUMBERS}.calls", "", "self._counts.clear()")),
     "outputs-of-an-older-cause-are-numbered": _mutation(
-        16, "restore", (f"{_PASS}.calls", " and cause >= since", "")
+        75, "restore", (f"{_NUMBERS}.calls", " and cause >= since", "")
     ),
 }
 

@@ -1,4 +1,4 @@
-"""The outside world of a history: processes that freeze, and a target that fails, with the properties of its effects."""
+"""The outside world of a history: processes that freeze, and a target that fails, and checks each effect."""
 
 import asyncio
 

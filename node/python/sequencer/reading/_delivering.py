@@ -24,15 +24,14 @@ from sequencer.reader import Checkpoint, EffectRefused, Reader, Sink, StopReadin
 from sequencer.reader.dispatch import Dispatcher, Pass
 from sequencer.reading._backlog import Backlog
 from sequencer.reading._resume import lost_history, resume
-from sequencer.reading._turn import POLL_S, REPORT_S, Turn, TurnOver, describe, is_outage
+from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver, describe, is_outage
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, SCHEMA_ID, TIMESTAMP_NS
 from sequencer.types import Position
 
 _LOG = logging.getLogger(__name__)
 _IDLE_BYTES: Final = 1 << 20
-_IDLE_S: Final = 60.0
-"""Without messages, the checkpoint follows the log after so many bytes, or after this time."""
+"""Without messages, the checkpoint follows the log after so many bytes, and before each idle report."""
 
 
 class _Failed(Exception):
@@ -122,7 +121,7 @@ class Deliverer:
                 turn.waiting_ns, behind = 0, backlog.end - checkpoint.position
                 if turn.problem_at < max(backlog.end, checkpoint.position) or not turn.problem_at:
                     turn.recover()
-                is_due = behind >= _IDLE_BYTES or (behind > 0 and now() - moved_s >= _IDLE_S)
+                is_due = behind >= _IDLE_BYTES or (behind > 0 and now() - moved_s >= IDLE_REPORT_S - 2 * REPORT_S)
                 if not is_due or (newest := backlog.anchor) is None:
                     continue
                 anchor = newest.at, newest.end, newest.time_ns
@@ -200,7 +199,7 @@ class Deliverer:
                     "a message has failed", extra={"facts": {"position": failure.first}}, exc_info=error
                 )
                 raise self._poisoned(turn, suspects[0], error) from error
-        await turn.back_off(error, failure.first, is_suspect=bool(suspects))
+        await turn.back_off(error, failure.first, failures=self._failures[1] if suspects else 0)
 
     def _poisoned(self, turn: Turn, item: Input, error: Exception) -> StopReading:
         name, at = turn.settings.name, item[AT]

@@ -27,6 +27,7 @@ POLL_S: Final = 0.25
 """Interval at which an instance asks the leader for its role and for orders."""
 REPORT_S: Final = 2.0
 """Longest interval between two cursor records while there is progress, work or trouble."""
+IDLE_REPORT_S: Final = 60.0
 _BACKOFF_S: Final = (0.1, 10.0)
 _LOOK_AGAIN_S: Final = 30.0
 _PROBLEM_BYTES_MAX: Final = 1000
@@ -183,14 +184,16 @@ class Turn:
             except Exception as error:  # noqa: BLE001  # the work is the user's, and the target may fail in any way
                 await self.back_off(error)
 
-    async def back_off(self, error: Exception, at: int = 0, *, is_suspect: bool = False) -> None:
+    async def back_off(self, error: Exception, at: int = 0, *, failures: int = 0) -> None:
         """Report a failure that may pass, and wait before the next attempt; an order ends the wait.
 
         Args:
             at: Position of the first message that waits.
-            is_suspect: The reader will soon stop at it, or get past it.
+            failures: Number of times that this message has failed; 0 for an outage.
         """
-        if not is_suspect:
+        if failures:
+            self._backoff_s = min(_BACKOFF_S[0] * 2 ** min(failures - 1, 16), _BACKOFF_S[1])
+        else:
             self._obeyed = max(self._obeying, self._obeyed)
         self.counts["failures"] += 1
         problem = _cut(describe(error))
@@ -214,7 +217,7 @@ class Turn:
             return True
         if self.has_news:
             return age_s >= self.store_every_s
-        return age_s >= REPORT_S and (self.waiting_ns > 0 or self.state != "running")
+        return age_s >= (REPORT_S if self.waiting_ns or self.state != "running" else IDLE_REPORT_S)
 
     def _progress(self) -> Progress:
         return Progress(
@@ -253,9 +256,8 @@ def describe(error: BaseException) -> str:
         return str(error)
     places = traceback.extract_tb(error.__traceback__)
     own = [one for one in places if "site-packages" not in one.filename and "/lib/python" not in one.filename]
-    place = (own or places or [None])[-1]
-    where = "" if place is None else f" in {Path(place.filename).name}, line {place.lineno}"
-    return f"{type(error).__name__}{where}"
+    where = [f" in {Path(place.filename).name}, line {place.lineno}" for place in (own or places)[-1:]]
+    return type(error).__name__ + "".join(where)
 
 
 def _cut(text: str) -> str:
