@@ -185,6 +185,7 @@ class Reconciler:
         seen = await observe_cluster(self._api, self._admin, found, self._now())
         facts = replace(
             seen.facts,
+            read_at=self._now(),
             writes=self._writes.get(key, UNKNOWN),
             operator_namespace=self._lease.namespace,
             default_image=self._node_image,
@@ -213,7 +214,7 @@ class Reconciler:
 
     async def _service(self, key: Key, found: JsonObject) -> bool:
         seen = await observe_service(self._api, self._admin, found, self._now())
-        facts = replace(seen.facts, writes=self._writes.get(key, UNKNOWN))
+        facts = replace(seen.facts, read_at=self._now(), writes=self._writes.get(key, UNKNOWN))
         if facts.awaits_permissions:
             self.wake(("SequencerCluster", key[1], facts.spec.cluster_ref))
         judged = judge_service(facts)

@@ -370,6 +370,8 @@ class ClusterFacts:
     backup: BackupFacts | None = None
     """What that pod reports; None while it does not answer."""
     references: dict[Reference, Content] = field(default_factory=dict)
+    read_at: datetime | None = None
+    """End of the observation, which has begun at `now`; None if it has taken no time."""
     restoring: dict[int, str] = field(default_factory=dict)
     """Current step of each member that restores a backup, as a clause."""
     writes: Writes = field(default_factory=Writes)
@@ -455,6 +457,8 @@ class ServiceFacts:
     """User of its members. They share their log and their sockets only with processes of that user."""
     references: dict[Reference, Content] = field(default_factory=dict)
     """Secrets and ConfigMaps that the replicas of any version read."""
+    read_at: datetime | None = None
+    """End of the observation, which has begun at `now`; None if it has taken no time."""
     replaces_lost: bool = False
     """`placement.replaceLost` of that cluster, or its default."""
     lost_claims: tuple[tuple[PodFacts, LostClaim | None], ...] = ()

@@ -3,7 +3,7 @@
 1. The status records a digest of each content, and when it last changed. The first record has no time, so an upgrade of
    the operator restarts no pod.
 2. A pod that is older than a change of its content is outdated, and is replaced in the usual order. Live mounts are
-   exempt.
+   exempt. Kubernetes records whole seconds, so a pod of the second in which the change was seen counts as older.
 3. Missing content keeps its record. So nothing restarts if it comes back unchanged.
 
 Invariant: no running pod is stopped while its successor would lack a Secret, a ConfigMap, a key, its service
@@ -96,17 +96,21 @@ def _selected(*selectors: KeySelector | ObjectSelector | None) -> Iterator[Refer
 
 
 def judge_references(
-    before: list[ReferenceState] | None, contents: Contents, now: datetime
+    before: list[ReferenceState] | None, contents: Contents, read_at: datetime
 ) -> list[ReferenceState] | None:
-    """Return the records for the status; None if the pods read nothing."""
+    """Return the records for the status; None if the pods read nothing.
+
+    Args:
+        read_at: A time after `contents` were read, and so after every change that they show.
+    """
     known = {one.name: one for one in before or ()}
     records = {one.title: known[one.title] for one in contents if one.title in known}
     for reference, content in contents.items():
         old = known.get(reference.title)
         if content.missing or not content.digest or (old is not None and old.digest == content.digest):
             continue
-        # The API server records no time for the removal of a key. A pod of the current second has the new content.
-        time = max(filter(None, (content.written_at, now - _RESOLUTION)))
+        # The API server records no time for the removal of a key, or of an optional object.
+        time = max(filter(None, (content.written_at, read_at)))
         records[reference.title] = ReferenceState(
             name=reference.title, digest=content.digest, changed_at=None if old is None else write_time(time)
         )
@@ -118,6 +122,11 @@ def changed_at(records: list[ReferenceState] | None, used: Iterable[Reference]) 
     titles = {one.title for one in used if not one.is_live}
     times = (one.changed_at for one in records or () if one.name in titles)
     return max(map(parse_time, filter(None, times)), default=None)
+
+
+def is_too_recent(change: datetime | None, now: datetime) -> bool:
+    """Return whether a pod that is created now would still count as older than a change, and be replaced again."""
+    return change is not None and abs(now - change) < _RESOLUTION
 
 
 def find_missing(contents: Contents, used: Iterable[Reference]) -> str:

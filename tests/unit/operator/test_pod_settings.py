@@ -110,12 +110,20 @@ def running(fields, **more):
     return look(facts, pin="first", other="first")
 
 
-def look(facts, **data):
-    """Return the facts of the next round, in which each object has this data, or is missing."""
+def see(facts, **data):
+    """Return the facts after a round at the same time, in which each object has this data, or is missing."""
     found = {"data": data} if data else None
-    contents = {one: content_of(one, found, "key") for one in all_references(facts)}
-    facts = replace(facts, references=contents, now=facts.now + timedelta(seconds=10))
+    facts = replace(facts, references={one: content_of(one, found, "key") for one in all_references(facts)})
     return replace(facts, status=judge_service(facts))
+
+
+def later(facts, seconds):
+    return replace(facts, now=facts.now + timedelta(seconds=seconds), read_at=None)
+
+
+def look(facts, **data):
+    """Return the facts a second after the next round."""
+    return later(see(later(facts, 10), **data), 1)
 
 
 def changes(facts):
@@ -142,6 +150,18 @@ def test_changed_content_replaces_one_replica_at_a_time(way):
         replace(facts, pods=(replace(first, created_at=facts.now), second)), pin="second", other="first"
     )
     assert (changes(facts), facts.status.phase) == ([], "Ready")
+
+
+@pytest.mark.parametrize("round_s", [0, 3])
+def test_a_pod_that_starts_just_before_a_change_is_replaced_once(round_s):
+    facts = later(running(WAYS["variables"]), 10)
+    # The round begins, the pods start, a key is removed, and the operator reads the Secret.
+    began = facts.now + timedelta(seconds=round_s)
+    pods = tuple(replace(pod, created_at=began) for pod in facts.pods)
+    facts = see(replace(facts, pods=pods, read_at=began + timedelta(seconds=0.9)), pin="first")
+    assert facts.status.phase == "Updating"
+    assert changes(later(facts, round_s + 0.9)) == [], "a successor of this second would count as outdated"
+    assert changes(later(facts, round_s + 1)) == ["till-1"]
 
 
 def test_a_live_mount_must_exist_but_its_changes_replace_no_pod():
@@ -228,7 +248,7 @@ def look_at_cluster(facts, **data):
     reference = Reference("Secret", "store")
     content = content_of(reference, {"data": data} if data else None, "key")
     facts = replace(facts, references={reference: content}, now=facts.now + timedelta(seconds=10))
-    return replace(facts, status=judge_cluster(facts))
+    return later(replace(facts, status=judge_cluster(facts)), 1)
 
 
 def of_archiver(facts):
@@ -240,6 +260,11 @@ def test_the_archiver_gets_new_credentials_and_keeps_running_without_any():
     assert of_archiver(facts) == []
     changed = look_at_cluster(facts, key="second")
     assert of_archiver(changed) == [DeletePod]
+    seen = later(changed, -1)
+    assert of_archiver(seen) == [], "a successor of this second would count as outdated"
+    assert of_archiver(replace(changed, backup_pod=replace(facts.backup_pod, created_at=seen.now))) == [
+        DeletePod
+    ]
     assert of_archiver(replace(changed, backup_pod=replace(facts.backup_pod, created_at=changed.now))) == []
     spec = facts.spec.model_copy(update={"pod": facts.spec.pod.model_copy(update={"labels": {"a": "b"}})})
     assert of_archiver(replace(facts, spec=spec)) == [ApplyObject]

@@ -36,7 +36,7 @@ from sequencer_operator.plan.names import (
 from sequencer_operator.plan.node_config import ADMIN_TOKEN_KEY, wildcard
 from sequencer_operator.plan.permissions import BACKUP, pod_tls
 from sequencer_operator.plan.pod_parts import add_settings, locked_down, unprivileged_pod, with_certificate
-from sequencer_operator.plan.references import changed_at, find_missing, judge_references
+from sequencer_operator.plan.references import changed_at, find_missing, is_too_recent, judge_references
 from sequencer_operator.plan.store_variables import store_credentials, store_variables
 
 STATUS_PORT: Final = 9464
@@ -72,8 +72,11 @@ def plan_backup(facts: ClusterFacts, identity: Identity) -> list[Action]:
     pod = facts.backup_pod
     if pod is None or pod.is_deleting:
         return []
-    records = judge_references(facts.status.references, facts.references, facts.now)
-    changes = (changed_at(records, facts.references), addresses_outdated_at(identity))
+    records = judge_references(facts.status.references, facts.references, facts.read_at or facts.now)
+    change = changed_at(records, facts.references)
+    if is_too_recent(change, facts.now):
+        return []
+    changes = (change, addresses_outdated_at(identity))
     # Kubernetes 1.35.0 to 1.35.3 does not update a pod that is not ready.
     if any(map(pod.is_older, changes)) or (pod.template != template and not pod.is_ready):
         return [DeletePod(name=pod.name, uid=pod.uid, member=None, reason=Reason.OUTDATED)]

@@ -103,7 +103,7 @@ def judge_cluster(facts: ClusterFacts) -> SequencerClusterStatus:
         versions=judge_versions(facts, identity, health),
         backup=backup_state(facts),
         restore=identity.restore,
-        references=judge_references(facts.status.references, facts.references, facts.now),
+        references=judge_references(facts.status.references, facts.references, facts.read_at or facts.now),
         tls=tls_status(facts, identity),
         performance=hosts.status,
         conditions=_merge(facts, [*_claims(facts, identity, health, operation, rejected), hosts.claim]),

@@ -13,7 +13,7 @@ Invariant: a replacement never stops the last replica that answers, if `replicas
 `RollingUpdate` can do that, since it replaces the last pod first, even if no other pod is ready.
 """
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from sequencer_operator.api.pods import ReferenceState
 from sequencer_operator.api.service import ServiceKind
@@ -24,6 +24,7 @@ from sequencer_operator.plan.references import (
     Reference,
     changed_at,
     find_missing,
+    is_too_recent,
     judge_references,
     replica_references,
 )
@@ -46,9 +47,12 @@ def is_outdated(facts: ServiceFacts, pod: PodFacts, template: str) -> bool:
         return True
     # A restart could make a pending switch fail.
     is_switching = facts.log is not None and facts.log.is_switching and not pod.trouble
-    used = replica_references(facts.spec, facts.backup)
-    changes = (changed_at(reference_records(facts), used), addresses_outdated_at(facts.identity))
+    changes = (_content_changed_at(facts), addresses_outdated_at(facts.identity))
     return not is_switching and any(map(pod.is_older, changes))
+
+
+def _content_changed_at(facts: ServiceFacts) -> datetime | None:
+    return changed_at(reference_records(facts), replica_references(facts.spec, facts.backup))
 
 
 def all_references(facts: ServiceFacts) -> list[Reference]:
@@ -59,7 +63,7 @@ def all_references(facts: ServiceFacts) -> list[Reference]:
 
 def reference_records(facts: ServiceFacts) -> list[ReferenceState] | None:
     """Return the records of all Secrets and ConfigMaps, for the status."""
-    return judge_references(facts.status.references, facts.references, facts.now)
+    return judge_references(facts.status.references, facts.references, facts.read_at or facts.now)
 
 
 def lacks_content(facts: ServiceFacts) -> bool:
@@ -77,7 +81,7 @@ def plan_replacements(facts: ServiceFacts, template: str) -> list[Action]:
     ]
     if broken:
         return [_delete(pod, Reason.BROKEN) for pod in broken]
-    if lacks_content(facts):
+    if lacks_content(facts) or is_too_recent(_content_changed_at(facts), facts.now):
         return []
     if not outdated or len(facts.pods) < facts.spec.replicas or any(pod.is_deleting for pod in facts.pods):
         return []
