@@ -45,9 +45,14 @@ impl World {
         if wanted < replica.required_version() {
             self.stats.hit("downgrades refused");
         }
-        let version = wanted.max(replica.required_version());
+        self.set_release(node, wanted.max(replica.required_version()));
+    }
+
+    fn set_release(&mut self, node: usize, version: ClusterVersion) {
         if std::mem::replace(&mut self.releases.supported[node], version) != version {
+            // Messages to the other release end with their connections: those on their way, and those that have arrived during a pause.
             self.releases.changed_at[node] = self.queued;
+            self.nodes[node].held.clear();
         }
         for other in 0..self.nodes.len() {
             for (from, to) in [(node, other), (other, node)] {
@@ -106,5 +111,49 @@ impl World {
             )),
             _ => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Down;
+    use crate::trace::Trace;
+
+    /// Three members of the new release with a leader; no actors and no faults.
+    fn quiet_cluster() -> World {
+        let mut worlds = (1..).map(|seed| World::new(seed, true, Trace::off()));
+        let mut world = worlds.find(|world| world.nodes.len() == 3).expect("most seeds have three members");
+        world.profile.ambush = None;
+        for node in 0..3 {
+            world.start(node);
+            world.set_release(node, ClusterVersion::NEWEST);
+        }
+        world.run_until(3_000 * MS);
+        world
+    }
+
+    fn version_of_log(world: &World, node: usize) -> Option<ClusterVersion> {
+        world.nodes[node].replica.as_ref().map(|replica| replica.core().ledger().version())
+    }
+
+    #[test]
+    fn a_member_that_is_killed_in_a_pause_and_downgraded_gets_no_message_for_its_former_release() {
+        let mut world = quiet_cluster();
+        let leader = world.leader().expect("a cluster without faults has a leader");
+        let member = (leader + 1) % 3;
+        world.nodes[member].paused_until_ns = u64::MAX;
+        assert!(world.finalize());
+        world.take_down(member, Some(Down::Restarting));
+        world.run_until(world.now_ns + 50 * MS);
+        assert!(!world.nodes[member].held.is_empty(), "the finalization has arrived");
+
+        world.start(member);
+        world.set_release(member, ClusterVersion::FIRST);
+        world.resume(member);
+        world.run_until(world.now_ns + 1_000 * MS);
+        assert_eq!(world.checker.violation(), None);
+        assert_eq!(version_of_log(&world, leader), Some(ClusterVersion::NEWEST));
+        assert_eq!(version_of_log(&world, member), Some(ClusterVersion::FIRST));
     }
 }

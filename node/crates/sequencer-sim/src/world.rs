@@ -274,7 +274,7 @@ impl World {
             || (self.served_after_healing && self.unfinished() == 0 && self.is_converged())
     }
 
-    fn run_until(&mut self, end_ns: u64) {
+    pub(crate) fn run_until(&mut self, end_ns: u64) {
         while self.checker.violation().is_none() {
             match self.queue.peek() {
                 Some(Reverse(due)) if due.at_ns <= end_ns => {}
