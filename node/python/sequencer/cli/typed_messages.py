@@ -3,20 +3,18 @@
 The functions import the SDK when they need it, because it loads slowly.
 """
 
-from pathlib import Path
+import contextlib
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
 
-from sequencer._text_files import parse_toml, read_text_file
+from sequencer._project import read_types
 from sequencer.cli.output import print_note
 from sequencer.errors import ConfigError, FailedError
 
 if TYPE_CHECKING:
     from sequencer.state_machine.message_types import MessageTypes
-
-_PROJECT = Path("pyproject.toml")
 
 TypesOption = Annotated[
     list[str] | None,
@@ -38,7 +36,7 @@ def load_types(names: list[str] | None) -> "MessageTypes | None":
         ConfigError: A named module cannot be imported.
     """
     try:
-        wanted = names or _project_types()
+        wanted = names or read_types()
         return import_types(wanted) if wanted else None
     except ConfigError as error:
         if names:
@@ -58,13 +56,23 @@ def import_types(names: list[str]) -> "MessageTypes":
 
 
 def machine_types(modules: list[str]) -> "MessageTypes":
-    """Return the message classes in the modules of state machines, and those of the project."""
-    types = import_types(modules)
+    """Return the message classes in the modules of state machines, and those of the project.
+
+    A module that cannot be imported is left out, because the code of one service may be broken while the others run.
+    """
+    types = import_types([])
+    for module in modules:
+        with contextlib.suppress(ConfigError):
+            _merge(types, import_types([module]))
     if (project := load_types(None)) is not None:
-        for struct in project.classes.values():
-            types.add(struct)
-        types.services |= project.services
+        _merge(types, project)
     return types
+
+
+def _merge(types: "MessageTypes", more: "MessageTypes") -> None:
+    for struct in more.classes.values():
+        types.add(struct)
+    types.services |= more.services
 
 
 def load_message_class(name: str) -> type[msgspec.Struct]:
@@ -75,15 +83,3 @@ def load_message_class(name: str) -> type[msgspec.Struct]:
     if not issubclass(found, msgspec.Struct):
         raise FailedError(f"{name} is not a message class, because it is not a msgspec.Struct.")
     return found
-
-
-def _project_types() -> list[str]:
-    try:
-        settings = parse_toml(read_text_file(_PROJECT))
-        return msgspec.convert(settings.get("tool", {}).get("sequencer", {}).get("types", []), list[str])
-    except FileNotFoundError:
-        return []
-    except (OSError, ValueError, AttributeError, msgspec.ValidationError) as error:
-        raise ConfigError(
-            f"tool.sequencer.types in {_PROJECT} cannot be read: {error}.", path="types"
-        ) from error

@@ -1,0 +1,350 @@
+"""Reads the list of a project: the tables below `tool.sequencer` in its pyproject.toml.
+
+`sequencer dev`, `manifests`, `replay`, `lint` and `MemoryLog.from_project` all use this list. Reading it imports none
+of the project's code. A misspelt table or field would drop a service or a setting unnoticed, so it is refused.
+"""
+
+import os
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, TypeVar
+
+import msgspec
+
+from sequencer._text_files import parse_toml, read_text_file
+from sequencer.errors import ConfigError
+
+_T = TypeVar("_T")
+PROJECT_FILE: Final = Path("pyproject.toml")
+SPEC_FIELDS: Final = frozenset(
+    {
+        *("agree", "args", "badInput", "canary", "clientSchemas", "clusterRef", "config", "deletionPolicy"),
+        *("entrypoints", "env", "envFrom", "image", "imagePullPolicy", "imagePullSecrets", "kind", "mounts"),
+        *("network", "paused", "placement", "pod", "publish", "replicas", "resources", "restart", "start"),
+        *("startsWith", "state", "terminationGraceSeconds", "version"),
+    }
+)
+"""Fields of the spec of a `StateMachineService`. A contract test compares them with the operator's."""
+_OF_MACHINES: Final = {"agree", "badInput", "clientSchemas", "entrypoints", "start"}
+_FIELDS: Final[Mapping[str, Collection[str]]] = {
+    "services": SPEC_FIELDS - {"config", "network"},
+    "gateways": SPEC_FIELDS - _OF_MACHINES | {"entrypoint"},
+    "readers": SPEC_FIELDS - _OF_MACHINES - {"network"} | {"entrypoint", "needs"},
+    "programs": {"command", "env", "needs", "port"},
+}
+_NAME: Final = re.compile(r"[a-z]([-a-z0-9]{0,38}[a-z0-9])?")
+_ENTRYPOINT: Final = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*", re.ASCII)
+_VARIABLE: Final = re.compile(r"\$\{(\w+)(?::-([^}]*))?\}", re.ASCII)
+_NO_SERVICE: Final = (
+    f"{PROJECT_FILE} names no service. Add a table [tool.sequencer.services.NAME] with the line "
+    'entrypoints = ["module:Class"].'
+)
+_REQUIRED: Final[Any] = object()
+_Words = Annotated[list[str], msgspec.Meta(min_length=1)]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Entry:
+    """One table of the list.
+
+    Attributes:
+        path: Name of the table, such as `tool.sequencer.services.accounts`.
+        table: Its fields as they are written, with those that only Kubernetes reads.
+    """
+
+    name: str
+    path: str = ""
+    table: Mapping[str, Any] = field(default_factory=dict, compare=False)
+
+    def error(self, text: str) -> ConfigError:
+        """Return an error about this table."""
+        return ConfigError(f"[{self.path}] in {PROJECT_FILE}: {text}", path=self.path)
+
+    def read(self, key: str, kind: Any, default: _T = _REQUIRED) -> _T:  # noqa: ANN401  # any annotation
+        """Return a field of the table.
+
+        Raises:
+            ConfigError: The field has another type, or is missing and has no default.
+        """
+        if key not in self.table:
+            if default is _REQUIRED:
+                raise self.error(f"the field {key} is missing.")
+            return default
+        try:
+            value: _T = msgspec.convert(self.table[key], kind)
+        except msgspec.ValidationError as error:
+            choices = getattr(kind, "__args__", ()) if getattr(kind, "__origin__", None) is Literal else ()
+            advice = f" Write {' or '.join(map(repr, choices))}." if choices else ""
+            raise self.error(f"the field {key} is invalid: {error}.{advice}") from error
+        return value
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServiceEntry(Entry):
+    """A service. Without `client_schemas`, clients may send what it handles and no service emits."""
+
+    entrypoints: tuple[str, ...]
+    version: int = 1
+    start: str = "registration"
+    bad_input: str = "skip"
+    client_schemas: tuple[int, ...] | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class EdgeEntry(Entry):
+    """A group of gateways, or a reader.
+
+    Attributes:
+        config: Its settings, or the path of their TOML file in the project.
+        needs: Environment variables without which `sequencer dev` leaves it out.
+    """
+
+    entrypoint: str
+    config: dict[str, Any] | str | None = None
+    needs: tuple[str, ...] = ()
+
+    def read_config(self, directory: Path = Path()) -> dict[str, Any]:
+        """Return its settings, given the directory of the project.
+
+        Raises:
+            ConfigError: Their file cannot be read.
+        """
+        if not isinstance(self.config, str):
+            return self.config or {}
+        try:
+            return parse_toml(read_text_file(directory / self.config))
+        except (OSError, ValueError) as error:
+            raise self.error(f"{self.config} cannot be read: {getattr(error, 'strerror', error)}.") from error
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProgramEntry(Entry):
+    """Another process that `sequencer dev` runs. Its texts may name environment variables; see `expand_variables`."""
+
+    command: tuple[str, ...]
+    env: dict[str, str] = field(default_factory=dict)
+    port: int | str | None = None
+    needs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Project:
+    """The list of a project, in the order of its file. Each name occurs once."""
+
+    services: tuple[ServiceEntry, ...] = ()
+    gateways: tuple[EdgeEntry, ...] = ()
+    readers: tuple[EdgeEntry, ...] = ()
+    programs: tuple[ProgramEntry, ...] = ()
+    cluster: dict[str, Any] | None = None
+
+    @property
+    def entries(self) -> tuple[Entry, ...]:
+        """All tables that name something to run."""
+        return (*self.services, *self.gateways, *self.readers, *self.programs)
+
+    def chosen_services(self, names: Collection[str]) -> list[ServiceEntry]:
+        """Return the named services, or all without names.
+
+        Raises:
+            ConfigError: A name is unknown, or there is no service.
+        """
+        if not self.services:
+            raise ConfigError(_NO_SERVICE, path="services")
+        return [self.service(name) for name in dict.fromkeys(names)] or [*self.services]
+
+    def service(self, name: str) -> ServiceEntry:
+        """Return a service, or raise a `ConfigError` that lists the others."""
+        return named(self.services, name, "service")
+
+
+_E = TypeVar("_E", bound=Entry)
+
+
+def named(entries: Collection[_E], name: str, kind: str) -> _E:
+    """Return the entry with a name, or raise a `ConfigError` that lists the others."""
+    known = {one.name: one for one in entries}
+    if name not in known:
+        text = f"{PROJECT_FILE} has no {kind} {name!r}.{_suggestion(name, known)}"
+        raise ConfigError(f"{text} Its {kind}s: {', '.join(known) or 'none'}.", path=f"{kind}s")
+    return known[name]
+
+
+def read_project(directory: Path = Path()) -> Project:
+    """Read the list of the project in a directory. Without a file or without tables, the list is empty.
+
+    Raises:
+        ConfigError: The file cannot be read, or a table is wrong.
+    """
+    top = _top(directory)
+    _check_fields(top, {*_FIELDS, "types", "cluster"})
+    top.read("types", list[str], [""])
+    tables = {kind: _tables(top, kind) for kind in _FIELDS}
+    # A table in `services` that has the fields of a gateway is one.
+    moved = [one for one in tables["services"] if "configFile" in one.table or "network" in one.table]
+    project = Project(
+        services=tuple(_service(one) for one in tables["services"] if one not in moved),
+        gateways=(*map(gateway_in_services, moved), *(_edge(one, "gateways") for one in tables["gateways"])),
+        readers=tuple(_edge(one, "readers") for one in tables["readers"]),
+        programs=tuple(map(_program, tables["programs"])),
+        cluster=top.read("cluster", dict[str, Any], None),
+    )
+    first: dict[str, Entry] = {}
+    for one in project.entries:
+        if first.setdefault(one.name, one) is not one:
+            raise one.error(f"[{first[one.name].path}] has the same name. Rename one of them.")
+    return project
+
+
+def require_project(directory: Path = Path()) -> Project:
+    """As `read_project`, but an empty list is a `ConfigError` that says what to add."""
+    if (project := read_project(directory)).entries:
+        return project
+    text = f"There is no {PROJECT_FILE} here. Run the command in your project; `sequencer new` writes one."
+    raise ConfigError(_NO_SERVICE if (directory / PROJECT_FILE).exists() else text, path="services")
+
+
+def listed_services(words: Collection[str]) -> list[ServiceEntry] | None:
+    """Return the services of the current directory that a command line names; all of them if it names none.
+
+    Returns:
+        None if the words are meant as classes.
+
+    Raises:
+        ConfigError: The list is invalid, or lacks a service.
+    """
+    if not all(map(_NAME.fullmatch, words)) or (words and not read_project().services):
+        return None
+    return require_project().chosen_services(words)
+
+
+def read_types(directory: Path = Path()) -> list[str]:
+    """Return `tool.sequencer.types`, whatever the other tables contain.
+
+    Raises:
+        ConfigError: The file or this field cannot be read.
+    """
+    return _top(directory).read("types", list[str], list[str]())
+
+
+def check_name(name: str, path: str) -> None:
+    """Raise a `ConfigError` unless Kubernetes takes the name, so that a project keeps its names there."""
+    if not _NAME.fullmatch(name):
+        place = f"[{path}] in {PROJECT_FILE}: " if path.startswith("tool.") else ""
+        raise ConfigError(
+            f"{place}{name!r} cannot be the name of a resource. Use at most 40 of a-z, 0-9 and -, with a letter first.",
+            path=path,
+        )
+
+
+def expand_variables(text: str, variables: Mapping[str, str] = os.environ) -> str:
+    """Replace `${NAME}` and `${NAME:-default}`. As in a shell, the default also replaces an empty value.
+
+    Raises:
+        ConfigError: A variable without a default is not set.
+    """
+
+    def value(found: re.Match[str]) -> str:
+        name, default = found.groups()
+        if default is None and name not in variables:
+            raise ConfigError(
+                f"The variable {name} is not set. Set it, or write ${{{name}:-default}}.", path=name
+            )
+        return variables[name] if default is None else variables.get(name) or default
+
+    return _VARIABLE.sub(value, text)
+
+
+def _top(directory: Path) -> Entry:
+    try:
+        tree = parse_toml(read_text_file(directory / PROJECT_FILE))
+    except FileNotFoundError:
+        tree = {}
+    except (OSError, ValueError) as error:
+        why = getattr(error, "strerror", error)
+        raise ConfigError(f"{PROJECT_FILE} cannot be read: {why}.", path="tool.sequencer") from error
+    tool = tree.get("tool")
+    tools = Entry(name="", path="tool", table=tool if isinstance(tool, dict) else {})
+    return Entry(name="", path="tool.sequencer", table=tools.read("sequencer", dict[str, Any], {}))
+
+
+def _tables(top: Entry, kind: str) -> list[Entry]:
+    entries = []
+    for name, table in top.read(kind, dict[str, Any], dict[str, Any]()).items():
+        if not isinstance(table, dict):
+            raise top.error(f"{kind}.{name} is not a table. Write it below [{top.path}.{kind}.NAME].")
+        entries.append(Entry(name=name, path=f"{top.path}.{kind}.{name}", table=table))
+        check_name(name, entries[-1].path)
+    return entries
+
+
+def _suggestion(word: str, known: Collection[str]) -> str:
+    spelt = {one.lower(): one for one in known}
+    close = get_close_matches(word.lower().replace("_", ""), spelt, n=1, cutoff=0.7)
+    return f" Did you mean {spelt[close[0]]}?" if close else ""
+
+
+def _check_fields(entry: Entry, known: Collection[str]) -> None:
+    for key in entry.table:
+        if key not in known:
+            advice = _suggestion(key, known) or f" Its fields: {', '.join(sorted(known))}."
+            raise entry.error(f"this table takes no {key}.{advice}")
+
+
+def _entrypoint(entry: Entry, text: str) -> str:
+    if not _ENTRYPOINT.fullmatch(text):
+        raise entry.error(f"{text!r} is no entrypoint. Write module:Class.")
+    return text
+
+
+def _service(entry: Entry) -> ServiceEntry:
+    _check_fields(entry, _FIELDS["services"])
+    schemas: list[int] | None = entry.read("clientSchemas", list[int], None)
+    entrypoints: list[str] = entry.read("entrypoints", _Words)
+    return ServiceEntry(
+        **vars(entry),
+        entrypoints=tuple(_entrypoint(entry, one) for one in entrypoints),
+        version=entry.read("version", Annotated[int, msgspec.Meta(ge=1)], 1),
+        start=entry.read("start", Literal["registration", "history"], "registration"),
+        bad_input=entry.read("badInput", Literal["Skip", "Stop"], "Skip").lower(),
+        client_schemas=None if schemas is None else tuple(schemas),
+    )
+
+
+def _edge(entry: Entry, kind: str) -> EdgeEntry:
+    _check_fields(entry, _FIELDS[kind])
+    return EdgeEntry(
+        **vars(entry),
+        entrypoint=_entrypoint(entry, entry.read("entrypoint", str)),
+        config=entry.read("config", dict[str, Any] | str, None),
+        needs=entry.read("needs", tuple[str, ...], ()),
+    )
+
+
+def gateway_in_services(entry: Entry) -> EdgeEntry:
+    """Return the gateway that a table in `services` describes, with `entrypoints` and `configFile`."""
+    _check_fields(entry, {*_FIELDS["gateways"], "entrypoints", "configFile"} - {"entrypoint", "config"})
+    entrypoints: list[str] = entry.read("entrypoints", _Words)
+    if len(entrypoints) > 1:
+        raise entry.error("a gateway must be the only entrypoint. Give it a table of its own.")
+    return EdgeEntry(
+        name=entry.name,
+        path=entry.path,
+        table=entry.table,
+        entrypoint=_entrypoint(entry, entrypoints[0]),
+        config=entry.read("configFile", str, None),
+    )
+
+
+def _program(entry: Entry) -> ProgramEntry:
+    _check_fields(entry, _FIELDS["programs"])
+    command: list[str] = entry.read("command", _Words)
+    return ProgramEntry(
+        **vars(entry),
+        command=tuple(command),
+        env=entry.read("env", dict[str, str], {}),
+        port=entry.read("port", int | str, None),
+        needs=entry.read("needs", tuple[str, ...], ()),
+    )
