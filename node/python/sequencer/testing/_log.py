@@ -1,8 +1,9 @@
 """In-memory log for tests: what clients and an operator do to it. `_leader` orders and delivers the frames."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
 import msgspec
 
@@ -24,6 +25,7 @@ from sequencer.state_machine.query_failures import read_failure
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
 from sequencer.testing._leader import MemoryLeader
+from sequencer.testing._project_code import ProjectCode
 from sequencer.testing._reading import TestedReader
 from sequencer.testing._replicas import Replicas
 from sequencer.testing._service import TestedService, read_answer
@@ -56,12 +58,82 @@ class MemoryLog(MemoryLeader):
         self._unnumbered: dict[int, str] = {}
         """Names by id of the services that were started without an id, or with 1."""
         self._sequences: dict[int, int] = {}
+        self._named: dict[str, TestedService] = {}
+        self._project: ProjectCode | None = None
+        self._is_deploying = False
+        """While it is set, `start` admits no outputs, so that later services miss none."""
+
+    @classmethod
+    def from_project(
+        cls,
+        directory: str | Path | None = None,
+        *,
+        services: Collection[str] = (),
+        readers: Collection[str] = (),
+        start_ns: int = START_NS,
+    ) -> Self:
+        """Return a log with the services that pyproject.toml lists, deployed together; see `service` and `reader`.
+
+        Args:
+            directory: Directory of the project, or one below it; by default the current one. The project's directory
+                is added to `sys.path`.
+            services: Names of the services to start; by default all.
+            readers: Names of the readers to run, with their configuration from the list; by default none.
+
+        Raises:
+            ConfigError: The list is missing or invalid, or lacks a name or a class.
+            MisuseError: As `start`.
+        """
+        log = cls(start_ns=start_ns)
+        log._project = project = ProjectCode(Path(directory or "."))
+        for name in readers:
+            log.reader(name)
+        log._is_deploying = True
+        for entry in project.list.chosen_services(services):
+            log.start(*project.machines(entry), name=entry.name, version=entry.version)
+        log._is_deploying = False
+        log.advance()
+        return log
+
+    def service(self, name: str) -> TestedService:
+        """Return the service with a name: the version that was started first, or the newest result of `upgrade`.
+
+        Raises:
+            MisuseError: No service has this name.
+        """
+        if name not in self._named:
+            known = ", ".join(self._named) or "none"
+            raise MisuseError(f"no service is named {name!r}; the services are: {known}", path="service")
+        return self._named[name]
+
+    def reader(self, name: str, /, **config: object) -> TestedReader:
+        """Return a reader of the project. The first call starts it, as `read` does, with a temporary directory.
+
+        Args:
+            config: Fields that replace those of its configuration in pyproject.toml.
+
+        Raises:
+            ConfigError: The project has no such reader, or its configuration is invalid.
+            MisuseError: The log does not come from `from_project`, or the reader already runs with its configuration.
+        """
+        running = next((one for one in self._readers if one.reader.name == name), None)
+        if running is not None and not config:
+            return running
+        if running is not None or self._project is None:
+            why = (
+                "is running already"
+                if running
+                else "needs a log from `MemoryLog.from_project`; or use `read`"
+            )
+            raise MisuseError(f"reader {name} {why}", path="reader")
+        return self.read(self._project.reader(name, config))
 
     # Add frames.
 
     def start(
         self,
         *machines: type[StateMachine],
+        name: str | None = None,
         service: int | None = None,
         version: int = 1,
         replicas: int = 2,
@@ -71,6 +143,7 @@ class MemoryLog(MemoryLeader):
         """Run state machines as a service, in the given order. The service handles the log from here on.
 
         Args:
+            name: Name of the service, which also gives its id; by default that of the first class.
             service: Service id. By default it comes from the name of the first class, as on a cluster; a later version
                 with another class name belongs to the only service that was started without an id. If the service
                 already exists, this call starts another version of it, which follows the log from the service's
@@ -82,6 +155,8 @@ class MemoryLog(MemoryLeader):
         Raises:
             MisuseError: The state machines are invalid, or a later version could belong to several services.
         """
+        if name is not None and service is None:
+            service = service_id(name)
         is_unnumbered = service in (None, 1)
         service = self._service_of(machines, service, version)
         added = Replicas(
@@ -91,6 +166,7 @@ class MemoryLog(MemoryLeader):
             count=replicas,
             bad_input=bad_input,
             previous=previous,
+            name=name,
         )
         self._services.append(added)
         if service not in self._registered:
@@ -100,12 +176,15 @@ class MemoryLog(MemoryLeader):
             body = service_body(name=added.kernels[0].name, version=version, hold_bytes=0, tick_ns=0, agree=1)
             added.apply(self._inputs, self.end)
             self._append(FrameKind.SERVICE_REGISTRATION, body, source=service)
-            if any(START in machine._spec.timers for machine in machines):
+            if not self._is_deploying and any(START in machine._spec.timers for machine in machines):
                 self.advance()
         else:
             added.apply(self._inputs, self.end)
-        self._settle()
-        return TestedService(self, added)
+        if not self._is_deploying:
+            self._settle()
+        started = TestedService(self, added)
+        self._named.setdefault(started.name, started)
+        return started
 
     def read(self, reader: Reader) -> TestedReader:
         """Run a reader: each later call returns only after the reader has had its effects.
@@ -282,6 +361,7 @@ class MemoryLog(MemoryLeader):
         new, lost, _ = self._transfer(old, machines, LogVersion.of(version))
         upgraded = TestedService(self, new, continues=old)
         upgraded.lost = lost
+        self._named[service.name] = upgraded
         self._settle()
         return upgraded
 

@@ -85,7 +85,10 @@ class Replicas:
         count: int,
         bad_input: BadInputPolicy,
         previous: Mapping[int, Sequence[type[StateMachine]]],
+        name: str | None = None,
     ) -> None:
+        self.name = name
+        """Name of the service; None for that of the first state machine."""
         self.machines = tuple(machines)
         self.previous = dict(previous)
         self.service = service
@@ -129,7 +132,7 @@ class Replicas:
         return kernel.violations() if kernel.has_invariants and kernel.stopped is None else []
 
     def _prepared(self, kernel: Kernel) -> Kernel:
-        kernel.name = self.machines[0]._spec.name.lower()
+        kernel.name = self.name or self.machines[0]._spec.name.lower()
         kernel.look_for_changes()
         kernel.check_state()
         return kernel

@@ -46,7 +46,7 @@ class TestedService:
 
     @property
     def name(self) -> str:
-        """Name of the first state machine, in lower case."""
+        """Name of the service; by default that of the first state machine, in lower case."""
         return self._replicas.kernels[0].name
 
     @property

@@ -38,7 +38,13 @@ def transfer(
         position, source = source.position, old.make_kernel(0, old.snapshot, skips)
         source.apply([item for item in inputs if source.position <= item[AT] < position], position)
     new = Replicas(
-        machines, service=old.service, version=version, count=0, bad_input=old.bad_input, previous={}
+        machines,
+        service=old.service,
+        version=version,
+        count=0,
+        bad_input=old.bad_input,
+        previous={},
+        name=old.name,
     )
 
     def convert(*, has_old_code: bool) -> list[Continued[Kernel]]:

@@ -1,6 +1,6 @@
-"""The pytest fixture `memory_log`; enable it with `pytest_plugins = ["sequencer.testing.plugin"]`.
+"""The pytest fixtures `memory_log` and `project_log`.
 
-This line belongs in the topmost `conftest.py`.
+Enable them with `pytest_plugins = ["sequencer.testing.plugin"]` in the topmost `conftest.py`.
 
 The plugin requires pytest, which this package does not install.
 """
@@ -19,5 +19,16 @@ def memory_log() -> Iterator[MemoryLog]:
     See `MemoryLog.check`.
     """
     log = MemoryLog()
+    yield log
+    log.check()
+
+
+@pytest.fixture
+def project_log(request: pytest.FixtureRequest) -> Iterator[MemoryLog]:
+    """Provide a log with all services of the project that contains the test, and check it as `memory_log` does.
+
+    See `MemoryLog.from_project`.
+    """
+    log = MemoryLog.from_project(request.path.parent)
     yield log
     log.check()

@@ -1,0 +1,62 @@
+"""Imports the classes that a project lists, for `MemoryLog.from_project`.
+
+An error in a module stays the exception that it is, because a test shows its traceback.
+"""
+
+import importlib
+import shutil
+import sys
+import tempfile
+import weakref
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TypeVar
+
+from sequencer._project import PROJECT_FILE, Entry, ServiceEntry, named, require_project
+from sequencer.errors import ConfigError
+from sequencer.reader import Reader
+from sequencer.reader.config import make_reader
+from sequencer.state_machine import StateMachine
+
+_C = TypeVar("_C", StateMachine, Reader)
+
+
+class ProjectCode:
+    """The project in a directory, or in the nearest one above it.
+
+    Raises:
+        ConfigError: There is no project, or its list is empty or invalid.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        start = directory.resolve()
+        root = next((one for one in (start, *start.parents) if (one / PROJECT_FILE).is_file()), None)
+        if root is None or not start.is_dir():
+            text = f"There is no project with a {PROJECT_FILE} in or above {start}. Pass its directory."
+            raise ConfigError(text, path="directory")
+        self._root = root
+        self.list = require_project(root)
+        if str(root) not in sys.path:
+            sys.path.insert(0, str(root))
+
+    def machines(self, entry: ServiceEntry) -> list[type[StateMachine]]:
+        """Return the classes of a service."""
+        return [_load(entry, one, StateMachine) for one in entry.entrypoints]
+
+    def reader(self, name: str, config: Mapping[str, object]) -> Reader:
+        """Create a reader, with a directory that lasts as long as the reader does."""
+        entry = named(self.list.readers, name, "reader")
+        reader = make_reader(
+            _load(entry, entry.entrypoint, Reader), {**entry.read_config(self._root), **config}
+        )
+        reader.name, reader.directory = name, Path(tempfile.mkdtemp(prefix="sequencer-"))
+        weakref.finalize(reader, shutil.rmtree, reader.directory, ignore_errors=True)
+        return reader
+
+
+def _load(entry: Entry, entrypoint: str, base: type[_C]) -> type[_C]:
+    module, _, name = entrypoint.partition(":")
+    found = getattr(importlib.import_module(module), name, None)
+    if not (isinstance(found, type) and issubclass(found, base)):
+        raise entry.error(f"{entrypoint} is not a class in Python that is derived from {base.__name__}.")
+    return found
