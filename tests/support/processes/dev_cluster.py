@@ -101,6 +101,17 @@ class DevCluster:
                 found.setdefault(event["event"], event)
         return [found[name] for name in names]
 
+    def events_until(self, name: str) -> list[dict[str, Any]]:
+        """Wait for the next event with this name, and return all events up to it."""
+        deadline = time.monotonic() + WAIT_S
+        found: list[dict[str, Any]] = []
+        while not found or found[-1]["event"] != name:
+            try:
+                found.append(self._events.get(timeout=max(0.0, deadline - time.monotonic())))
+            except queue.Empty:
+                raise AssertionError(f"no {name} within {WAIT_S:.0f} s, but {found}") from None
+        return found
+
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run a command on this cluster."""
         return sequencer(*arguments, "--dir", self.directory)

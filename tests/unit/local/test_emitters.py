@@ -28,7 +28,8 @@ from sequencer.local.project import emitters, project_files
         ("door.py", "class Door:\n def on(s): s.publish(Filled(1))  # emit", False),
         ("test_book.py", "def fake(ctx): ctx.emit(Filled(1))", False),
         ("venv/book.py", "def fill(ctx): ctx.emit(Filled(1))", False),
-        ("broken.py", "def fill(ctx): ctx.emit(Filled(1)", False),
+        ("broken.py", "def fill(ctx): ctx.emit(Filled(1)", True),
+        ("broken.py", "class Cash:\n @handles(msgs.Filled)\n def on(s, c): c.emit(Held(Filled(1)", False),
     ],
 )
 def test_an_emitter_is_found_without_an_import(tmp_path, monkeypatch, name, source, is_emitted):

@@ -11,12 +11,13 @@ from typing import Annotated
 import typer
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
+from sequencer._project import read_project
 from sequencer._stop_requests import hangup_signals
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_note
-from sequencer.local import ClusterSettings, DevGateway, DevService, run_dev
-from sequencer.local.examples import LEDGER, ledger_project, run_example
+from sequencer.local import ClusterSettings, DevGateway, DevProject, DevService, run_dev
+from sequencer.local.examples import LEDGER, PROJECTS, example_project, run_example
 from sequencer.node.config import VOTERS_MAX, Durability, Idle
 
 DevDirOption = Annotated[
@@ -36,25 +37,38 @@ def dev(
         list[str] | None,
         typer.Argument(
             metavar="[MODULE:CLASS]...",
-            help="State machines to run as a service, with a live view of its messages.",
+            help="State machines to run as one service. Default: everything that ./pyproject.toml lists.",
         ),
     ] = None,
     replicas: Annotated[
-        int,
-        typer.Option("--replicas", metavar="COUNT", help="Number of replicas of the service.", min=1, max=9),
-    ] = 2,
+        int | None,
+        typer.Option(
+            "--replicas",
+            metavar="COUNT",
+            help="Number of processes for each service, and for each gateway and reader of the project.",
+            show_default="1; with MODULE:CLASS, 2",
+            min=1,
+            max=9,
+        ),
+    ] = None,
     reload: Annotated[
         bool,
         typer.Option(
-            "--reload", help="After each change of the code, show which answers would differ, and promote it."
+            "--reload",
+            help="After each change of a service, show which answers would differ, and promote it. Restart changed "
+            "gateways, readers and programs, and follow edits of the project's list.",
         ),
     ] = False,
+    with_project: Annotated[
+        bool,
+        typer.Option("--project/--no-project", help="Run what ./pyproject.toml lists, or only the nodes."),
+    ] = True,
     client_schemas: Annotated[
         list[int] | None,
         typer.Option(
             "--client-schema",
             metavar="SCHEMA",
-            help="Schema id of a message that clients send; may be repeated. No service can emit it afterwards.",
+            help="Schema id of a message that clients send; may be repeated.",
             show_default="the handled messages that no state machine in the project emits",
         ),
     ] = None,
@@ -63,7 +77,7 @@ def dev(
         typer.Option(
             "--gateway",
             metavar="MODULE:CLASS",
-            help="Gateway class to run as an active and a warm gateway, which share their port. It is not reloaded.",
+            help="Gateway class to run as an active and a warm gateway, which share their port.",
         ),
     ] = None,
     config: Annotated[
@@ -111,7 +125,7 @@ def dev(
         typer.Option(
             "--example",
             metavar="NAME",
-            help="Run an example on a cluster of its own: `ledger` writes and runs the project ./ledger; "
+            help="Run an example on a cluster of its own: `ledger` and `payments` write a project and run it; "
             "`exchange` opens a trading page and runs until Ctrl-C; "
             "`exchange:run` trades under crashes, audits the log and exits.",
         ),
@@ -120,9 +134,10 @@ def dev(
 ) -> None:
     """Run a cluster on this host until Ctrl-C. The next run with the same --dir continues it.
 
-    The nodes listen on the loopback interface, without credentials. Kill a node to see the others take over.
+    In a project, it also runs the services, gateways, readers and programs that pyproject.toml lists, and shows their
+    messages. The nodes listen on the loopback interface, without credentials. Kill a node to see the others take over.
 
-    Example: sequencer dev ledger:Ledger --replicas 2 --reload
+    Example: sequencer dev --reload
     """
     if example is not None and (machines or gateway):
         raise typer.BadParameter(
@@ -130,15 +145,16 @@ def dev(
         )
     if config is not None and gateway is None:
         raise typer.BadParameter("--config needs a gateway: `sequencer dev --gateway MODULE:CLASS`.")
-    if reload and not machines and example != LEDGER:
-        raise typer.BadParameter("--reload needs state machines: `sequencer dev MODULE:CLASS --reload`.")
     if client_schemas and not machines:
         raise typer.BadParameter("--client-schema needs state machines: `sequencer dev MODULE:CLASS`.")
-    if example == LEDGER:
+    if example is not None and example in PROJECTS:
         directory = directory if directory == DEFAULT_DIRECTORY else directory.absolute()
-        machines, reload = [ledger_project()], True
-        os.chdir(LEDGER)
-        print_note(f"The project is in ./{LEDGER}. In a second terminal: cd {LEDGER} && python pay.py 250")
+        print_note(example_project(example))
+        os.chdir(example)
+        reload = True
+        # The project of an earlier release has no list.
+        if example == LEDGER and not read_project().entries:
+            machines = ["ledger:Ledger"]
     elif example is not None:
         if (nodes, durability, idle, base_port) != (None, None, None, None) or not restart:
             raise typer.BadParameter(
@@ -146,10 +162,16 @@ def dev(
             )
         kept = () if directory == DEFAULT_DIRECTORY else ("--dir", str(directory))
         run_example(example, ["-o", output.value, *kept])
-    service = None
+    project = service = None
+    if with_project and not machines and gateway is None and read_project().entries:
+        project = DevProject(replicas=replicas or 1, reload=reload)
+    elif reload and not machines:
+        raise typer.BadParameter(
+            "--reload needs state machines: list them in pyproject.toml, or name them as MODULE:CLASS."
+        )
     if machines:
         service = DevService(
-            machines=machines, replicas=replicas, reload=reload, client_schemas=client_schemas or ()
+            machines=machines, replicas=replicas or 2, reload=reload, client_schemas=client_schemas or ()
         )
     gateways = None
     if gateway is not None:
@@ -161,11 +183,12 @@ def dev(
     settings = ClusterSettings(nodes=nodes, durability=durability, idle=idle, base_port=base_port)
     with (
         _stopping() as stopping,
-        contextlib.closing(EventPrinter(directory, machines or [], output)) as printer,
+        contextlib.closing(EventPrinter(directory, output, is_listed=project is not None)) as printer,
     ):
         run_dev(
             directory,
             settings,
+            project=project,
             service=service,
             gateway=gateways,
             restart=restart,

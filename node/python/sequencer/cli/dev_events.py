@@ -19,6 +19,7 @@ from sequencer.local import (
     LeaderElected,
     NodeEnded,
     NodeRestarted,
+    ProjectNotice,
     ReplicasStarted,
     ServiceNotice,
     VerdictChanged,
@@ -29,10 +30,16 @@ _DIFFERENCES_SHOWN = 3
 
 
 class EventPrinter:
-    """Prints events, and in text mode also runs the live view of the service's messages."""
+    """Prints events, and in text mode also runs the live view of the services' messages.
 
-    def __init__(self, directory: Path, machines: list[str], output: Output) -> None:
-        self._directory, self._machines = directory, machines
+    Args:
+        is_listed: Whether the list of a project runs, which reports its readiness itself.
+    """
+
+    def __init__(self, directory: Path, output: Output, *, is_listed: bool) -> None:
+        self._directory, self._is_listed = directory, is_listed
+        self._machines: dict[str, tuple[str, ...]] = {}
+        self._first_position: int | None = None
         self._is_json = output is Output.JSON
         self._view: subprocess.Popen[bytes] | None = None
 
@@ -42,7 +49,7 @@ class EventPrinter:
             case ClusterStarted():
                 self._print_start(event)
             case LeaderElected(node=node, term=term):
-                ready = " Ready; Ctrl-C stops the cluster." if event.is_first else ""
+                ready = " Ready; Ctrl-C stops the cluster." if event.is_first and not self._is_listed else ""
                 self._say("leader", f"Node {node} is the leader in term {term}.{ready}", node=node, term=term)
             case NodeEnded(node=node, pid=pid, how=how, is_restarted=is_restarted):
                 text = f"Node {node} has exited ({how})" + (
@@ -59,15 +66,23 @@ class EventPrinter:
                 text += "All nodes have stopped. Run the same command to continue with this cluster."
                 self._say("stopped", text, killed=killed)
             case CodeReplayed(service=service, version=version):
-                text = _describe_replay(event)
+                text = _describe_replay(event, f" through {service}" if self._is_listed else "")
                 self._say("replayed", text, service=service, version=version, text=text)
             case ServiceNotice(kind=kind, service=service, version=version, text=text):
                 self._say(kind, text, service=service, version=version, text=text)
             case GatewayNotice(name=name, pid=pid, text=text):
                 self._say(event.kind, text, name=name, pid=pid, text=text)
+            case ProjectNotice(kind=kind, name=name, pid=pid, text=text):
+                lines = (
+                    [f"{'':>9}  {name:<8} | {line}" for line in text.split("\n")]
+                    if kind == "output"
+                    else [text]
+                )
+                self._say(kind, "\n".join(lines), name=name, pid=pid, text=text)
             case VerdictChanged():
                 self._print_verdict(event)
-            case ReplicasStarted(position=position):
+            case ReplicasStarted(service=service, machines=machines, position=position):
+                self._machines[service] = machines
                 self._restart_view(position)
             case _:
                 assert_never(event)
@@ -124,18 +139,22 @@ class EventPrinter:
         """Show the messages in a new process, which imports the message classes as they are now."""
         self.close()
         if not self._is_json:
-            view = [sys.executable, "-m", "sequencer.cli.dev_view", str(self._directory), str(position)]
+            self._first_position = position if self._first_position is None else self._first_position
+            places = map(str, (self._directory, self._first_position, position))
+            machines = (f"{service}={one}" for service, own in self._machines.items() for one in own)
             self._view = subprocess.Popen(  # noqa: S603  # this package
-                [*view, *self._machines], stdin=subprocess.PIPE, process_group=0
+                [sys.executable, "-m", "sequencer.cli.dev_view", *places, *machines],
+                stdin=subprocess.PIPE,
+                process_group=0,
             )
 
 
-def _describe_replay(event: CodeReplayed) -> str:
+def _describe_replay(event: CodeReplayed, through: str) -> str:
     if (shadow := event.shadow) is None:
         return f"The code was not replayed, because no store has the log before {event.log_start}."
     # `run_dev` reports one event at a time, so no other thread prints meanwhile.
     with contextlib.redirect_stdout(io.StringIO()) as text:
-        print_text(f"Replayed the log: {shadow.differing} of {shadow.causes} answers would differ.")
+        print_text(f"Replayed the log{through}: {shadow.differing} of {shadow.causes} answers would differ.")
         for difference in shadow.differences[:_DIFFERENCES_SHOWN]:
             print_difference(difference, "difference")
     return text.getvalue().rstrip()

@@ -19,6 +19,6 @@ def new(
 
     Example: sequencer new ledger
     """
-    machine = write_project(directory)
-    steps = (f"cd {shlex.quote(str(directory))}", "python -m pytest", f"sequencer dev {machine} --reload")
+    write_project(directory)
+    steps = (f"cd {shlex.quote(str(directory))}", "python -m pytest", "sequencer dev --reload")
     print_text(f"Wrote {directory}. Next:", *(f"  {step}" for step in steps))

@@ -49,15 +49,23 @@ def read_config(path: Path, config_type: type[msgspec.Struct]) -> msgspec.Struct
     """
     try:
         tree = parse_toml(read_text_file(path))
-        config = _convert(tree, config_type)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror}.", path="config") from error
-    except (msgspec.MsgspecError, ValueError) as error:
+    except ValueError as error:
         raise ConfigError(f"{path}: {error}.", path="config") from error
+    return convert_config(tree, config_type, str(path))
+
+
+def convert_config(tree: dict[str, Any], config_type: type[msgspec.Struct], place: str) -> msgspec.Struct:
+    """As `read_config`, for a table that was read from the named place."""
+    try:
+        config = _convert(tree, config_type)
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise ConfigError(f"{place}: {error}.", path="config") from error
     try:
         check_nothing_ignored(tree, config)
     except msgspec.ValidationError as error:
-        _LOG.warning("%s has a setting that is ignored: %s.", path, error)
+        _LOG.warning("%s has a setting that is ignored: %s.", place, error)
     return config
 
 

@@ -1,14 +1,13 @@
 """A cluster and its services as processes on this host, for development, tests, examples and benchmarks.
 
-`run_cluster` starts the nodes, and `run_dev` also supervises them and a service, as `sequencer dev` does. Nothing here
+`run_cluster` starts the nodes, and `run_dev` also supervises them and a project, as `sequencer dev` does. Nothing here
 prints. See docs/guides/local-clusters.md.
 """
 
 from sequencer._cluster_file import LocalCluster, LocalNode
 from sequencer.local._benchmark import BenchmarkResult, Load, benchmark_cluster, benchmark_new_cluster
 from sequencer.local._dev import run_dev
-from sequencer.local._dev_gateways import DevGateway
-from sequencer.local._dev_service import DevService
+from sequencer.local._dev_settings import DevGateway, DevProject, DevService
 from sequencer.local._new_project import write_project
 from sequencer.local._restore import RestoredCluster, restore_local_cluster
 from sequencer.local._running import RunningCluster, run_cluster
@@ -23,6 +22,7 @@ from sequencer.local.events import (
     LeaderElected,
     NodeEnded,
     NodeRestarted,
+    ProjectNotice,
     ReplicasStarted,
     ServiceNotice,
     VerdictChanged,
@@ -38,6 +38,7 @@ __all__ = [
     "CodeReplayed",
     "DevEvent",
     "DevGateway",
+    "DevProject",
     "DevService",
     "Echo",
     "GatewayNotice",
@@ -48,6 +49,7 @@ __all__ = [
     "NodeEnded",
     "NodeRestarted",
     "Process",
+    "ProjectNotice",
     "ReplicasStarted",
     "RestoredCluster",
     "RunningCluster",

@@ -1,7 +1,8 @@
 """Checks the code of a project by a replay. It runs in a new process, which imports the files as they are now.
 
-Usage: python -m sequencer.local._code_check DATA_DIRECTORY MODULE:CLASS...
+Usage: python -m sequencer.local._code_check DATA_DIRECTORY NAME MODULE:CLASS...
 
+With an empty NAME, the service is named after its first class.
 The last line of standard output is the result as JSON. If the code cannot run, standard error says why.
 """
 
@@ -17,13 +18,14 @@ from sequencer.local.code import CodeRecord, digest_of
 from sequencer.local.project import is_own
 from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.replay._native_replay import AnyKernel
-from sequencer.service import load_python_machines
-from sequencer.service.machine_loader import client_schemas_of, default_name, input_names
+from sequencer.service import load_machines
+from sequencer.service.machine_loader import client_schemas_of, default_name, input_names, python_machines
+from sequencer.state_machine.sent_messages import sent_schemas
 from sequencer.state_machine.versions import UNKNOWN_VERSION
 from sequencer.types import service_id
 
 
-def check(data: Path, machines: list[str]) -> tuple[CodeRecord, ShadowReport | None, int]:
+def check(data: Path, name: str, machines: list[str]) -> tuple[CodeRecord, ShadowReport | None, int]:
     """Replay a node's log through the code.
 
     Returns:
@@ -32,16 +34,22 @@ def check(data: Path, machines: list[str]) -> tuple[CodeRecord, ShadowReport | N
     Raises:
         SequencerError: The code cannot be loaded, or fails at a message of the log.
     """
-    classes = load_python_machines(machines)
+    classes = load_machines(machines)
     files = _imported_files()
     names = input_names(classes)
-    inputs = {schema: names[schema] for schema in client_schemas_of(classes)}
-    record = CodeRecord(name=default_name(classes), files=files, digest=digest_of(files), inputs=inputs)
+    record = CodeRecord(
+        name=name or default_name(classes),
+        machines=tuple(machines),
+        files=files,
+        digest=digest_of(files),
+        inputs={schema: names.get(schema, "") for schema in client_schemas_of(classes)},
+        outputs=sent_schemas(python_machines(classes)),
+    )
     service, log = service_id(record.name), RecordedLog(data)
     kernels: list[AnyKernel] = []
     replayer = Replayer(classes, service=service, version=UNKNOWN_VERSION, shadow=True, name=record.name)
     start = log.earlier.first()
-    is_known = start == 0 and service in log.services()
+    is_known = start == 0 and bool(python_machines(classes)) and service in log.services()
     shadow = replayer.run(log, on_end=kernels.append).shadow if is_known else None
     if kernels and kernels[0].stopped is not None:
         raise FailedError(f"In a replay, {kernels[0].stopped}.")
@@ -59,7 +67,7 @@ def _imported_files() -> tuple[str, ...]:
 if __name__ == "__main__":
     try:
         with contextlib.redirect_stdout(io.StringIO()):
-            result = check(Path(sys.argv[1]), sys.argv[2:])
+            result = check(Path(sys.argv[1]), sys.argv[2], sys.argv[3:])
     except SequencerError as error:
         sys.exit(str(error))
     sys.stdout.buffer.write(b"\n" + msgspec.json.encode(result))

@@ -1,4 +1,4 @@
-"""Keeps a local cluster, one service and one group of gateways running, for `sequencer dev`."""
+"""Keeps a local cluster and the processes of a project running, for `sequencer dev`."""
 
 import threading
 import time
@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from sequencer.errors import FailedError
-from sequencer.local._dev_gateways import DevGateway, GatewaySupervisor
-from sequencer.local._dev_service import DevService, ServiceSupervisor
+from sequencer.local._dev_project import ProjectSupervisor
+from sequencer.local._dev_settings import DevGateway, DevProject, DevService, plan_run
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import LEADER_WAIT_S, RunningCluster, no_leader_error, run_cluster
 from sequencer.local._verdict_watch import VerdictWatch
@@ -20,7 +20,6 @@ from sequencer.local.events import (
     LeaderElected,
     NodeEnded,
     NodeRestarted,
-    ServiceNotice,
 )
 from sequencer.local.setup import ClusterSettings
 
@@ -32,49 +31,49 @@ def run_dev(
     directory: Path,
     settings: ClusterSettings | None = None,
     *,
+    project: DevProject | None = None,
     service: DevService | None = None,
     gateway: DevGateway | None = None,
     restart: bool = True,
     stopping: threading.Event,
     on_event: Callable[[DevEvent], None],
 ) -> None:
-    """Run a cluster, and optionally a service and a pair of gateways, until `stopping` is set.
+    """Run a cluster, and optionally a project, until `stopping` is set.
 
     Args:
         directory: Directory of the cluster; an existing cluster continues.
-        gateway: Started once the service answers; without a service, once there is a leader.
+        project: Run the list in ./pyproject.toml.
+        service: Instead of the list, run one service.
+        gateway: Instead of the list, run a pair of gateways. They start once the service answers.
         restart: Whether to restart nodes that have ended.
         stopping: Also set by this function, when it ends with an error.
         on_event: Called from several threads, but never from two at once.
 
     Raises:
-        ConfigError, StorageError: As for `run_cluster`.
+        ConfigError, StorageError: The list is invalid, or as for `run_cluster`.
         FailedError: Another process runs the cluster, no node became the leader in time, all nodes have ended, the
-            code of the service cannot run and is not reloaded, or a gateway keeps ending.
+            code of `service` cannot run, or `gateway` keeps ending, and they are not reloaded.
     """
-    lock, is_open = threading.Lock(), threading.Event()
+    listed, options = plan_run(project, service, gateway)
+    lock = threading.Lock()
 
     def report(event: DevEvent) -> None:
         with lock:
             on_event(event)
-        is_serving = isinstance(event, ServiceNotice) and event.kind == "serving"
-        if is_serving or (service is None and isinstance(event, LeaderElected)):
-            is_open.set()
 
     with run_cluster(directory, settings) as cluster:
         try:
             pids = {node: process.pid for node, process in cluster.nodes.items()}
             report(ClusterStarted(directory=directory, cluster=cluster.description, pids=pids))
             with ThreadPoolExecutor(1) as pool:
-                supervisor = None if service is None else ServiceSupervisor(cluster, service, report)
-                serving = None if supervisor is None else pool.submit(supervisor.run, stopping)
+                serving = None
                 nodes = _NodeSupervisor(cluster, report, restart=restart)
-                gateways = None if gateway is None else GatewaySupervisor(cluster, gateway, report)
                 try:
                     while not stopping.is_set():
                         nodes.turn()
-                        if gateways is not None and is_open.is_set():
-                            gateways.turn()
+                        if serving is None and listed.entries and nodes.has_had_leader:
+                            supervisor = ProjectSupervisor(cluster, listed, options, report)
+                            serving = pool.submit(supervisor.run, stopping)
                         stopping.wait(_LOOK_EVERY_S)
                 finally:
                     stopping.set()
@@ -96,6 +95,11 @@ class _NodeSupervisor:
         self._deadline_s = time.monotonic() + LEADER_WAIT_S
         self._verdicts = VerdictWatch()
         self._verdicts_due_s = 0.0
+
+    @property
+    def has_had_leader(self) -> bool:
+        """Whether a leader was elected, and has finalized the cluster version if it can."""
+        return self._leader is not None
 
     def turn(self) -> None:
         self._restart_ended()

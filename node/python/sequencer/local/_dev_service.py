@@ -1,4 +1,4 @@
-"""The service of `sequencer dev MODULE:CLASS`: its replicas, and new versions of its code.
+"""One service of `sequencer dev`: its replicas, and new versions of its code.
 
 Changed code becomes the next version. It computes its state from the start of the log, and is then promoted.
 Invariant: a replica starts only while the files have the content that was recorded for its version.
@@ -9,10 +9,9 @@ import shlex
 import shutil
 import subprocess
 import sys
-import threading
+import tempfile
+import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Final
 
@@ -20,127 +19,165 @@ import msgspec
 
 from sequencer._cluster_file import DEFAULT_DIRECTORY
 from sequencer._printable import printable
+from sequencer._project import ServiceEntry
 from sequencer.admin import judge_services, wait_for
-from sequencer.errors import ConfigError, FailedError, RefusedError, RetryableError, SequencerError
+from sequencer.errors import FailedError, SequencerError
+from sequencer.local._dev_settings import REPLICAS_MAX, RunOptions
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import RunningCluster
-from sequencer.local.code import CodeRecord, read_code_record, record_path
+from sequencer.local.code import CodeRecord, read_code_record, remove_bytecode, write_code_record
 from sequencer.local.events import CodeReplayed, DevEvent, NoticeKind, ReplicasStarted, ServiceNotice
 from sequencer.local.processes import stop_all
-from sequencer.local.project import emitters, project_files
+from sequencer.local.project import project_files
 from sequencer.node.status import NodeStatus, ServiceStatus
 
-_LOOK_EVERY_S: Final = 0.2
-_REPLICAS_MAX: Final = 9
 _ANSWERS_S_MAX: Final = 5.0
 """Longest wait for the answers to the newest message. After it, the replay compares the earlier ones."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class DevService:
-    """The service that `run_dev` runs from the code in the current directory.
-
-    Attributes:
-        machines: State machines as `module:Class`.
-        replicas: Number of replicas, at most 9.
-        reload: Whether each change of the code is checked and promoted. Otherwise only the code at the start is.
-        client_schemas: Ids of the schemas that clients send. If empty, these are the handled messages that no state
-            machine in the project emits.
-    """
-
-    machines: Sequence[str]
-    replicas: int = 2
-    reload: bool = False
-    client_schemas: Sequence[int] = ()
-
-    def __post_init__(self) -> None:
-        if not 1 <= self.replicas <= _REPLICAS_MAX:
-            raise ConfigError(f"The number must be from 1 to {_REPLICAS_MAX}.", path="replicas")
+def directory_option(directory: Path) -> str:
+    """Return the end of an advised command, which selects the cluster."""
+    return "" if directory == DEFAULT_DIRECTORY else f" --dir {shlex.quote(str(directory))}"
 
 
 class ServiceSupervisor:
-    """See the module's description."""
+    """See the module's description.
+
+    Attributes:
+        code: The newest code that has passed its check.
+        is_rejected: Whether the files contain other code, which cannot run.
+    """
 
     def __init__(
-        self, cluster: RunningCluster, service: DevService, report: Callable[[DevEvent], None]
+        self,
+        cluster: RunningCluster,
+        entry: ServiceEntry,
+        options: RunOptions,
+        report: Callable[[DevEvent], None],
     ) -> None:
-        self._cluster, self._service, self._report = cluster, service, report
-        self._code = read_code_record(cluster.directory, service.machines)
+        self.entry = entry
+        self.code = read_code_record(cluster.directory, entry.entrypoints, entry.name)
+        self.is_rejected = False
+        self._cluster, self._options, self._report = cluster, options, report
         self._replicas: dict[int, SupervisedProcess] = {}
         self._retiring: dict[int, SupervisedProcess] = {}
-        self._tried: dict[Path, object] | None = None
-        self._reported: object = None
+        self._words: list[str] = []
+        self._unready: set[int] = set()
+        self._check: _Check | None = None
+        self._tried: tuple[tuple[str, ...], dict[Path, object]] | None = None
+        self._reported: tuple[int, str] | None = None
 
-    def run(self, stopping: threading.Event) -> None:
-        """Keep the service running until a stop request. An error requests the stop of the nodes too.
+    @property
+    def checking_s(self) -> float | None:
+        """For how long changed code has been in its check; None if there is none."""
+        return None if self._check is None else time.monotonic() - self._check.started_s
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether all replicas run the present code, and answer."""
+        is_current = self._check is None and not self.is_rejected
+        return is_current and self._reported == (self.code.version, "up") and not self._unready
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the service waits for its developer."""
+        is_stuck = self._reported in ((self.code.version, "halted"), (self.code.version, "diverged"))
+        is_given_up = any(one.is_given_up for one in self._replicas.values())
+        return self._check is None and (self.is_rejected or is_stuck or is_given_up)
+
+    def look(self, leader: NodeStatus, *, may_be_edited: bool) -> None:
+        """Check changed code, and record it as the next version if it can run.
 
         Raises:
-            FailedError: The code cannot run, and is not reloaded.
+            FailedError: The code cannot run, and the options are strict.
         """
-        try:
-            # `watchfiles` loads slowly, and only a cluster with a service needs it.
-            from sequencer.local._project_watch import ProjectWatch
-
-            with contextlib.closing(ProjectWatch(_LOOK_EVERY_S)) as watch:
-                is_edited = True
-                while not stopping.is_set():
-                    if self._service.reload:
-                        is_edited |= watch.wait(self._code.files)
-                    else:
-                        is_edited = not stopping.wait(_LOOK_EVERY_S) and not self._replicas
-                    if (leader := self._cluster.leader()) is None:
-                        continue
-                    if is_edited and not self._code.is_current():
-                        self._try_code(leader, stopping)
-                    is_edited = False
-                    # The next turn sees the state that an election or another command has left.
-                    with contextlib.suppress(RetryableError, RefusedError):
-                        self._turn(leader)
-        finally:
-            stopping.set()
-
-    def _turn(self, leader: NodeStatus) -> None:
-        if not self._replicas and self._code.is_current():
-            self._start(leader)
-        for number, one in self._replicas.items():
-            if (how := one.poll()) is not None:
-                self._notify(
-                    "replica_ended", f"Replica {number} has exited ({how}): {one.process.log_tail(1)}"
-                )
-            if one.is_due and self._code.is_current():
-                one.restart()
-        service = next((one for one in leader.services if one.name == self._code.name), None)
-        if service is not None and self._replicas and self._promote(service):
-            self._report_health(leader)
-
-    def _try_code(self, leader: NodeStatus, stopping: threading.Event) -> None:
-        """Check the code once after each edit, and record it as the next version if it can run."""
-        # Broken code may import files that are not recorded yet, so an edit of any file of the project counts.
-        if (stamps := project_files(self._code.files)) == self._tried:
+        if self._check is not None and (result := self._check.result()) is not None:
+            self._check = None
+            self._end_check(leader, *result)
+            # An edit during the check has not been looked at.
+            may_be_edited = self._options.reload
+        if self._check is not None or not (may_be_edited or not (self._replicas or self.is_rejected)):
             return
-        edited = [file for file, stamp in stamps.items() if self._tried and self._tried.get(file) != stamp]
-        self._tried = stamps
-        for file in (*map(Path, self._code.files), *edited):
-            # Python takes bytecode for current if size and second of the source are unchanged.
-            with contextlib.suppress(OSError):
-                Path(cache_from_source(file)).unlink()
+        # Another form of the command may have run this service since the record was written.
+        is_behind = not self._replicas and any(one.version > self.code.version for one in self._own(leader))
+        if is_behind:
+            self.code = msgspec.structs.replace(self.code, digest="")
+        if self._is_current():
+            self.is_rejected, self._tried = False, None
+        else:
+            self._begin_check(leader)
+
+    def stop_if_changed(self, client_schemas: Sequence[int]) -> None:
+        """Stop the replicas if their options are outdated; `turn` then starts them again."""
+        if self._replicas and self._words != self._options_for(client_schemas) and self._is_current():
+            stop_all(one.process for one in self._replicas.values())
+            self._replicas = {}
+
+    def turn(self, leader: NodeStatus, client_schemas: Sequence[int] | None) -> None:
+        """Start, restart and promote the replicas. With None for the schemas, new replicas have to wait."""
+        if not self._replicas and client_schemas is not None and self._is_current():
+            self._start(leader, client_schemas)
+        for number, one in self._replicas.items():
+            # A connected replica may not have registered its schemas yet.
+            if any("ready: " in line for line in one.new_lines()):
+                self._unready.discard(number)
+            if (how := one.poll()) is not None:
+                self._unready.add(number)
+                self._report_end(number, one, how)
+            if one.is_due and self._is_current():
+                one.restart()
+        for service in self._own(leader):
+            if self._replicas and self._promote(service):
+                self._report_health(leader)
+
+    def stop(self) -> None:
+        """Stop the replicas and the check."""
+        self.cancel_check()
+        stop_all(one.process for one in (*self._replicas.values(), *self._retiring.values()))
+
+    def cancel_check(self) -> None:
+        """End the check, in which the user's code may hang."""
+        if self._check is not None:
+            self._check.close()
+        self._check = None
+
+    def notify(self, kind: NoticeKind, text: str) -> None:
+        """Report something about this service."""
+        self._report(ServiceNotice(kind=kind, service=self.code.name, version=self.code.version, text=text))
+
+    def _own(self, leader: NodeStatus) -> list[ServiceStatus]:
+        return [one for one in leader.services if one.name == self.code.name]
+
+    def _is_current(self) -> bool:
+        return self.code.machines == self.entry.entrypoints and self.code.is_current()
+
+    def _begin_check(self, leader: NodeStatus) -> None:
+        # Broken code may import files that are not recorded yet, so an edit of any file of the project counts.
+        machines, stamps = self.entry.entrypoints, project_files(self.code.files)
+        if (machines, stamps) == self._tried:
+            return
+        edited = [file for file, stamp in stamps.items() if self._tried and self._tried[1].get(file) != stamp]
+        self._tried = (machines, stamps)
+        remove_bytecode((*self.code.files, *edited))
         self._complete_answers(leader)
-        printed, error = _check_code(
-            self._cluster.data_directory(leader.node), self._service.machines, stopping
-        )
-        if error and not self._service.reload:
-            raise FailedError(error)
-        if error:
-            self._notify("rejected", f"{error}\nThis code does not run. Waiting for the next change.")
-        elif printed:
+        self._check = _Check([str(self._cluster.data_directory(leader.node)), self.entry.name, *machines])
+
+    def _end_check(self, leader: NodeStatus, printed: bytes, error: str) -> None:
+        self.is_rejected = bool(error)
+        if not error:
             self._record(printed.splitlines()[-1], leader)
+        elif self._options.is_strict:
+            raise FailedError(error)
+        else:
+            subject = f"The code of {self.entry.name}" if self._options.is_listed else "This code"
+            self.notify("rejected", f"{error}\n{subject} does not run. {self._options.next_step}")
 
     def _complete_answers(self, leader: NodeStatus) -> None:
         """Have the log prove that the newest message has all its answers, because the replay compares only such ones.
 
         The digest of a snapshot proves that. A service that does not answer has nothing to add.
         """
-        admin, name = self._cluster.admin, self._code.name
+        admin, name = self._cluster.admin, self.code.name
         if not any(one.name == name and one.state == "up" for one in judge_services(leader)):
             return
 
@@ -159,105 +196,112 @@ class ServiceSupervisor:
 
         code, shadow, start = msgspec.json.decode(result, type=tuple[CodeRecord, ShadowReport | None, int])
         versions = [one.version for one in leader.services if one.name == code.name]
-        self._code = msgspec.structs.replace(code, version=max([self._code.version, *versions]) + 1)
-        record_path(self._cluster.directory, self._service.machines).write_bytes(
-            msgspec.json.encode(self._code)
-        )
+        self.code = msgspec.structs.replace(code, version=max([self.code.version, *versions]) + 1)
+        write_code_record(self._cluster.directory, self.code)
         self._retiring, self._replicas = self._retiring | self._replicas, {}
         if shadow is not None or start > 0:
             self._report(
-                CodeReplayed(service=code.name, version=self._code.version, shadow=shadow, log_start=start)
+                CodeReplayed(service=code.name, version=self.code.version, shadow=shadow, log_start=start)
             )
 
-    def _client_schemas(self) -> list[int]:
-        """Return the schemas to register for clients. Nothing releases a schema, so a doubtful one is left out."""
-        inputs, named = self._code.inputs or {}, self._service.client_schemas
-        for schema in named:
-            if schema not in inputs:
-                self._notify(
-                    "not_handled", f"--client-schema {schema} has no effect: the code has no such input."
-                )
-        if named:
-            return [schema for schema in inputs if schema in named]
-        others = emitters(project_files(self._code.files))
-        chosen = [schema for schema, name in inputs.items() if name not in others]
-        for schema, name in inputs.items():
-            if schema not in chosen:
-                options = " ".join(f"--client-schema {one}" for one in (*chosen, schema))
-                self._notify(
-                    "left_to_service",
-                    f"{name} is not registered for clients, because {others[name]} seems to emit it. If clients send "
-                    f"it, restart with {options}.",
-                )
-        return chosen
+    def _options_for(self, client_schemas: Sequence[int]) -> list[str]:
+        return [
+            *(f"--client-schema={schema}" for schema in client_schemas),
+            *(["--start=history"] if self.entry.start == "history" else []),
+            f"--bad-input={self.entry.bad_input}",
+            f"--version={self.code.version}",
+            f"--replicas={self._options.replicas}",
+        ]
 
-    def _start(self, leader: NodeStatus) -> None:
-        name, version, count = self._code.name, self._code.version, self._service.replicas
-        first = (version - 1) * (_REPLICAS_MAX + 1) + 1
-        schemas = [f"--client-schema={schema}" for schema in self._client_schemas()]
-        options = [*schemas, f"--version={version}", f"--replicas={count}"]
-        for replica in range(first, first + count):
-            self._replicas[replica] = SupervisedProcess(
-                self._cluster.start_replica(
-                    self._service.machines, service=name, replica=replica, options=options
-                )
+    def _start(self, leader: NodeStatus, client_schemas: Sequence[int]) -> None:
+        name, version, machines = self.code.name, self.code.version, self.code.machines
+        first = (version - 1) * (REPLICAS_MAX + 1) + 1
+        self._words = self._options_for(client_schemas)
+        for replica in range(first, first + self._options.replicas):
+            process = self._cluster.start_replica(
+                machines, service=name, replica=replica, options=self._words
             )
-        self._report(ReplicasStarted(service=name, version=version, position=leader.positions.commit))
+            self._replicas[replica] = SupervisedProcess(process)
+        self._unready = set(self._replicas)
+        self._report(
+            ReplicasStarted(
+                service=name, version=version, machines=machines, position=leader.positions.commit
+            )
+        )
+
+    def _report_end(self, number: int, one: SupervisedProcess, how: str) -> None:
+        title = f"Replica {number} of {self.code.name}" if self._options.is_listed else f"Replica {number}"
+        text = f"{title} has exited ({how})" + (
+            "." if how.startswith("SIG") else f": {one.process.log_tail(1)}"
+        )
+        if one.is_given_up:
+            text += f"\nIt keeps exiting soon after its start. {self._options.next_step}"
+        elif not self._is_current():
+            text += f"\nIt is not restarted, because its code has changed. {self._options.next_step}"
+        self.notify("replica_ended", text)
 
     def _promote(self, status: ServiceStatus) -> bool:
         """Take the next step towards the recorded version; return whether no step is left."""
-        service, is_old = self._cluster.admin.service(status.name), status.version < self._code.version
+        service, is_old = self._cluster.admin.service(status.name), status.version < self.code.version
         if status.until is not None:
             if status.down_s is not None and is_old:
                 service.take_over(wait_s=0)
             return False
         if is_old:
             if self._replicas.keys() <= {one.replica for one in status.connected or ()}:
-                service.force_promote(self._code.version, wait_s=0, discard_state=True)
+                service.force_promote(self.code.version, wait_s=0, discard_state=True)
             return False
         stop_all(one.process for one in self._retiring.values())
         for replica in self._retiring:
-            folder = f"{status.name}-{replica // (_REPLICAS_MAX + 1) + 1}-{replica}"
+            folder = f"{status.name}-{replica // (REPLICAS_MAX + 1) + 1}-{replica}"
             shutil.rmtree(self._cluster.directory / "services" / folder, ignore_errors=True)
         self._retiring = {}
         return True
 
     def _report_health(self, leader: NodeStatus) -> None:
         """Report each change of the service's health."""
-        directory = self._cluster.directory
-        options = "" if directory == DEFAULT_DIRECTORY else f" --dir {shlex.quote(str(directory))}"
-        for health in judge_services(leader, options):
-            news = (health.version, health.state)
-            if health.name != self._code.name or news == self._reported:
+        for health in judge_services(leader, directory_option(self._cluster.directory)):
+            # Another command may have promoted a later version.
+            news = (self.code.version, health.state)
+            if health.name != self.code.name or news == self._reported:
                 continue
-            # A connected replica may not have registered its schemas yet.
-            logs = (one.process.log.read_bytes() for one in self._replicas.values())
-            if health.state == "up" and all(b"ready: " in log for log in logs):
-                self._reported = news
-                text = f"Version {health.version} of {health.name} answers, with {self._service.replicas} replicas."
-                self._notify("serving", text)
+            if health.state == "up" and not self._unready:
+                self._reported, count = news, self._options.replicas
+                replicas = f"{count} replica{'' if count == 1 else 's'}"
+                self.notify("serving", f"Version {health.version} of {health.name} answers, with {replicas}.")
             elif health.state in ("halted", "diverged"):
                 self._reported = news
-                self._notify(health.state, "\n".join(map(printable, health.lines())))
-
-    def _notify(self, kind: NoticeKind, text: str) -> None:
-        self._report(ServiceNotice(kind=kind, service=self._code.name, version=self._code.version, text=text))
+                self.notify(health.state, "\n".join(map(printable, health.lines())))
 
 
-def _check_code(data: Path, machines: Sequence[str], stopping: threading.Event) -> tuple[bytes, str]:
-    """Return the output and the error of a replay; nothing after a stop request, because the user's code may hang."""
-    command, pipe = (
-        [sys.executable, "-m", "sequencer.local._code_check", str(data), *machines],
-        subprocess.PIPE,
-    )
-    with subprocess.Popen(  # noqa: S603  # this package
-        command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, process_group=0
-    ) as process:
-        while not stopping.is_set():
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                printed, error = process.communicate(timeout=_LOOK_EVERY_S)
-                if process.returncode == 0:
-                    return printed, ""
-                return printed, error.decode(errors="replace").strip() or "The code has ended the process."
-        process.kill()
-    return b"", ""
+class _Check:
+    """A run of `_code_check`. Its output goes to files, so that nobody has to read it meanwhile."""
+
+    def __init__(self, arguments: Sequence[str]) -> None:
+        self.started_s = time.monotonic()
+        self._files = (tempfile.TemporaryFile(), tempfile.TemporaryFile())  # noqa: SIM115  # `close` closes them
+        self._process = subprocess.Popen(  # noqa: S603  # this package
+            [sys.executable, "-m", "sequencer.local._code_check", *arguments],
+            stdin=subprocess.DEVNULL,
+            stdout=self._files[0],
+            stderr=self._files[1],
+            process_group=0,
+        )
+
+    def result(self) -> tuple[bytes, str] | None:
+        """Return its output and its error, once; None while it runs."""
+        if (code := self._process.poll()) is None:
+            return None
+        for file in self._files:
+            file.seek(0)
+        printed, error = (file.read() for file in self._files)
+        self.close()
+        if code == 0 and printed:
+            return printed, ""
+        return printed, error.decode(errors="replace").strip() or "The code has ended the process."
+
+    def close(self) -> None:
+        self._process.kill()
+        self._process.wait()
+        for file in self._files:
+            file.close()

@@ -4,6 +4,7 @@ import keyword
 import os
 import re
 import sys
+from collections.abc import Collection
 from importlib.metadata import version
 from pathlib import Path
 
@@ -42,7 +43,7 @@ def write_project(directory: Path) -> str:
     """
     module = Path(os.path.realpath(directory)).name.lower().replace("-", "_")
     machine = module.title().replace("_", "")
-    files = {path.name: path.read_text(encoding="utf-8") for path in _TEMPLATE.iterdir() if path.is_file()}
+    files = _read(_TEMPLATE)
     is_used = module != LEDGER and re.search(rf"\b{re.escape(machine)}[(),]", "".join(files.values()))
     if (
         not re.fullmatch(r"[a-z][a-z0-9_]{0,63}", module)
@@ -54,18 +55,38 @@ def write_project(directory: Path) -> str:
             f"{module!r} is taken or cannot be imported. Choose a name like `ledger` or `order_book`."
         )
     names = {LEDGER: module, LEDGER.title(): machine}
+    written = {}
+    for name, text in files.items():
+        written[name.replace(LEDGER, module)] = module.replace("_", "-").join(
+            re.sub(r"\b[Ll]edger\b", lambda found: names[found[0]], part) for part in _SERVICE.split(text)
+        )
+    _write(directory, written)
+    return f"{module}:{machine}"
+
+
+def copy_project(source: Path, directory: Path, *, without: Collection[str] = ()) -> None:
+    """Write a copy of a project in this package. It gets the Dockerfile of the template unless it has its own.
+
+    Raises:
+        FailedError: The directory is not empty.
+    """
+    files = {"Dockerfile": _read(_TEMPLATE)["Dockerfile"].replace(LEDGER, source.name), **_read(source)}
+    _write(directory, {name: text for name, text in files.items() if name not in without})
+
+
+def _read(source: Path) -> dict[str, str]:
+    return {path.name: path.read_text(encoding="utf-8") for path in source.iterdir() if path.is_file()}
+
+
+def _write(directory: Path, files: dict[str, str]) -> None:
+    ignored = {name: "\n".join((*lines, "")) for name, lines in _IGNORED.items()}
     try:
         directory.mkdir(parents=True, exist_ok=True)
         if any(directory.iterdir()):
             raise FailedError(f"{directory} is not empty. Choose another name.")
-        for name, lines in _IGNORED.items():
-            (directory / name).write_text("\n".join((*lines, "")), encoding="utf-8")
-        for name, text in files.items():
-            parts = _SERVICE.split(text.replace(":RELEASE", f":{version('sequencer')}"))
-            renamed = module.replace("_", "-").join(
-                re.sub(r"\b[Ll]edger\b", lambda found: names[found[0]], part) for part in parts
+        for name, text in (ignored | files).items():
+            (directory / name).write_text(
+                text.replace(":RELEASE", f":{version('sequencer')}"), encoding="utf-8"
             )
-            (directory / name.replace(LEDGER, module)).write_text(renamed, encoding="utf-8")
     except OSError as error:
         raise FailedError(f"{directory} cannot be written: {error.strerror}.") from error
-    return f"{module}:{machine}"

@@ -1,4 +1,4 @@
-"""Notices edits of a project's Python files, for `sequencer dev --reload`.
+"""Notices edits of a project's Python and TOML files, for `sequencer dev --reload`.
 
 The kernel's notifications only say when to look: the caller compares the files itself. So a needless notification does
 no harm, and a missing one only delays the reload.
@@ -56,7 +56,7 @@ class ProjectWatch:
         if has_folder_changed or (is_due and self._changes is None):
             self.close()
             self._follow(imported)
-        elif imported != self._imported or any(path.endswith(".py") for path in changed):
+        elif imported != self._imported or any(path.endswith((".py", ".toml")) for path in changed):
             self._follow(imported)
         elif not is_due:
             return self._changes is None

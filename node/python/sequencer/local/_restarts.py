@@ -1,5 +1,6 @@
-"""When `sequencer dev` restarts a process that has ended."""
+"""A process of `sequencer dev`: the new lines of its log, and when to restart it."""
 
+import os
 import time
 from typing import Final
 
@@ -8,6 +9,7 @@ from sequencer.local.processes import Process, describe_end
 _RESTART_AFTER_S: Final = 1.0
 _QUICK_END_S: Final = 5.0
 _QUICK_ENDS_MAX: Final = 3
+_READ_BYTES_MAX: Final = 1 << 20
 
 
 class SupervisedProcess:
@@ -18,6 +20,8 @@ class SupervisedProcess:
         self._started_s = time.monotonic()
         self._ended_s: float | None = None
         self._quick_ends = 0
+        # The log may contain an earlier run. The new process has not even imported its modules yet.
+        self._read = process.log.stat().st_size
 
     @property
     def has_ended(self) -> bool:
@@ -44,6 +48,18 @@ class SupervisedProcess:
         is_quick = self._ended_s - self._started_s < _QUICK_END_S
         self._quick_ends = self._quick_ends + 1 if is_quick else 0
         return describe_end(code)
+
+    def new_lines(self) -> list[str]:
+        """Return the lines that the process has added to its log since the last call; of a flood, only the end."""
+        try:
+            with self.process.log.open("rb") as file:
+                start = max(self._read, file.seek(0, os.SEEK_END) - _READ_BYTES_MAX)
+                file.seek(start)
+                lines, end, _ = file.read(_READ_BYTES_MAX).rpartition(b"\n")
+        except OSError:
+            return []
+        self._read = start + len(lines) + len(end)
+        return lines.decode(errors="replace").splitlines()
 
     def restart(self) -> None:
         """Restart the process."""

@@ -2,6 +2,8 @@
 
 import contextlib
 import fcntl
+import os
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -126,15 +128,8 @@ class RunningCluster:
             variables: Further environment variables.
         """
         words = [*machines, f"--dir={self.directory}", f"--name={service}", f"--replica={replica}", *options]
-        process = Process(
-            f"replica {replica} of {service}",
-            ["sequencer.cli", "service", "run", *words, "--stop-with-stdin"],
-            self.directory / f"{service}-{replica}.log",
-            variables={**self.variables, **(variables or {})},
-            isolated=self._is_isolated,
-        )
-        self._programs.append(process)
-        return process
+        command = ["sequencer.cli", "service", "run", *words, "--stop-with-stdin"]
+        return self._start(f"replica {replica} of {service}", command, f"{service}-{replica}", variables)
 
     def start_gateway(self, gateway: str, *, group: str, name: str, options: Sequence[str] = ()) -> Process:
         """Start a gateway, which stops with the cluster at the latest.
@@ -146,18 +141,62 @@ class RunningCluster:
             options: Further options of `sequencer gateway`.
         """
         words = [gateway, f"--dir={self.directory}", f"--group={group}", f"--name={name}", *options]
+        command = ["sequencer.cli", "gateway", *words, "--stop-with-stdin"]
+        return self._start(f"gateway {group}/{name}", command, f"{group}-{name}")
+
+    def start_reader(
+        self, reader: str, *, name: str, instance: str = "a", options: Sequence[str] = ()
+    ) -> Process:
+        """Start an instance of a reader, which stops with the cluster at the latest.
+
+        Args:
+            reader: Its class as `module:Class`, which the current directory or PYTHONPATH must contain.
+            name: Name of the reader.
+            instance: Name of this instance.
+            options: Further options of `sequencer reader run`.
+        """
+        words = [reader, f"--dir={self.directory}", f"--name={name}", f"--instance={instance}", *options]
+        command = ["sequencer.cli", "reader", "run", *words, "--stop-with-stdin"]
+        return self._start(
+            f"reader {name}/{instance}", command, f"{name}-{instance}", {"PYTHONUNBUFFERED": "1"}
+        )
+
+    def start_program(
+        self, command: Sequence[str], *, name: str, variables: Mapping[str, str] | None = None
+    ) -> Process:
+        """Start any program, which stops with the cluster at the latest, together with its child processes.
+
+        SEQUENCER_DIR leads it to the cluster. The command is looked up beside this interpreter first.
+
+        Args:
+            command: Its command line. The first word `python` stands for this interpreter.
+            name: Name of its log file, without `.log`.
+            variables: Further environment variables.
+        """
+        first, *rest = command
+        own = {
+            "SEQUENCER_DIR": str(self.directory.absolute()),
+            "PATH": os.pathsep.join((str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath))),
+            "PYTHONUNBUFFERED": "1",
+        }
+        words = ["sequencer._program_guard", sys.executable if first == "python" else first, *rest]
+        return self._start(f"program {name}", words, name, own | dict(variables or {}))
+
+    def _start(
+        self, title: str, words: Sequence[str], log: str, variables: Mapping[str, str] | None = None
+    ) -> Process:
         process = Process(
-            f"gateway {group}/{name}",
-            ["sequencer.cli", "gateway", *words, "--stop-with-stdin"],
-            self.directory / f"{group}-{name}.log",
-            variables=self.variables,
+            title,
+            words,
+            self.directory / f"{log}.log",
+            variables={**self.variables, **(variables or {})},
             isolated=self._is_isolated,
         )
         self._programs.append(process)
         return process
 
     def stop(self) -> list[int]:
-        """Stop replicas and gateways, and then the nodes. Return the ids of the nodes that had to be killed."""
+        """Stop all other processes, and then the nodes. Return the ids of the nodes that had to be killed."""
         stop_all(self._programs)
         killed = stop_all(self.nodes.values())
         return [node for node, process in self.nodes.items() if process in killed]

@@ -90,11 +90,13 @@ class ReplicasStarted:
     """The replicas of a version have started.
 
     Attributes:
+        machines: Its state machines, as `module:Class`.
         position: Commit position of the log at that time.
     """
 
     service: str
     version: int
+    machines: tuple[str, ...]
     position: int
 
 
@@ -135,6 +137,48 @@ class GatewayNotice:
     text: str
 
 
+ProjectNoticeKind = Literal[
+    "ready",
+    "not_ready",
+    "list_rejected",
+    "not_announced",
+    "left_out",
+    "removed",
+    "released",
+    "restarting",
+    "waiting",
+    "output",
+    "reader_active",
+    "reader_ended",
+    "reader_running",
+    "reader_retrying",
+    "reader_stopped",
+    "program_started",
+    "program_ended",
+]
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProjectNotice:
+    """News of the project as a whole, of a reader or of a program.
+
+    Attributes:
+        kind: `ready`: everything runs the present code, and answers. `not_ready`: something has failed, and the rest
+            runs. `list_rejected`: the edited pyproject.toml is invalid. `not_announced`: the cluster cannot give the
+            services one start. `left_out`: a variable of `needs` is not set. `removed`: the name has left the list.
+            `released`: clients no longer own a schema. `restarting`, `waiting`: after an edit, a gateway, reader or
+            program restarts, or cannot run. `output`: lines that a reader or program has printed.
+        name: Name in the list; empty for the whole project.
+        pid: Process id; 0 if the notice is not about one process.
+        text: Sentences for people, in one or more lines.
+    """
+
+    kind: ProjectNoticeKind
+    name: str = ""
+    pid: int = 0
+    text: str
+
+
 @dataclass(frozen=True, kw_only=True)
 class VerdictChanged:
     """A verdict has begun or ended.
@@ -158,6 +202,7 @@ DevEvent = (
     | ReplicasStarted
     | ServiceNotice
     | GatewayNotice
+    | ProjectNotice
     | VerdictChanged
 )
 """Any event of `run_dev`."""

@@ -1,31 +1,50 @@
-"""Runs an example from a checkout of this repository, for `sequencer dev --example`.
+"""The examples of `sequencer dev --example`: projects in this package, and programs in a checkout of this repository.
 
-An example is a directory `examples/NAME` with a package `NAME`, whose modules start their own cluster. `serve` runs
-until it is stopped. `run` executes a scenario, checks the result, and exits with 0 if all checks pass. `NAME` runs the
-first of these modules that exists, and `NAME:MODULE` runs the given one.
+An example of the second kind is a directory `examples/NAME` with a package `NAME`, whose modules start their own
+cluster. `serve` runs until it is stopped. `run` executes a scenario, checks the result, and exits with 0 if all checks
+pass. `NAME` runs the first of these modules that exists, and `NAME:MODULE` runs the given one.
 """
 
 import os
 import sys
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, NoReturn
 
 import sequencer
+from sequencer._project import PROJECT_FILE
 from sequencer.errors import FailedError
-from sequencer.local._new_project import LEDGER, write_project
+from sequencer.local._new_project import LEDGER, copy_project, write_project
 
-__all__ = ["LEDGER", "default_module", "find_example", "ledger_project", "run_example"]
+__all__ = ["LEDGER", "PROJECTS", "default_module", "example_project", "find_example", "run_example"]
 
 MODULES: Final = ("serve", "run")
 """Default modules of an example, in order of preference."""
+PROJECTS: Final = (LEDGER, "payments")
+"""The examples that are part of the package."""
+_NEEDS: Final = {"payments": ("fastapi", "uvicorn")}
+_HINT_FILE: Final = "NEXT.txt"
 
 
-def ledger_project() -> str:
-    """Write the project ./ledger unless it exists, and return its state machine. This example needs no checkout."""
-    if not Path(LEDGER, f"{LEDGER}.py").exists():
-        write_project(Path(LEDGER))
-    return f"{LEDGER}:{LEDGER.title()}"
+def example_project(name: str) -> str:
+    """Write one of `PROJECTS` into the directory ./NAME unless it is there, and return sentences on its use.
+
+    Raises:
+        FailedError: A library is missing, or the directory contains something else.
+    """
+    if missing := [one for one in _NEEDS.get(name, ()) if find_spec(one) is None]:
+        raise FailedError(f"The example needs more libraries. Run: pip install {' '.join(missing)}")
+    directory, source = Path(name), Path(__file__).with_name(name)
+    is_new = not (directory / PROJECT_FILE).exists()
+    if name == LEDGER:
+        if is_new:
+            write_project(directory)
+        return f"The project is in ./{name}. In a second terminal: cd {name} && python pay.py 250"
+    if is_new:
+        copy_project(source, directory, without=[_HINT_FILE])
+    hints = [one.read_text(encoding="utf-8").strip() for one in source.glob(_HINT_FILE)]
+    return " ".join((f"The project is in ./{name}.", *hints))
 
 
 def find_example(name: str, *, below: Path | None = None) -> Path:
@@ -42,11 +61,12 @@ def find_example(name: str, *, below: Path | None = None) -> Path:
     names = sorted({path.parent.parent.name for module in MODULES for path in found.glob(f"*/*/{module}.py")})
     if not names:
         raise FailedError(
-            "Except for `ledger`, the examples are not part of the installed package. Clone the repository, run "
-            "`make setup` there, and use .venv/bin/sequencer."
+            "Except for `ledger` and `payments`, the examples are not part of the installed package. Clone the "
+            "repository, run `make setup` there, and use .venv/bin/sequencer."
         )
     if name not in names:
-        raise FailedError(f"There is no example {name!r} in {found}. Available examples: {', '.join(names)}.")
+        known = ", ".join((*names, *PROJECTS))
+        raise FailedError(f"There is no example {name!r} in {found}. Available examples: {known}.")
     return found / name
 
 

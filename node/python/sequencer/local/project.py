@@ -18,6 +18,8 @@ _ENTRIES_MAX = 20_000
 _FOREIGN = {"site-packages", "dist-packages", "node_modules", "__pycache__"}
 _DEFINED = re.compile(rb"^(?:def +|class +)?(\w+)", re.MULTILINE)
 """Finds the names that a file may define, much faster than parsing it."""
+_CALLED = re.compile(rb"(?<!class )(?<!def )\b(\w+)(?=(?:\.\w+)?\()")
+_HANDLED = re.compile(rb"@(?:handles|answers)\(\s*(?:\w+\.)*(\w+)")
 
 
 class _Definition(NamedTuple):
@@ -82,7 +84,8 @@ def emitters(files: Iterable[Path]) -> dict[str, str]:
 
     A message may travel through variables and helpers before `emit`. So every class counts that is called by a class or
     function that emits anything, or by its helpers and constants in any file, unless that class handles it. Tests do
-    not count. In doubt a class counts, because a schema that clients have got cannot be released.
+    not count. In doubt a class counts, because clients could forge the outputs of a service with its schema. So a file
+    with a syntax error counts as one definition.
     """
     sources: dict[Path, bytes] = {}
     homes: dict[str, set[Path]] = defaultdict(set)
@@ -100,7 +103,10 @@ def emitters(files: Iterable[Path]) -> dict[str, str]:
         try:
             return list(_definitions(ast.parse(sources[file])))
         except (SyntaxError, ValueError, RecursionError):
-            return []
+            called, handled = (
+                {*map(bytes.decode, one.findall(sources[file]))} for one in (_CALLED, _HANDLED)
+            )
+            return [_Definition("code", False, called, called, handled)]
 
     def reached(start: _Definition) -> set[str]:
         waiting, seen, called = [start], {id(start)}, set()
@@ -118,7 +124,7 @@ def emitters(files: Iterable[Path]) -> dict[str, str]:
     for file, source in sources.items():
         for scope in definitions(file) if b"emit" in source or b"Reject" in source else ():
             if not scope.called.isdisjoint(("emit", "Reject")):
-                for name in reached(scope) - scope.handled:
+                for name in reached(scope) - scope.handled - {""}:
                     found.setdefault(name, f"{scope.name} in {os.path.relpath(file)}")
     return found
 

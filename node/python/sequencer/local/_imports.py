@@ -1,0 +1,80 @@
+"""Finds the files of a project that modules import, by reading them. An import would run a script."""
+
+import ast
+import contextlib
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from importlib.machinery import PathFinder
+from importlib.util import find_spec, resolve_name
+from pathlib import Path
+from typing import NamedTuple
+
+from sequencer.local.project import is_own
+
+
+class Sources(NamedTuple):
+    """The content of files by their paths, and the first syntax error in them as a sentence, if any."""
+
+    files: dict[str, bytes]
+    error: str
+
+
+def named_modules(words: Iterable[str]) -> list[str]:
+    """Return the modules that the words of a command line may name, as in `web:app`, `web.py` or `-m shop.web`."""
+    names = (
+        word.partition(":")[0].removesuffix(".py").removeprefix("./").replace("/", ".") for word in words
+    )
+    return [one for name in names if re.fullmatch(r"\w+(\.\w+)*", name) for one in (name, f"{name}.__main__")]
+
+
+def imported_sources(modules: Iterable[str]) -> Sources:
+    """Return the project's files of these modules, and of all that their import statements name."""
+    PathFinder.invalidate_caches()
+    files: dict[str, bytes] = {}
+    errors, waiting, seen = list[str](), list(modules), set[str]()
+    while waiting:
+        if (name := waiting.pop()) in seen:
+            continue
+        seen.add(name)
+        parent = name.rpartition(".")[0]
+        waiting += [parent] if parent else []
+        if (file := _file_of(name)) is None or str(file) in files:
+            continue
+        try:
+            files[str(file)] = file.read_bytes()
+            tree = ast.parse(files[str(file)])
+        except SyntaxError as error:
+            errors.append(f"SyntaxError: {error.msg} ({file}, line {error.lineno}).")
+        except (OSError, ValueError, RecursionError) as error:
+            errors.append(f"{file} cannot be read: {error}.")
+        else:
+            for one in _imported_names(tree, name if file.stem == "__init__" else parent):
+                # A script finds the modules beside it without a package.
+                waiting += [one, f"{parent}.{one}"] if parent else [one]
+    return Sources(files, next(iter(errors), ""))
+
+
+def _imported_names(tree: ast.Module, package: str) -> Iterator[str]:
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Import):
+            yield from (one.name for one in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            with contextlib.suppress(ImportError):
+                module = resolve_name("." * node.level + (node.module or ""), package)
+                yield from (f"{module}.{one.name}" for one in node.names)
+
+
+def _file_of(name: str) -> Path | None:
+    top, *rest = name.split(".")
+    try:
+        # The second search also finds packages that are installed as editable.
+        spec = PathFinder.find_spec(top, [str(Path.cwd()), *sys.path]) or find_spec(top)
+    except (ImportError, ValueError):
+        return None
+    if spec is None:
+        return None
+    found = [] if rest or not spec.has_location else [Path(spec.origin or "")]
+    for folder in (spec.submodule_search_locations or ()) if rest else ():
+        found += [Path(folder, *rest, "__init__.py"), Path(folder, *rest[:-1], f"{rest[-1]}.py")]
+    return next((one for one in found if one.suffix == ".py" and is_own(one) and one.is_file()), None)
