@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from sequencer._project import listed_services
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.service import load_machines
@@ -13,13 +14,14 @@ from sequencer.state_machine.lint import lint_machines
 
 def lint(
     machines: Annotated[
-        list[str],
+        list[str] | None,
         typer.Argument(
-            help="State machine classes, as MODULE:CLASS. Name all classes of a service together.",
-            metavar="MODULE:CLASS...",
+            help="All state machine classes of one service, or names of services in ./pyproject.toml. Default: all "
+            "its services.",
+            metavar="[MODULE:CLASS|NAME]...",
             show_default=False,
         ),
-    ],
+    ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Find code that makes replicas differ: clocks, randomness, set order, ids, hashes, files, threads.
@@ -28,20 +30,27 @@ def lint(
     package or directory. The comment `# noqa: determinism` exempts a line. It also creates each state machine, to find
     wrong signatures and state that snapshots cannot contain.
 
-    Example: sequencer lint ledger:Ledger
+    Example: sequencer lint
     """
-    classes = python_machines(load_machines(machines))
-    if not classes:
+    listed = listed_services(machines or [])
+    named = [machines or []] if listed is None else [one.entrypoints for one in listed]
+    services = [classes for one in named if (classes := python_machines(load_machines(one)))]
+    if not services:
         raise typer.BadParameter(
             "the command only checks state machines in Python. In Rust, the compiler excludes such code."
         )
-    report = lint_machines(classes)
-    for one in report.findings:
+    reports = [lint_machines(classes) for classes in services]
+    # Services may share modules.
+    findings = {
+        (one.path, one.line, one.column, one.name): one for report in reports for one in report.findings
+    }
+    for one in findings.values():
         if output is Output.JSON:
             print_json(one)
         else:
             print_text(f"{one.path}:{one.line}:{one.column}: {one.name}: {one.why}")
-    if report.findings:
+    if findings:
         raise typer.Exit(ExitCode.FAILED)
     if output is Output.TEXT:
-        print_text(f"No problems found in {', '.join(report.modules)}.")
+        modules = dict.fromkeys(module for report in reports for module in report.modules)
+        print_text(f"No problems found in {', '.join(modules)}.")

@@ -1,10 +1,12 @@
 """`sequencer replay`: compares the outputs of state machines with those in a recorded log."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from sequencer._project import ServiceEntry, listed_services
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.log_options import (
@@ -19,11 +21,11 @@ from sequencer.cli.log_options import (
 from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.replay_inspection import Inspection
-from sequencer.cli.replay_report import print_replay
+from sequencer.cli.replay_report import print_replay, print_replays
 from sequencer.cli.service.options import PreviousOption, policy_of
 from sequencer.errors import FailedError
 from sequencer.hosting.garbage_collection import collect_rarely
-from sequencer.local.code import read_code_record
+from sequencer.local.code import CodeRecord, read_code_record
 
 _ID_MAX = 2**32 - 1
 
@@ -44,7 +46,16 @@ BadInputOption = Annotated[
 
 
 def replay(
-    machines: MachinesArgument,
+    *,
+    machines: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[MODULE:CLASS|NAME]...",
+            help="State machine classes, in the order of one service; or names of services in ./pyproject.toml. "
+            "Default: all its services.",
+            show_default=False,
+        ),
+    ] = None,
     inspection: Inspection,
     options: ConnectionOptions,
     log: LogOption = None,
@@ -63,8 +74,8 @@ def replay(
         typer.Option(
             "--version",
             metavar="VERSION",
-            help="Service version whose outputs are compared. Default: that of the snapshot, or 1; for a cluster of "
-            "`sequencer dev`, the one that it runs.",
+            help="Service version whose outputs are compared. Default: that of the snapshot, that in pyproject.toml, "
+            "or 1; for a cluster of `sequencer dev`, the one that it runs.",
             min=1,
             max=_ID_MAX,
         ),
@@ -101,11 +112,21 @@ def replay(
         bool,
         typer.Option("--digests/--no-digests", help="Compare state digests where the log has them."),
     ] = True,
-    bad_input: BadInputOption = "skip",
+    bad_input: Annotated[
+        str | None,
+        typer.Option(
+            "--bad-input",
+            metavar="skip|stop",
+            help="The same value as the replicas use.",
+            show_default="that of pyproject.toml, or skip",
+        ),
+    ] = None,
     previous: PreviousOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Run recorded traffic through state machines, and compare their outputs with the log, byte for byte.
+
+    In a project, it replays every service, and ends with a summary. It fails unless all are equal.
 
     It compares all epochs of --version and of the versions in --previous, each from the state with which it began, and
     names the epochs whose code it lacks. Methods marked with @invariant must hold too.
@@ -116,9 +137,19 @@ def replay(
 
     Example: sequencer replay ledger:Ledger --node 10.0.0.1:7401 --version 2
     """
-    policy = policy_of(bad_input)
+    policy = None if bad_input is None else policy_of(bad_input)
+    words = machines or ([] if service is None else [service])
+    if (listed := listed_services(words)) is None and not machines:
+        raise typer.BadParameter(f"name the state machines of {service}, as MODULE:CLASS.")
+    entries = listed or [ServiceEntry(name=service or "", entrypoints=tuple(words))]
+    is_single = listed is None or len(words) == 1
+    if inspection.is_wanted or state or version or previous or (service and machines and listed):
+        if len(entries) > 1:
+            names = ", ".join(one.name for one in entries)
+            raise typer.BadParameter(f"these options concern one service. Name one of: {names}.")
+        is_single = True
     # Import the SDK only here: it loads slowly, and other commands do not need it.
-    from sequencer.replay import replay_service
+    from sequencer.replay import ServiceReplay, replay_service
     from sequencer.state_machine import Kernel
 
     disk = None if stored else disk_of(log, options)
@@ -131,26 +162,35 @@ def replay(
         begin = None if begin == until else begin
         if latest is None and inspection.diverged is None:
             latest = history.synced if until is None else until
-    dev_version = read_code_record(disk.parent, machines).version if disk and log is None else 1
     collect_rarely()
-    with byte_progress(services="looking for services", survey="verifying", replay="replaying") as show:
-        found = replay_service(
-            history,
-            machines,
-            service=service,
-            version=version,
-            default_version=max(1, dev_version),
-            begin=begin,
-            until=until,
-            state=state,
-            snapshot_at_most=latest,
-            stored_snapshots=True,
-            bad_input=policy,
-            previous=previous or (),
-            shadow=shadow,
-            digests=digests and not inspection.is_wanted,
-            on_progress=lambda step, at: show(step, at, history.committed if until is None else until),
-        )
+
+    def run(entry: ServiceEntry) -> ServiceReplay:
+        record = CodeRecord()
+        if disk and log is None:
+            record = read_code_record(disk.parent, entry.entrypoints, entry.name if listed else "")
+        with byte_progress(services="looking for services", survey="verifying", replay="replaying") as show:
+            return replay_service(
+                history,
+                entry.entrypoints,
+                service=service or entry.name or record.name or None,
+                version=version,
+                default_version=record.version or entry.version,
+                begin=begin,
+                until=until,
+                state=state,
+                snapshot_at_most=latest,
+                stored_snapshots=True,
+                bad_input=policy or policy_of(entry.bad_input),
+                previous=previous or (),
+                shadow=shadow,
+                digests=digests and not inspection.is_wanted,
+                on_progress=lambda step, at: show(step, at, history.committed if until is None else until),
+            )
+
+    if not is_single:
+        print_replays({one.name: partial(run, one) for one in entries}, output)
+        return
+    found = run(entries[0])
     if not inspection.is_wanted:
         print_replay(found, output)
         return

@@ -1,5 +1,6 @@
 """Formats the report of a replay."""
 
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -7,6 +8,7 @@ import typer
 
 from sequencer.cli.exits import ExitCode
 from sequencer.cli.output import Output, make_table, print_json, print_table, print_text
+from sequencer.errors import FailedError, SequencerError
 
 if TYPE_CHECKING:
     from sequencer.replay import Answer, Difference, EpochShare, ReplayReport, ServiceReplay
@@ -23,6 +25,55 @@ def print_replay(found: "ServiceReplay", output: Output) -> None:
     if not found.report.is_equal:
         raise typer.Exit(ExitCode.DIFFERENT)
     found.check_compared()
+
+
+def print_replays(replays: Mapping[str, Callable[[], "ServiceReplay"]], output: Output) -> None:
+    """Run the replays of several services, print one summary, and fail unless each has proved equality."""
+    results: dict[str, dict[str, Any]] = {}
+    for name, replay in replays.items():
+        facts = results[name] = {"name": name, "result": "not compared"}
+        try:
+            found = replay()
+            facts |= report_facts(found.report, name)
+            found.check_compared()
+        except SequencerError as error:
+            facts |= {"is_equal": False, "error": str(error)}
+            if output is Output.TEXT:
+                print_text(*f"{name}: {error}".splitlines(), "")
+            continue
+        facts["result"] = "equal" if found.report.is_equal else "different"
+        if output is Output.TEXT and _needs_details(found.report):
+            print_report(found.report, name)
+            print_text("")
+    names = {
+        result: [name for name, one in results.items() if one["result"] == result]
+        for result in ("equal", "different", "not compared")
+    }
+    if output is Output.JSON:
+        print_json({"is_equal": len(names["equal"]) == len(results), "services": list(results.values())})
+    else:
+        columns = ("version", "messages", "outputs", "digests")
+        rows = [
+            (name, *(one.get(key, "-") for key in columns), one["result"]) for name, one in results.items()
+        ]
+        print_table(make_table(("service", *columns, "result"), rows, right=columns))
+        print_text(f"{len(names['equal'])} of {len(results)} services are equal to the log.")
+    if names["different"]:
+        raise typer.Exit(ExitCode.DIFFERENT)
+    if names["not compared"]:
+        others = (
+            f" To replay only the others: sequencer replay {' '.join(names['equal'])}"
+            if names["equal"]
+            else ""
+        )
+        raise FailedError(f"Not compared: {', '.join(names['not compared'])}.{others}")
+
+
+def _needs_details(report: "ReplayReport") -> bool:
+    """Return whether a row of the summary would hide something: a difference, or log that was not compared."""
+    is_whole = all(one.is_own and not one.left_out for one in report.epochs) and report.snapshot is None
+    is_plain = not report.bad_inputs and report.stopped_at is None and report.shadow is None
+    return not (report.is_equal and is_whole and is_plain)
 
 
 def report_facts(report: "ReplayReport", service: str) -> dict[str, Any]:

@@ -1,0 +1,175 @@
+"""The list in pyproject.toml: its errors, and its use by `MemoryLog`, `lint` and the search for imported files."""
+
+import shutil
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from sequencer._project import SPEC_FIELDS, expand_variables, read_project, read_types
+from sequencer._toml_text import toml_text
+from sequencer.cli.app import run
+from sequencer.cli.exits import ExitCode
+from sequencer.errors import ConfigError
+from sequencer.local._imports import imported_sources, named_modules
+from sequencer.state_machine import MisuseError
+from sequencer.testing import MemoryLog
+from sequencer.types import service_id
+from sequencer_operator.api.service import StateMachineServiceSpec
+from support.shown_output import ROOT
+
+OPENING = """
+from messages import Order
+from sequencer.state_machine import StateMachine, on_start
+class Opening(StateMachine):
+    @on_start
+    def begin(self, ctx): ctx.emit(Order("tea", 1))
+"""
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    shutil.copytree(ROOT / "examples/shop", tmp_path, dirs_exist_ok=True)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    yield tmp_path
+    for file in tmp_path.glob("*.py"):
+        sys.modules.pop(file.stem, None)
+
+
+def prepend(text):
+    file = Path("pyproject.toml")
+    file.write_text(f"{text}\n{file.read_text()}")
+
+
+def test_the_known_fields_are_those_of_the_resource():
+    assert {one.alias for one in StateMachineServiceSpec.model_fields.values()} <= SPEC_FIELDS
+
+
+@pytest.mark.parametrize(
+    ("table", "lines", "says"),
+    [
+        (
+            "reader.a",
+            "",
+            "[tool.sequencer] in pyproject.toml: this table takes no reader. Did you mean readers?",
+        ),
+        (
+            "services.a",
+            "entrypoint = 'a:A'",
+            "services.a] in pyproject.toml: this table takes no entrypoint. Did",
+        ),
+        ("services.a", "client_schemas = [1]", "Did you mean clientSchemas?"),
+        ("services.a", "zzz = 1", "Its fields: agree, args,"),
+        (
+            "services.a",
+            "entrypoints = 'a:A'",
+            "the field entrypoints is invalid: Expected `array`, got `str`",
+        ),
+        ("services.a", "entrypoints = []", "the field entrypoints is invalid"),
+        ("services.a", "entrypoints = ['a.A']", "Write module:Class"),
+        ("services.a", "entrypoints = ['a:A']\nstart = 'beginning'", "Write 'registration' or 'history'"),
+        ("services.A_b", "", "[tool.sequencer.services.A_b] in pyproject.toml: 'A_b' cannot be the name"),
+        ("gateways", "entrypoint = 'a:A'", "gateways.entrypoint is not a table"),
+        ("gateways.a", "entrypoints = ['a:A']", "Did you mean entrypoint?"),
+        ("readers.a", "", "the field entrypoint is missing"),
+        ("readers.a", "entrypoint = 'a:A'\nneeds = 'A'", "the field needs is invalid"),
+        ("readers.stock", "entrypoint = 'a:A'", "[tool.sequencer.services.stock] has the same name"),
+        ("programs.a", "command = 'uvicorn web:app'", "the field command is invalid"),
+    ],
+)
+def test_an_error_names_the_table_and_the_field(shop, table, lines, says):
+    prepend(f"[tool.sequencer.{table}]\n{lines}")
+    with pytest.raises(ConfigError) as caught:
+        read_project()
+    assert says in str(caught.value)
+    assert read_types() == ["messages"]
+    assert run(["dev"]) == ExitCode.CONFIGURATION
+    assert not Path(".sequencer").exists()
+
+
+def test_variables_are_expanded_as_in_a_shell():
+    variables = {"A": "1", "EMPTY": ""}
+    assert expand_variables("${A} ${A:-2} ${B:-3} ${EMPTY:-4} <${EMPTY}> $A", variables) == "1 1 3 4 <> $A"
+    with pytest.raises(ConfigError, match="B is not set"):
+        expand_variables("${B}", variables)
+
+
+VALUES = st.recursive(
+    st.text() | st.integers() | st.booleans() | st.floats(allow_nan=False) | st.dates() | st.datetimes(),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(st.text(), inner, max_size=2),
+    max_leaves=6,
+)
+
+
+@settings(max_examples=40)
+@given(st.dictionaries(st.text(), VALUES, max_size=3))
+def test_toml_keeps_every_value(table):
+    assert tomllib.loads(toml_text(table)) == table
+
+
+def test_the_services_in_memory_miss_no_output_of_an_earlier_one(shop, capsys):
+    Path("opening.py").write_text(OPENING)
+    prepend("[tool.sequencer.services.first]\nentrypoints = ['opening:Opening']")
+    (shop / "tests").mkdir()
+    log = MemoryLog.from_project(shop / "tests", readers=["receipts"])
+    assert capsys.readouterr().out == "From shop@example.com: order 1 costs 350 cents.\n"
+    first = log.service("first")
+    assert (first.name, first.id) == ("first", service_id("first"))
+    assert log.upgrade(first, sys.modules["opening"].Opening) is log.service("first")
+    assert log.service("first").name == "first"
+    log.check()
+
+
+def test_a_test_chooses_its_services_and_the_settings_of_a_reader(shop, capsys):
+    log = MemoryLog.from_project(services=["orders"])
+    reader = log.reader("receipts", sender="test")
+    log.publish(sys.modules["messages"].Billed(7, 5))
+    assert capsys.readouterr().out == "From test: order 7 costs 5 cents.\n"
+    assert log.reader("receipts") is reader
+    with pytest.raises(MisuseError, match="the services are: orders"):
+        log.service("stock")
+    with pytest.raises(MisuseError, match="running already"):
+        log.reader("receipts", sender="other")
+    with pytest.raises(ConfigError, match="Did you mean stock"):
+        MemoryLog.from_project(services=["stok"])
+    with pytest.raises(ConfigError, match="Pass its directory"):
+        MemoryLog.from_project("missing")
+
+
+def test_lint_checks_all_services_or_the_named_ones(shop, capsys):
+    with Path("billing.py").open("a") as file:
+        file.write("\n    def now(self):\n        import time\n        return time.time()\n")
+    assert run(["lint"]) == ExitCode.FAILED
+    assert capsys.readouterr().out.count("billing.py:") >= 1
+    assert run(["lint", "orders", "stock"]) == ExitCode.OK
+    assert run(["lint", "order"]) == ExitCode.CONFIGURATION
+    assert "Did you mean orders?" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "command", ["uvicorn front.web:app --port 80", "python front/web.py", "python -m front"]
+)
+def test_the_files_of_a_program_are_found_without_an_import(shop, command):
+    files = {
+        "front/__init__.py": "raise SystemExit",
+        "front/__main__.py": "from .web import app",
+        "front/web.py": "import json, missing\nfrom . import pages\ndef late():\n    import stock",
+        "front/pages/__init__.py": "from ..web import *\nfrom .... import nothing",
+        "front/unused.py": "",
+    }
+    for name, text in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
+    found = imported_sources(named_modules(command.split()))
+    names = {str(Path(one).relative_to(shop)) for one in found.files} - {"front/__main__.py"}
+    assert names == {
+        "front/__init__.py",
+        "front/web.py",
+        "front/pages/__init__.py",
+        "stock.py",
+        "messages.py",
+    }
+    assert (found.error, "front" in sys.modules) == ("", False)
