@@ -96,7 +96,9 @@ MUTATIONS = {
         11, "poison", (f"{_NUMBERS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
     ),
     # Keys.
-    "numbers-begin-again-in-each-batch": _mutation(1, "pay", (f"{_NUMBERS}.calls", "", "self._counts.clear()")),
+    "numbers-begin-again-in-each-batch": _mutation(
+        1, "pay", (f"{_NUMBERS}.calls", "", "self._counts.clear()")
+    ),
     "outputs-of-an-older-cause-are-numbered": _mutation(
         75, "restore", (f"{_NUMBERS}.calls", " and cause >= since", "")
     ),

@@ -13,10 +13,11 @@ import msgspec
 import pytest
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client, Positions
-from sequencer.errors import NoAnswerError, RejectedError
+from sequencer.errors import NoAnswerError, RejectedError, UndecodableError
 from sequencer.local import LocalCluster, LocalNode
 from sequencer.local.cluster import write_cluster
-from sequencer.types import FrameKind
+from sequencer.state_machine import message, upcast
+from sequencer.types import FrameKind, service_id
 from support.machines.typed import Divide, Drift, Pay, Quotient, Rest
 from support.processes.cluster import Cluster
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
@@ -78,6 +79,39 @@ def test_a_call_selects_its_answer_or_says_where_its_message_is(cluster: Cluster
         assert raised.value.position
         with pytest.raises(RejectedError, match="ervice nobody"):
             client.query("nobody", Divide(7, 2), Rest)
+
+
+@message(schema=803, version=2)
+class Remainder(msgspec.Struct, frozen=True):
+    text: str
+
+
+@upcast(Remainder, from_version=1)
+def from_rest(old: Rest) -> Remainder:
+    return Remainder(f"1/{1 // old.value}")
+
+
+def test_a_typed_subscription_converts_old_versions_and_ends_at_an_undecodable_one(cluster: Cluster) -> None:
+    async def read(position: int) -> list[Divide | Remainder]:
+        async with AsyncClient.from_directory(cluster.directory) as client:
+            found = client.subscribe_messages(Divide | Remainder, position, live=False)
+            return [one.value async for one in found]
+
+    with Client.from_directory(cluster.directory) as client, client.open_session("typed") as session:
+        first = session.publish(Divide(7, 2))
+        for whole in (8, 9):
+            session.call("divider", Divide(whole, 2), Rest, timeout_s=WAIT_S)
+        messages = client.subscribe_messages(Remainder, first)
+        received = next(messages)
+        assert (received.value, received.cause, received.service) == (
+            Remainder("1/1"),
+            first,
+            service_id("divider"),
+        )
+        with pytest.raises(UndecodableError, match="Remainder of version 1 at position") as raised:
+            next(messages)
+        assert list(messages) == []
+    assert asyncio.run(read(raised.value.end)) == [Divide(9, 2), Remainder("1/1")]
 
 
 def test_messages_and_bytes_are_published_in_order(cluster: Cluster) -> None:

@@ -15,7 +15,6 @@ from uuid import uuid4
 import asyncpg
 import pytest
 from sequencer.local import free_ports
-
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.needs import need
 

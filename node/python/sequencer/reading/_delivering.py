@@ -121,7 +121,9 @@ class Deliverer:
                 turn.waiting_ns, behind = 0, backlog.end - checkpoint.position
                 if turn.problem_at < max(backlog.end, checkpoint.position) or not turn.problem_at:
                     turn.recover()
-                is_due = behind >= _IDLE_BYTES or (behind > 0 and now() - moved_s >= IDLE_REPORT_S - 2 * REPORT_S)
+                is_due = behind >= _IDLE_BYTES or (
+                    behind > 0 and now() - moved_s >= IDLE_REPORT_S - 2 * REPORT_S
+                )
                 if not is_due or (newest := backlog.anchor) is None:
                     continue
                 anchor = newest.at, newest.end, newest.time_ns

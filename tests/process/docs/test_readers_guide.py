@@ -1,0 +1,140 @@
+"""The guide to readers runs as printed. A reader then goes through handovers and a restore.
+
+Input: the files and commands of docs/guides/readers.md, with real nodes, replicas and instances.
+"""
+
+import contextlib
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from sequencer.client.blocking import Client
+from sequencer.types import FrameKind
+from support.processes.dev_cluster import WAIT_S, running, sequencer, wait_for
+from support.shown_output import Guide, blocks
+
+GUIDE = "docs/guides/readers.md"
+JOURNAL = """
+import msgspec
+from sequencer.reader import Reader, handles
+from sequencer.state_machine import message
+
+@message(schema=102)
+class Booked(msgspec.Struct, frozen=True):
+    key: str
+
+class Journal(Reader):
+    start = "beginning"
+
+    @handles(Booked)
+    async def note(self, booked, delivery):
+        with open("journal", "a") as file:
+            print(booked.key, delivery.key, file=file)
+"""
+
+
+def reader(cluster, name):
+    return next(
+        (one for one in cluster.ask("reader", "list", "-o", "json")["readers"] if one["name"] == name), None
+    )
+
+
+def journal():
+    return [line.split() for line in Path("journal").read_text().splitlines()]
+
+
+def transfer(cluster, key):
+    """Book a transfer, and wait for its effect."""
+    body = json.dumps({"key": key, "source": "ann", "target": "bob", "cents": 1})
+    assert cluster.run("publish", "--type", "ledger:Transfer", body).returncode == 0
+    wait_for(lambda: any(one[0] == key for one in journal()) or None, f"the effect of {key}")
+
+
+@contextlib.contextmanager
+def process(*arguments, until):
+    """Run a command, from the moment at which it has printed a text."""
+    command = [sys.executable, "-m", "sequencer.cli", *arguments]
+    with Path(f"{len(list(Path().glob('*.log')))}.log").open("w") as log:
+        started = subprocess.Popen(command, stdout=log, stderr=log)
+    try:
+        wait_for(lambda: re.search(until, Path(log.name).read_text()), f"{until} in {log.name}")
+        yield started
+    finally:
+        started.terminate()
+        started.wait(WAIT_S)
+
+
+def instance(name, directory=".sequencer", *, until):
+    return process(
+        "reader",
+        "run",
+        "journal:Journal",
+        "--name=journal",
+        "--instance",
+        name,
+        "--dir",
+        directory,
+        until=until,
+    )
+
+
+def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_its_cluster(
+    tmp_path, monkeypatch
+):
+    assert sequencer("new", tmp_path / "ledger").returncode == 0
+    monkeypatch.chdir(project := tmp_path / "ledger")
+    for block in blocks(GUIDE):
+        if name := re.match(r"# (\w+\.py)\n", block.text):
+            Path(name[1]).write_text(block.text)
+        elif block.language == "toml":
+            Path("pyproject.toml").write_text(f"{Path('pyproject.toml').read_text()}\n{block.text}")
+    Path("journal.py").write_text(JOURNAL)
+    Path("journal").touch()
+    with Guide(GUIDE) as guide, running(Path(".sequencer"), "--nodes", "1") as cluster:
+        assert "1 passed" in guide.run("Test it", project)
+        cluster.event("ready")
+        assert "To ann@example.com: your balance is 9750" in guide.run("Run it", project)
+        printed = guide.run("When a handler fails", project)
+        guide.run("Continue", project, values={"1136": re.search(r"reader skip receipts (\d+)", printed)[1]})
+        with Client.from_directory(".sequencer") as client:
+            records = b"".join(
+                one.payload for one in client.subscribe(live=False, kinds=[FrameKind.CLUSTER_VERSION])
+            )
+        assert b"KeyError in receipts.py" in records and b"'bob'" not in records
+
+        with instance("a", until="message=active") as first, instance("b", until="in line") as second:
+            transfer(cluster, "before")
+            first.terminate()
+            assert first.wait(WAIT_S) == 0
+            transfer(cluster, "handed-over")
+            assert [one[0] for one in journal()] == ["t1", "t2", "before", "handed-over"]
+            with instance("c", until="in line"):
+                second.kill()
+                transfer(cluster, "taken-over")
+                with process("backup", "log", "--delay", "0.1", until="copying"):
+                    cursor = reader(cluster, "journal")["status"]["cursor"]
+                    wait_for(lambda: stored_end(cluster) > cursor or None, "the backup")
+    assert len(list(Path("outbox").iterdir())) == 4
+
+    assert sequencer("backup", "restore", "--into", "copy", "--nodes", "1").returncode == 0
+    before = journal()
+    with running(Path("copy")) as copy, instance("a", "copy", until="restored copy"):
+        copy.event("ready")
+        body = json.dumps({"key": "in-the-copy", "source": "ann", "target": "bob", "cents": 1})
+        assert copy.run("publish", "--type", "ledger:Transfer", body).returncode == 0
+        assert "activate" in copy.run("reader", "list").stdout and journal() == before
+        activated = copy.run("backup", "activate")
+        assert activated.returncode == 0, activated.stderr
+        transfer(copy, "activated")
+    keys = dict(journal())
+    assert list(keys)[-3:] == ["taken-over", "in-the-copy", "activated"]
+    assert {tuple(one) for one in journal()} == set(keys.items()) and len(set(keys.values())) == len(keys)
+
+
+def stored_end(cluster):
+    return max(
+        (one["end"] for one in json.loads(cluster.run("backup", "show", "-o", "json").stdout or "[]")),
+        default=0,
+    )

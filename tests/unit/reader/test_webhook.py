@@ -1,0 +1,108 @@
+"""Webhooks reach a real HTTP server, and the reference library of Standard Webhooks accepts their signatures."""
+
+import base64
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import msgspec
+import pytest
+import standardwebhooks
+from sequencer.connectors.webhook import Webhook, WebhookConfig
+from sequencer.errors import ConfigError
+from sequencer.reader import EffectRefused, Retry, handles
+from sequencer.state_machine import message
+from sequencer.testing import MemoryLog
+
+OLD, NEW, OTHER = ("whsec_" + base64.b64encode(bytes([one]) * 24).decode() for one in range(3))
+
+
+@message(schema=301)
+class Paid(msgspec.Struct, frozen=True):
+    to: str
+
+
+class Hooks(Webhook):
+    @handles(Paid)
+    def paid(self, paid, delivery):
+        self.post("payment.made", paid, delivery)
+        self.post("balance.changed", None, delivery)
+
+
+class Receiver(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["content-length"]))
+        self.server.requests.append((self.path, body, dict(self.headers)))
+        self.close_connection = self.server.hangs_up
+        if self.server.status:
+            self.send_response(self.server.status)
+            self.send_header("location", "/elsewhere")
+            self.send_header("content-length", "0")
+            self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def server():
+    with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as server:
+        server.requests, server.status, server.hangs_up = [], 204, False
+        server.hooks = Hooks(
+            WebhookConfig(url=f"http://127.0.0.1:{server.server_port}/in?a=b", secret=f"{OLD} {NEW}")
+        )
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+@pytest.mark.parametrize("hangs_up", [False, True])
+def test_both_secrets_verify_and_a_repeat_has_the_same_id(server, hangs_up):
+    server.hangs_up, log = hangs_up, MemoryLog()
+    tested = log.read(server.hooks)
+    log.publish(Paid("zoë"))
+    tested.rebuild()
+    path, body, headers = server.requests[0]
+    assert path == "/in?a=b"
+    for secret in (OLD, NEW):
+        assert standardwebhooks.Webhook(secret).verify(body, headers) == {
+            "type": "payment.made",
+            "timestamp": "2025-06-15T15:06:40Z",
+            "data": {"to": "zoë"},
+        }
+    with pytest.raises(standardwebhooks.WebhookVerificationError):
+        standardwebhooks.Webhook(OTHER).verify(body, headers)
+    ids = [headers["webhook-id"] for *_, headers in server.requests]
+    assert ids[:2] == ids[2:] and ids[0] != ids[1] and "." not in "".join(ids)
+
+
+@pytest.mark.parametrize(
+    ("status", "error"), [(422, EffectRefused), (503, Retry), (401, Retry), (302, Retry), (0, Retry)]
+)
+def test_only_a_status_about_the_message_counts_against_it(server, status, error):
+    server.status, server.hangs_up = status, True
+    log = MemoryLog()
+    log.read(server.hooks)
+    with pytest.raises(error) as raised:
+        log.publish(Paid("ann"))
+    assert len(server.requests) == 1 and "a=b" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("url", "secret"),
+    [
+        *(
+            (url, OLD)
+            for url in ("example.com", "ftp://a/", "http://a:x/", "http://u:p@a/", "http://a/b c", "http://[")
+        ),
+        *(("http://a/", secret) for secret in ("", "whsec_c2hvcnQ=", "whsec_not base64")),
+    ],
+)
+def test_an_invalid_setting_is_refused_without_printing_it(url, secret):
+    with pytest.raises(ConfigError) as raised:
+        Hooks(WebhookConfig(url=url, secret=secret))
+    assert raised.value.path == ("url" if secret == OLD else "secret")
+    assert "u:p" not in str(raised.value) and "c2hvcnQ" not in str(raised.value)
