@@ -35,21 +35,21 @@ def _debian_programs() -> list[Path]:
 
 
 class PostgresServer:
-    """A server that runs during a `with` block, and asks for a password.
+    """A server that runs during a `with` block, and asks for a password. Root runs it as `nobody`.
 
     Args:
-        parent: Directory in which its data lies; None for that of temporary files. The server refuses to run as root,
-            so root runs it as `nobody`, who must be able to enter this directory.
+        syncs: Whether it syncs its files, as a benchmark needs. A crash of its processes loses nothing without that.
 
     Attributes:
         url: URL of the database `postgres`, for a superuser.
     """
 
-    def __init__(self, parent: Path | None = None) -> None:
+    def __init__(self, *, syncs: bool = False) -> None:
+        self._syncs = syncs
         self.programs = programs()
         (self.port,) = free_ports(1)
         self.url = f"postgresql://admin:{PASSWORD}@127.0.0.1:{self.port}/postgres"
-        self._home = Path(tempfile.mkdtemp(prefix="sequencer-postgres-", dir=parent))
+        self._home = Path(tempfile.mkdtemp(prefix="sequencer-postgres-"))
         self._as_user: dict[str, Any] = {"cwd": self._home}
         self._process: subprocess.Popen[bytes] | None = None
         if os.geteuid() == 0:
@@ -77,7 +77,8 @@ class PostgresServer:
 
     def start(self) -> None:
         """Start the server, and wait until it has recovered."""
-        settings = ("listen_addresses=127.0.0.1", "unix_socket_directories=", f"port={self.port}")
+        settings = ["listen_addresses=127.0.0.1", f"port={self.port}", "unix_socket_directories="]
+        settings.append(f"fsync={self._syncs}")
         # The server ends with the test process, for whatever reason that ends: `read` then returns.
         script = '"$@" & server=$!; read line; kill -QUIT $server; wait $server'
         with (self._home / "log").open("ab") as log:
@@ -114,6 +115,12 @@ class PostgresServer:
         if self._process is not None:
             self._process.communicate(timeout=WAIT_S)
             self._process = None
+
+    def new_schema(self) -> str:
+        """As `new_database`, with an empty schema in a shared database, which is much faster."""
+        name = f"test_{uuid4().hex[:8]}"
+        query(self.url, f"CREATE SCHEMA {name} AUTHORIZATION app")
+        return f"postgresql://app:{PASSWORD}@127.0.0.1:{self.port}/postgres?search_path={name}"
 
     def new_database(self) -> str:
         """Create an empty database, and return its URL for its owner, who is no superuser."""

@@ -1,0 +1,62 @@
+"""Settings of a projection. The URL of a database may contain a password, so no text here repeats it."""
+
+import re
+from importlib.util import find_spec
+from typing import Final
+from urllib.parse import urlsplit
+
+import msgspec
+
+SQLITE: Final = "sqlite:///"
+POSTGRES: Final = ("postgresql://", "postgres://")
+_HOST: Final = re.compile(r"(\[.*\]|[^:]*)(:[0-9]{1,5})?")
+
+
+class ProjectionConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Configuration of a `Projection`. Derive from it to add settings of your own.
+
+    Attributes:
+        database: `postgresql://USER:PASSWORD@HOST/NAME`, `sqlite:///RELATIVE/PATH` or `sqlite:////ABSOLUTE/PATH`. If
+            empty, the rows go to `projection.db` in the reader's directory.
+    """
+
+    database: str = ""
+
+    def __post_init__(self) -> None:
+        if self.database.startswith(POSTGRES):
+            _check_postgres(self.database)
+        elif self.database and (
+            not self.database.startswith(SQLITE) or self.database.removeprefix(SQLITE) in ("", ":memory:")
+        ):
+            raise ValueError(
+                "database must be postgresql://USER:PASSWORD@HOST/NAME, sqlite:///PATH, or empty"
+            )
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}(database={without_secrets(self.database)!r}, ...)"
+
+
+def without_secrets(url: str) -> str:
+    """Return a valid URL of a database without user, password and parameters."""
+    if not url.startswith(POSTGRES):
+        return url
+    parts = urlsplit(url)
+    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
+
+
+def _check_postgres(url: str) -> None:
+    # A password with an unescaped delimiter would be read as a host or a path, and appear in error messages.
+    try:
+        netloc = urlsplit(url).netloc
+    except ValueError:
+        is_clear = False
+    else:
+        hosts = netloc.rpartition("@")[2].split(",")
+        is_clear = url.count("@") == netloc.count("@") <= 1 and all(map(_HOST.fullmatch, hosts))
+    if not is_clear:
+        raise ValueError(
+            "database is not a valid URL of the form postgresql://USER:PASSWORD@HOST:PORT/NAME. In the user and the "
+            "password, percent-encode the characters @ / ? # [ ], or set PGPASSWORD instead"
+        )
+    if find_spec("asyncpg") is None:
+        raise ValueError("PostgreSQL needs asyncpg, the extra `postgres`. Install it: `pip install asyncpg`")

@@ -1,0 +1,199 @@
+"""The base class of projections, and the transaction that commits their rows with the checkpoint.
+
+1. Begin a transaction, and lock out the other instances of this reader.
+2. Replace the checkpoint if it has the expected value; otherwise give up.
+3. For the first checkpoint or a rebuild, create the tables. Otherwise check once per connection that they are as
+   declared.
+4. Run the statements of the handlers, and commit.
+"""
+
+from collections.abc import Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Any, ClassVar, Final
+
+from sequencer.connectors.sql._config import POSTGRES, SQLITE, ProjectionConfig
+from sequencer.connectors.sql._database import Database
+from sequencer.connectors.sql._sqlite import Sqlite
+from sequencer.connectors.sql._statements import PLAIN, Effect, Statement, argument, parse, to_runs
+from sequencer.connectors.sql._tables import Table, create_statements, declaration, quoted
+from sequencer.errors import ConfigError
+from sequencer.reader import Checkpoint, CheckpointMoved, Sink, StopReading
+
+FILE: Final = "projection.db"
+STATEMENTS_MAX: Final = 1024
+"""Bounds the cache of checked statements if a handler builds its SQL from data."""
+
+_READ: Final = "SELECT checkpoint FROM sequencer_checkpoints WHERE reader = $1"
+_CREATE: Final = "INSERT INTO sequencer_checkpoints VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING 1"
+_REPLACE: Final = (
+    "UPDATE sequencer_checkpoints SET checkpoint = $2 WHERE reader = $1 AND checkpoint = $3 RETURNING 1"
+)
+
+
+class Projection(Sink[Effect]):
+    """A reader that keeps SQL tables up to date. Its handlers are plain functions that call `execute`.
+
+    Attributes:
+        tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`.
+    """
+
+    tables: ClassVar[Sequence[Table]] = ()
+    config_type = ProjectionConfig
+    config: ProjectionConfig
+    start = "beginning"
+    can_clear = True
+
+    _database: Database | None = None
+    _read: tuple[Checkpoint, str] | None = None
+    """The newest checkpoint that was read, with its text, which another release may have encoded differently."""
+    _is_connected = False
+    _are_tables_checked = False
+
+    def __init_subclass__(cls, **options: Any) -> None:  # noqa: ANN401  # passed on
+        super().__init_subclass__(**options)
+        tables: object = cls.tables
+        if not isinstance(tables, list | tuple) or not all(isinstance(one, Table) for one in tables):
+            raise ConfigError(f"{cls.__name__}.tables must be a tuple or a list of `Table`.", path="tables")
+        if len({one.name for one in tables}) < len(tables):
+            raise ConfigError(f"{cls.__name__}.tables has two tables of one name.", path="tables")
+        if not issubclass(cls.config_type, ProjectionConfig):
+            raise ConfigError(
+                f"{cls.__name__}.config_type must derive from ProjectionConfig.", path="config_type"
+            )
+
+    def __init__(self, config: ProjectionConfig | None = None) -> None:
+        super().__init__(self.config_type() if config is None else config)
+
+    def execute(self, sql: str, *arguments: object) -> None:
+        """Queue an INSERT, UPDATE or DELETE for the transaction of the current message.
+
+        Args:
+            sql: One statement on the declared tables, with `$1`, `$2` and so on for the arguments.
+            arguments: Values of the types that a `Table` accepts, or None. A datetime needs a time zone.
+
+        Raises:
+            TypeError, ValueError: The statement or an argument is invalid.
+        """
+        statement = self._statements.get(sql)
+        if statement is None:
+            if len(self._statements) >= STATEMENTS_MAX:
+                self._statements.clear()
+            statement = self._statements[sql] = parse(sql, [table.name for table in self.tables])
+        if len(arguments) != statement.arity:
+            raise TypeError(
+                f"got {len(arguments)} arguments for {statement.arity} parameters ($1, $2, ...): {sql}"
+            )
+        if not PLAIN.issuperset(map(type, arguments)):
+            arguments = tuple(map(argument, arguments))
+        self.effects.append((statement, arguments))
+
+    def rows(self, table: str) -> list[dict[str, Any]]:
+        """Return the rows of a table in their declared types, ordered by key. For tests, which run on SQLite.
+
+        Raises:
+            ValueError: The table is not declared, or the projection has not started on SQLite.
+        """
+        declared = {one.name: one for one in self.tables}
+        if table not in declared:
+            raise ValueError(f"{type(self).__name__} has the tables {', '.join(declared)}, but not {table}")
+        if not isinstance(self._database, Sqlite):
+            raise ValueError("rows() needs a projection that runs on SQLite: pass it to MemoryLog.read first")
+        return self._database.rows(declared[table])
+
+    async def read_checkpoint(self) -> Checkpoint | None:
+        """Connect if necessary, and return the stored checkpoint. The host of the reader calls this."""
+        database = await self._connect()
+        rows = await database.fetch(_READ, self.name)
+        self._read = (Checkpoint.from_text(rows[0][0]), rows[0][0]) if rows else None
+        return None if self._read is None else self._read[0]
+
+    async def commit(
+        self, effects: Sequence[Effect], expected: Checkpoint | None, new: Checkpoint, *, clear: bool = False
+    ) -> None:
+        """Commit statements together with a checkpoint. The host of the reader calls this."""
+        try:
+            database = await self._connect()
+            async with database.transaction(new.token):
+                if expected is None:
+                    is_stored = await database.fetch(_CREATE, self.name, new.to_text())
+                else:
+                    old = self._read[1] if self._read and self._read[0] == expected else expected.to_text()
+                    is_stored = await database.fetch(_REPLACE, self.name, new.to_text(), old)
+                if not is_stored:
+                    raise CheckpointMoved(f"another instance has changed the checkpoint in {database.place}")
+                if clear or expected is None:
+                    await self._create_tables(database, may_drop=clear)
+                elif not self._are_tables_checked:
+                    await self._check_tables(database)
+                self._are_tables_checked = True
+                await database.apply(to_runs(effects))
+        except BaseException:
+            await self.close()
+            raise
+
+    async def close(self) -> None:
+        """Disconnect, which rolls an open transaction back. The host of the reader calls this."""
+        self._is_connected = self._are_tables_checked = False
+        if self._database is not None:
+            await self._database.close()
+
+    @cached_property
+    def _statements(self) -> dict[str, Statement]:
+        return {}
+
+    async def _connect(self) -> Database:
+        url, timeout_s = self.config.database, self.timeout_s
+        if self._database is None and url.startswith(POSTGRES):
+            from sequencer.connectors.sql._postgres import Postgres  # asyncpg is optional
+
+            self._database = Postgres(url, reader=self.name, timeout_s=timeout_s)
+        elif self._database is None:
+            default = None if self.directory is None else self.directory / FILE
+            path = Path(url.removeprefix(SQLITE)) if url else default
+            self._database = Sqlite(path, self.tables, reader=self.name, timeout_s=timeout_s)
+        if not self._is_connected:
+            await self._database.connect()
+            self._is_connected = True
+        return self._database
+
+    async def _create_tables(self, database: Database, *, may_drop: bool) -> None:
+        """Create the declared tables. With `may_drop`, first drop those of the same names, and this reader's others."""
+        owners = {row[0]: row[1] for row in await database.fetch("SELECT name, reader FROM sequencer_tables")}
+        names = {table.name for table in self.tables} | {name for name in owners if owners[name] == self.name}
+        for name in sorted(names):
+            if await database.has_table(name):
+                if owners.get(name, self.name) != self.name:
+                    raise StopReading(
+                        f"Table {name} in {database.place} belongs to the reader {owners[name]}. Rename the table in "
+                        f"{type(self).__name__}.tables, and restart the reader. If {owners[name]} is no longer in use, "
+                        f"drop the table, and run `sequencer reader retry {self.name}`."
+                    )
+                if not may_drop:
+                    raise StopReading(
+                        f"Table {name} exists in {database.place}, but no checkpoint says which messages it contains. "
+                        f"To delete its rows and fill it from the log, run `sequencer reader rebuild {self.name}`. To "
+                        f"keep it, rename the table in {type(self).__name__}.tables."
+                    )
+                await database.fetch(f"DROP TABLE {quoted(name)}")
+            await database.fetch("DELETE FROM sequencer_tables WHERE name = $1", name)
+        for table in self.tables:
+            for sql in create_statements(table, database.column_types):
+                await database.fetch(sql)
+            await database.fetch(
+                "INSERT INTO sequencer_tables VALUES ($1, $2, $3)", table.name, self.name, declaration(table)
+            )
+
+    async def _check_tables(self, database: Database) -> None:
+        rows = await database.fetch(
+            "SELECT name, declaration FROM sequencer_tables WHERE reader = $1", self.name
+        )
+        stored = {row[0]: f"({row[1]})" for row in rows if await database.has_table(row[0])}
+        declared = {table.name: f"({declaration(table)})" for table in self.tables}
+        for name in sorted(stored.keys() | declared.keys()):
+            if stored.get(name) != declared.get(name):
+                raise StopReading(
+                    f"Table {name} is {stored.get(name, 'missing')} in {database.place}, but "
+                    f"{declared.get(name, 'missing')} in {type(self).__name__}.tables. To create the tables again and "
+                    f"fill them from the log, run `sequencer reader rebuild {self.name}`."
+                )

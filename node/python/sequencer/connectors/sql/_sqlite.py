@@ -1,0 +1,195 @@
+"""A projection's connection to SQLite: a file, or memory for tests."""
+
+import asyncio
+import contextlib
+import sqlite3
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from datetime import date, datetime
+from decimal import Decimal
+from functools import lru_cache
+from itertools import chain
+from pathlib import Path
+from typing import Any, Final, TypeVar
+from uuid import UUID
+
+from sequencer.connectors.sql._database import BOOKKEEPING
+from sequencer.connectors.sql._sqlite_decimals import add_decimals, rounding_word, to_text
+from sequencer.connectors.sql._statements import TOKEN, Arguments, Run, Statement
+from sequencer.connectors.sql._tables import Column, Table, quoted
+from sequencer.reader import EffectRefused, Retry, StopReading
+
+T = TypeVar("T")
+
+_TO_TEXT: Final[dict[type, Callable[[Any], str]]] = {
+    Decimal: to_text,
+    # All times are in UTC and have one length, so the order of the texts is that of the times.
+    datetime: lambda value: value.isoformat(" ", "microseconds"),
+    date: date.isoformat,
+    UUID: str,
+}
+_BAD_DATA: Final = (sqlite3.IntegrityError, sqlite3.DataError, OverflowError, UnicodeError, ArithmeticError)
+_NEEDS_PERSON: Final = {
+    *(sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB),
+    *(sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM),
+}
+
+
+class Sqlite:
+    """The `Database` for a file. Without a path it is in memory, and its rows survive `close`."""
+
+    # The checks refuse what PostgreSQL refuses, such as a sum that has overflowed into a float.
+    column_types: Mapping[type, str] = {
+        str: "TEXT",
+        int: "INT CHECK (typeof({0}) IN ('integer', 'null'))",
+        bool: "INT CHECK ({0} IN (0, 1))",
+        float: "REAL CHECK (typeof({0}) IN ('real', 'null'))",
+        bytes: "BLOB",
+        Decimal: "TEXT COLLATE decimal CHECK ({0} GLOB '*[0-9]' AND {0} NOT GLOB '*[^0-9.-]*')",
+        datetime: "TEXT",
+        date: "TEXT",
+        UUID: "TEXT",
+    }
+
+    def __init__(self, path: Path | None, tables: Sequence[Table], *, reader: str, timeout_s: float) -> None:
+        self.place = "SQLite in memory" if path is None else str(path.absolute())
+        self._path, self._reader, self._timeout_s = path, reader, timeout_s
+        self._decimals = {
+            table.name: {one.name for one in table.columns if one.kind is Decimal} for table in tables
+        }
+        self._connection: Any = None
+        # Syncs and waits for locks must not block the event loop. One thread keeps the calls in order, also after
+        # a cancellation.
+        self._thread = None if path is None else ThreadPoolExecutor(1, "sqlite")
+
+    async def connect(self) -> None:
+        """See `Database`."""
+        await self._call(self._connect)
+
+    @contextlib.asynccontextmanager
+    async def transaction(self, token: int) -> AsyncIterator[None]:
+        """See `Database`."""
+        await self.fetch("BEGIN IMMEDIATE")
+        yield
+        await self.fetch("COMMIT")
+
+    async def fetch(self, sql: str, *arguments: str) -> Sequence[Sequence[Any]]:
+        """See `Database`."""
+        return await self._call(lambda: self._connection.execute(_numbered(sql), arguments).fetchall())
+
+    async def has_table(self, name: str) -> bool:
+        """See `Database`."""
+        return bool(await self.fetch("SELECT 1 FROM sqlite_master WHERE lower(name) = $1", name))
+
+    async def apply(self, runs: Sequence[Run]) -> None:
+        """See `Database`."""
+        await self._call(lambda: self._apply(runs))
+
+    async def close(self) -> None:
+        """See `Database`."""
+        await self._call(self._close)
+
+    def rows(self, table: Table) -> list[dict[str, Any]]:
+        """Return the committed rows of a table in their declared types, ordered by key or else by insertion."""
+        sql = f"SELECT * FROM {quoted(table.name)} ORDER BY {quoted(*table.key) or 'rowid'}"  # noqa: S608
+        with contextlib.ExitStack() as stack:
+            own = (
+                self._connection
+                if self._path is None
+                else stack.enter_context(contextlib.closing(self._open()))
+            )
+            return [
+                {
+                    column.name: _decoded(column, value)
+                    for column, value in zip(table.columns, row, strict=True)
+                }
+                for row in own.execute(sql)
+            ]
+
+    def _open(self) -> sqlite3.Connection:
+        connection = sqlite3.connect(
+            self._path or ":memory:", self._timeout_s / 2, isolation_level=None, check_same_thread=False
+        )
+        add_decimals(connection)
+        return connection
+
+    def _connect(self) -> None:
+        if self._connection is None:
+            if self._path is not None:
+                self._path.parent.mkdir(parents=True, exist_ok=True)
+            self._connection = self._open()
+            # With a write-ahead log, queries of other programs do not block commits.
+            self._connection.executescript(
+                f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {BOOKKEEPING}"
+            )
+
+    def _close(self) -> None:
+        if self._connection is not None and self._path is None:
+            self._connection.rollback()
+        elif self._connection is not None:
+            connection, self._connection = self._connection, None
+            connection.close()
+
+    def _apply(self, runs: Sequence[Run]) -> None:
+        checked: set[str] = set()
+        for statement, rows in runs:
+            if statement.sql not in checked:
+                checked.add(statement.sql)
+                self._check_exact(statement, rows[0])
+            is_plain = _TO_TEXT.keys().isdisjoint(map(type, chain.from_iterable(rows)))
+            try:
+                self._connection.executemany(
+                    _numbered(statement.sql), rows if is_plain else map(_encoded, rows)
+                )
+            except sqlite3.Error as error:
+                error.args = (f"{error}, in: {statement.sql}",)
+                raise
+
+    def _check_exact(self, statement: Statement, arguments: Arguments) -> None:
+        decimals = {f"${number}" for number, value in enumerate(arguments, 1) if isinstance(value, Decimal)}
+        decimals.update(*(self._decimals.get(word, ()) for word in statement.words))
+        if decimals and (word := rounding_word(statement.words, decimals)):
+            raise StopReading(
+                f"SQLite cannot apply `{word}` to a Decimal exactly. Use numeric_add(a, b), numeric_sub or "
+                f"numeric_mul, which PostgreSQL has too, and compare only columns. Correct this statement, and restart "
+                f"the reader: {statement.sql}"
+            )
+
+    async def _call(self, function: Callable[[], T]) -> T:
+        """Call a function in the thread of the connection, and classify errors."""
+        try:
+            if self._thread is None:
+                return function()
+            return await asyncio.get_running_loop().run_in_executor(self._thread, function)
+        except _BAD_DATA as error:
+            raise EffectRefused(f"{self.place}: {error}") from error
+        except sqlite3.Error as error:
+            # Errors of the Python module itself have no code.
+            code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) & 0xFF
+            if code == sqlite3.SQLITE_BUSY:
+                raise Retry(
+                    f"{self.place} is locked. If the process that writes to it hangs, end it."
+                ) from error
+            if code in _NEEDS_PERSON:
+                raise StopReading(
+                    f"{self.place}: {error}. Correct the database and run `sequencer reader retry {self._reader}`, or "
+                    "correct the code or the configuration and restart the reader."
+                ) from error
+            raise Retry(f"{self.place}: {error}") from error
+
+
+@lru_cache(maxsize=256)
+def _numbered(sql: str) -> str:
+    """Replace `$2` by `?2`. SQLite would take `$2` for a name, and number the parameters as they appear."""
+    return TOKEN.sub(lambda token: f"?{token[0][1:]}" if token[0][0] == "$" else token[0], sql)
+
+
+def _encoded(arguments: Arguments) -> list[object]:
+    return [one if (encode := _TO_TEXT.get(type(one))) is None else encode(one) for one in arguments]
+
+
+def _decoded(column: Column, value: Any) -> object:  # noqa: ANN401  # any value of SQLite
+    if value is None:
+        return None
+    declared: Any = column.declared
+    return declared.fromisoformat(value) if column.kind in (date, datetime) else declared(value)

@@ -1,0 +1,409 @@
+"""The transactions of a projection, on a file of SQLite and on a real PostgreSQL.
+
+Input: statements and checkpoints, which the tests commit in place of the host. Checked: the rows, the class of each
+error, and that the advice of an error works. test_faults.py runs the host with a real cluster.
+"""
+
+# ruff: noqa: S608  # the SQL is the tests' own
+
+import asyncio
+import contextlib
+import random
+import sqlite3
+import traceback
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from uuid import UUID
+
+import pytest
+from sequencer.connectors.sql import Projection, ProjectionConfig, Table
+from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
+from support.processes.dev_cluster import WAIT_S
+from support.readers.postgres import PASSWORD, fetch, postgres, query
+from support.readers.proxy import Fate, Proxy
+
+__all__ = ["postgres"]
+
+BALANCES = Table("balances", {"account": str, "amount": Decimal, "moves": int}, key="account")
+INSERT = "INSERT INTO balances VALUES ($1, $2, $3)"
+ADD = (
+    "INSERT INTO balances VALUES ($1, $2, 1) ON CONFLICT (account) "
+    "DO UPDATE SET amount = numeric_add(balances.amount, $2), moves = balances.moves + 1"
+)
+ONE = (ADD, "ida", Decimal(1))
+
+
+class Side(Enum):
+    BUY = "buy"
+
+
+class Instance:
+    """One instance of a projection, with the checkpoint that it expects."""
+
+    def __init__(self, runner, url, tables, name, token):
+        self.runner, self.token, self.expected = runner, token, None
+        self.projection = type("Report", (Projection,), {"tables": tables})(ProjectionConfig(database=url))
+        self.projection.name, self.projection.timeout_s = name, 20 * WAIT_S
+
+    def run(self, coroutine):
+        return self.runner.run(asyncio.wait_for(coroutine, WAIT_S))
+
+    def read(self):
+        self.expected = self.run(self.projection.read_checkpoint())
+        return self.expected
+
+    def commit(self, *statements, clear=False):
+        self.run(self.committing(*statements, clear=clear))
+
+    async def committing(self, *statements, clear=False):
+        self.projection.effects = []
+        for statement in statements:
+            self.projection.execute(*statement)
+        new = Checkpoint(
+            cluster="c", position=self.expected.position + 1 if self.expected else 0, token=self.token
+        )
+        await self.projection.commit(self.projection.effects, self.expected, new, clear=clear)
+        self.expected = new
+
+
+@pytest.fixture
+def start():
+    """Return a function that starts an instance, and reads its checkpoint."""
+    with asyncio.Runner() as runner, contextlib.ExitStack() as stack:
+
+        def start(url, *tables, name="report", token=1):
+            instance = Instance(runner, url, tables or (BALANCES,), name, token)
+            stack.callback(lambda: instance.run(instance.projection.close()))
+            instance.read()
+            return instance
+
+        yield start
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def url(request, tmp_path):
+    if request.param == "sqlite":
+        return f"sqlite:///{tmp_path}/new/report.db"
+    return request.getfixturevalue("postgres").new_schema()
+
+
+def sql(url, text):
+    """Run a statement as another program does."""
+    if url.startswith("postgresql:"):
+        return query(url, text)
+    with contextlib.closing(sqlite3.connect(url.removeprefix("sqlite:///"), isolation_level=None)) as other:
+        return other.execute(text).fetchall()
+
+
+def balances(url):
+    return {name: (str(amount), moves) for name, amount, moves in sql(url, "SELECT * FROM balances")}
+
+
+def test_each_type_comes_back_unchanged(start, url):
+    row = {
+        "text": "it's $1 -- ü",
+        "count": -(2**63),
+        "flag": True,
+        "ratio": 0.1,
+        "blob": b"\0\xff",
+        "amount": Decimal("12345678901234567890123456789012345.000000000000000010"),
+        "at": datetime(2026, 3, 1, 0, 30, tzinfo=timezone(timedelta(hours=2))),
+        "day": date(2026, 3, 1),
+        "id": UUID(int=7),
+        "side": Side.BUY,
+    }
+    report = start(
+        url, Table("order", {name: type(value) | None for name, value in row.items()}, indexes=["at"])
+    )
+    insert = f"""INSERT INTO "order" VALUES ({", ".join(f"${n}" for n in range(1, 11))})"""
+    report.commit((insert, *row.values()), (insert, *[None] * 10))
+    if url.startswith("sqlite:"):
+        assert report.projection.rows("order") == [row, dict.fromkeys(row)]
+        assert sql(url, 'SELECT max(at) FROM "order"')[0] == ("2026-02-28 22:30:00.000000+00:00",)
+    else:
+        assert sql(url, 'SELECT * FROM "order"') == [(*list(row.values())[:-1], "buy"), (None,) * 10]
+
+
+def test_decimals_are_added_and_compared_exactly(start, url):
+    big = Decimal("1E+30")
+    start(url).commit(
+        (ADD, "ida", big),
+        *[(ADD, "ida", Decimal("0.10"))] * 3,
+        (ADD, "nine", Decimal(9)),
+        (ADD, "ten", Decimal("10.00")),
+        ("DELETE FROM balances WHERE amount < 10",),
+        ("UPDATE balances SET amount = numeric_sub(numeric_mul(amount, 0.1), $2) WHERE amount = $1", 10, big),
+        ("INSERT INTO balances SELECT 'all', sum(amount), sum(moves) FROM balances",),
+    )
+    assert balances(url) == {
+        "ida": (f"1{'0' * 30}.30", 4),
+        "ten": (f"-{'9' * 30}.000", 1),
+        "all": ("1.300", 5),
+    }
+
+
+@pytest.mark.parametrize(
+    "bad",
+    [
+        (INSERT, "ida", Decimal(1), 1),
+        (INSERT, None, Decimal(1), 1),
+        (INSERT, "bob", Decimal(1), 2**63),
+        (INSERT, "bob", Decimal(1), Decimal("1.5")),
+        (INSERT, "bob", Decimal(1), 1.5),
+        (INSERT, "bob", "much", 1),
+        (INSERT, "\ud800", Decimal(1), 1),
+        ("UPDATE balances SET moves = moves + $1", 2**63 - 1),
+    ],
+    ids=ascii,
+)
+def test_bad_data_is_refused_and_leaves_neither_rows_nor_checkpoint(start, url, bad):
+    report = start(url)
+    report.commit(ONE)
+    with pytest.raises(EffectRefused, match=r"balances|report\.db") as caught:
+        report.commit(ONE, bad)
+    assert not any(value in str(caught.value) for value in ("ida", "bob", "much"))
+    assert report.read().position == 0
+    report.commit(ONE)
+    assert balances(url) == {"ida": ("2", 2)}
+
+
+def test_wrong_sql_needs_a_person(start, url):
+    with pytest.raises(StopReading, match=r"colour.*UPDATE balances SET colour.*restart the reader"):
+        start(url).commit(("UPDATE balances SET colour = 1",))
+
+
+def test_only_the_expected_checkpoint_is_replaced(start, url):
+    first, second = start(url), start(url, token=2)
+    first.commit(ONE)
+    with pytest.raises(CheckpointMoved):
+        second.commit(ONE)
+    second.read()
+    second.commit(ONE)
+    for clear in (False, True):
+        with pytest.raises(CheckpointMoved):
+            first.commit(ONE, clear=clear)
+    assert balances(url) == {"ida": ("2", 2)}
+
+
+def test_a_checkpoint_of_another_release_is_continued(start, url):
+    start(url).commit(ONE)
+    sql(
+        url, """UPDATE sequencer_checkpoints SET checkpoint = '{"token": 1, "position": 7, "cluster": "c"}'"""
+    )
+    start(url).commit(ONE)
+    assert start(url).expected.position == 8
+
+
+def test_two_readers_share_a_database_but_no_table(start, url):
+    other = Table("other", {"number": int})
+    start(url).commit(ONE)
+    start(url, other, name="second").commit(("INSERT INTO other VALUES (1)",), clear=True)
+    start(url).commit(ONE, clear=True)
+    assert sql(url, "SELECT * FROM other") == [(1,)]
+    third = start(url, other, name="third")
+    with pytest.raises(StopReading, match=r"belongs to the reader second.*drop the table"):
+        third.commit(clear=True)
+    sql(url, "DROP TABLE other")
+    third.commit()
+    with pytest.raises(StopReading, match="Table other is missing in"):
+        start(url, other, name="second").commit()
+
+
+@pytest.mark.parametrize(
+    ("damage", "tables", "sentence"),
+    [
+        ("DELETE FROM sequencer_checkpoints", [BALANCES], "no checkpoint says which messages it contains"),
+        ("DROP TABLE balances", [BALANCES], "Table balances is missing in"),
+        (
+            "SELECT 1",
+            [BALANCES, Table("more", {"n": int})],
+            r"Table more is missing in .* but \(n int\) in Report",
+        ),
+        (
+            "SELECT 1",
+            [Table("balances", {"account": str, "amount": Decimal, "moves": int | None}, key="account")],
+            r"moves int, key \(account\)\) in .* moves int \| None",
+        ),
+    ],
+)
+def test_tables_that_are_not_as_declared_stop_it_until_a_rebuild(start, url, damage, tables, sentence):
+    start(url).commit(ONE, ONE)
+    sql(url, damage)
+    report = start(url, *tables)
+    before = report.expected
+    with pytest.raises(StopReading, match=f"{sentence}.*`sequencer reader rebuild report`"):
+        report.commit(ONE)
+    assert report.read() == before
+    report.commit(clear=True)
+    start(url, *tables).commit(ONE)
+    assert balances(url) == {"ida": ("1", 1)}
+
+
+def test_a_rebuild_drops_a_table_that_is_no_longer_declared(start, url):
+    start(url, BALANCES, Table("old", {"n": int})).commit()
+    with pytest.raises(StopReading, match=r"Table old is \(n int\) in .* but missing in Report"):
+        start(url).commit()
+    start(url).commit(clear=True)
+    sql(url, "CREATE TABLE old (n int)")
+
+
+def test_regrouped_statements_give_the_rows_of_the_written_order(start, postgres, tmp_path):
+    """SQLite runs the statements as written."""
+    tables = [Table(name, {"k": int, "v": int}, key="k") for name in "abc"]
+    forms = [
+        "INSERT INTO {0} VALUES ($1, $2) ON CONFLICT (k) DO UPDATE SET v = ({0}.v * 3 + $2) % 1009",
+        *["INSERT INTO {0} VALUES ($1, $2) ON CONFLICT (k) DO UPDATE SET v = {0}.v + $2"] * 4,
+        "UPDATE {0} SET v = v * 2 % 1009 + $2 WHERE k = $1",
+        "UPDATE {0} SET v = coalesce((SELECT v FROM {1} WHERE k = $1), 0) + v + $2 WHERE k = $1",
+        "DELETE FROM {0} WHERE k = $1 AND v % 50 = $2",
+    ]
+    chance = random.Random(1)  # noqa: S311
+    urls = postgres.new_schema(), f"sqlite:///{tmp_path}/twin.db"
+    reports = [start(url, *tables) for url in urls]
+    for _ in range(10):
+        batch = [
+            (chance.choice(forms).format(*chance.sample("abc", 2)), chance.randrange(2), chance.randrange(50))
+            for _ in range(60)
+        ]
+        for report in reports:
+            report.commit(*batch)
+        first, second = ([sql(url, f"SELECT * FROM {name} ORDER BY k") for name in "abc"] for url in urls)
+        assert first == second
+
+
+def test_tables_with_triggers_keep_the_written_order(start, postgres):
+    url = postgres.new_schema()
+    report = start(url, Table("a", {"n": int}), Table("b", {"n": int}))
+    report.commit()
+    body = "BEGIN new.n = (SELECT count(*) FROM a); RETURN new; END"
+    sql(url, f"CREATE FUNCTION count_a() RETURNS trigger LANGUAGE plpgsql AS '{body}'")
+    sql(url, "CREATE TRIGGER count_a BEFORE INSERT ON b FOR EACH ROW EXECUTE FUNCTION count_a()")
+    report.commit(*[("INSERT INTO a VALUES ($1)", 0), ("INSERT INTO b VALUES ($1)", 0)] * 3)
+    assert sql(url, "SELECT n FROM b ORDER BY n") == [(1,), (2,), (3,)]
+
+
+@pytest.fixture
+def proxied(postgres):
+    """Provide a proxy, the URL of a database through it, and the direct URL."""
+    with Proxy(postgres.port) as proxy:
+        url = postgres.new_schema()
+        yield proxy, url.replace(f":{postgres.port}/", f":{proxy.port}/"), url
+
+
+def hang_at_commit(instance, proxy):
+    """Leave a transaction open on the server, with all its locks, and give up as the host does after its timeout."""
+
+    async def hang():
+        proxy.arm(lambda request: Fate.HANGS if b"COMMIT\0" in request else None)
+        committing = asyncio.create_task(instance.committing(ONE))
+        await asyncio.to_thread(proxy.wait)
+        committing.cancel()
+        await asyncio.wait([committing])
+
+    instance.run(hang())
+
+
+@pytest.mark.parametrize("token", [5, 10])
+def test_an_open_transaction_blocks_neither_the_successor_nor_its_own_instance(start, proxied, token):
+    proxy, through, url = proxied
+    start(url).commit(ONE)
+    hang_at_commit(start(through, token=5), proxy)
+    start(url, token=token).commit(ONE)
+    assert balances(url) == {"ida": ("2", 2)}
+
+
+def test_an_instance_ends_no_transaction_of_its_successor_or_of_another_reader(start, proxied):
+    proxy, through, url = proxied
+    start(url).commit(ONE)
+    hang_at_commit(start(through, token=10), proxy)
+    start(url, Table("other", {"n": int}), name="other", token=20).commit()
+    stale = start(url, token=9)
+    stale.projection._database._timeout_s = 0.1
+    stale.run(stale.projection.close())
+    with pytest.raises(Retry, match="lock timeout"):
+        stale.commit(ONE)
+    states = sql(url, "SELECT state FROM pg_stat_activity WHERE application_name = 'sequencer 10 report'")
+    assert states == [("idle in transaction",)]
+
+
+def test_after_a_lost_reply_the_checkpoint_shows_the_commit(start, proxied):
+    proxy, through, url = proxied
+    report = start(through)
+    report.commit()
+    proxy.arm(lambda request: Fate.REPLY_LOST if b"COMMIT\0" in request else None)
+    with pytest.raises(Retry):
+        report.commit(ONE)
+    assert (report.read().position, balances(url)) == (1, {"ida": ("1", 1)})
+
+
+def test_commits_survive_a_crash_of_a_server_that_would_not_sync(start, postgres):
+    url = f"{postgres.new_schema()}&synchronous_commit=off"
+    report = start(url, Table("modes", {"mode": str}))
+    report.commit(("INSERT INTO modes VALUES (current_setting('synchronous_commit'))",))
+    postgres.crash()
+    try:
+        for _ in range(2):
+            with pytest.raises(Retry, match=f"postgresql://127.0.0.1:{postgres.port}/postgres:"):
+                report.commit()
+    finally:
+        postgres.start()
+    assert (report.read().position, sql(url, "SELECT * FROM modes")) == (0, [("on",)])
+
+
+def test_a_view_stops_a_rebuild_until_it_is_dropped(start, postgres):
+    url = postgres.new_schema()
+    report = start(url)
+    report.commit(ONE)
+    sql(url, "CREATE VIEW rich AS SELECT * FROM balances")
+    with pytest.raises(StopReading, match=r"view rich depends on table balances.*reader retry report"):
+        report.commit(clear=True)
+    sql(url, "DROP VIEW rich")
+    report.commit(clear=True)
+    assert balances(url) == {}
+
+
+def test_readers_start_at_the_same_time_in_an_empty_database(postgres):
+    url = postgres.new_schema()
+    instances = [Instance(None, url, [Table(f"t{n}", {"n": int})], f"r{n}", 1) for n in range(4)]
+
+    async def run():
+        await asyncio.gather(*(one.committing() for one in instances))
+        await asyncio.gather(*(one.projection.close() for one in instances))
+        return await fetch(url, "SELECT count(*) FROM sequencer_checkpoints")
+
+    assert asyncio.run(run()) == [(4,)]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "sentence"),
+    [
+        (PASSWORD, f"{PASSWORD}-2", "password authentication failed"),
+        ("/postgres?", "/none?", "does not exist"),
+        ("?", f"?sslmode={PASSWORD}&", "invalid parameter"),
+    ],
+)
+def test_a_wrong_url_needs_a_person_and_shows_no_password(start, postgres, old, new, sentence):
+    url = postgres.new_schema().replace(old, new)
+    with pytest.raises(StopReading, match=sentence) as caught:
+        start(url)
+    assert PASSWORD not in "".join(traceback.format_exception(caught.value)) + repr(
+        ProjectionConfig(database=url)
+    )
+
+
+def test_a_locked_file_is_an_outage(start, tmp_path):
+    report = start(f"sqlite:///{tmp_path}/report.db")
+    report.projection._database._timeout_s = 0.01
+    report.run(report.projection.close())
+    with contextlib.closing(sqlite3.connect(tmp_path / "report.db")) as other:
+        other.execute("BEGIN IMMEDIATE")
+        with pytest.raises(Retry, match=r"report\.db is locked"):
+            report.commit(ONE)
+    report.commit(ONE)
+
+
+def test_a_file_that_is_no_database_needs_a_person(start, tmp_path):
+    (tmp_path / "notes").write_text("notes " * 100)
+    with pytest.raises(StopReading, match="notes: file is not a database"):
+        start(f"sqlite:///{tmp_path}/notes")

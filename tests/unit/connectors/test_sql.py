@@ -1,0 +1,187 @@
+"""Projections on a `MemoryLog` with SQLite in memory, and the checks of their tables, statements and settings."""
+
+# ruff: noqa: S608  # the SQL is the tests' own
+
+import sys
+from datetime import datetime
+from decimal import Decimal
+from enum import Enum
+
+import pytest
+from msgspec import Struct
+from sequencer.connectors.sql import Projection, Table
+from sequencer.connectors.sql._statements import parse, regroup
+from sequencer.errors import ConfigError
+from sequencer.reader import EffectRefused, StopReading, handles
+from sequencer.reader.config import make_reader
+from sequencer.state_machine import message
+from sequencer.testing import MemoryLog
+
+
+@message(schema=901)
+class Sold(Struct, frozen=True):
+    item: str
+    price: Decimal
+
+
+class Sales(Projection):
+    tables = (Table("sales", {"item": str, "price": Decimal, "count": int}, key="item"),)
+
+    @handles(Sold)
+    def sold(self, sold, delivery):
+        self.execute("INSERT INTO sales (price, item, count) VALUES ($2, $1, 1)", sold.item, sold.price)
+
+
+def running(sql, *arguments):
+    """Run a statement on a row with the price 0.10, and return the rows."""
+
+    class Other(Sales):
+        @handles(Sold)
+        def sold(self, sold, delivery):
+            super().sold(sold, delivery)
+            self.execute(sql, *arguments)
+
+    log, sales = MemoryLog(), make_reader(Other)
+    log.read(sales)
+    log.publish(Sold("tea", Decimal("0.10")))
+    return sales.rows("sales")
+
+
+def test_rows_follow_the_log_through_a_refusal_and_a_rebuild():
+    log, sales = MemoryLog(), Sales()
+    log.publish(Sold("tea", Decimal("0.10")))
+    reading = log.read(sales)
+    with pytest.raises(EffectRefused, match=r"UNIQUE constraint failed: sales\.item, in: INSERT"):
+        log.publish(Sold("tea", Decimal(2)))
+    reading.skip()
+    log.publish(Sold("jam", Decimal("1E+2")))
+    rows = [{"item": "jam", "price": 100, "count": 1}, {"item": "tea", "price": Decimal("0.1"), "count": 1}]
+    assert sales.rows("sales") == rows
+    reading.rebuild()
+    assert sales.rows("sales") == rows
+    with pytest.raises(ValueError, match="has the tables sales, but not sale"):
+        sales.rows("sale")
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "price = price + 1",
+        "price = 1 - sales.price",
+        'price = "PRICE" * 2',
+        "price = -price",
+        "price = $1 / 3",
+        "price = coalesce(price, 0) + 1",
+        "price = 1 + coalesce(price, 0)",
+        "price = CASE WHEN count > 0 THEN price ELSE 0 END + 1",
+        "price = round(price, 2)",
+        "count = 2 WHERE numeric_add(price, 1) >= 2",
+        "count = 2 WHERE 2 <= numeric_add(price, 1)",
+    ],
+)
+def test_sqlite_refuses_to_round_a_decimal(change):
+    with pytest.raises(StopReading, match=r"cannot apply `.+` to a Decimal exactly\. Use numeric_add"):
+        running(f"UPDATE sales SET {change}", *[Decimal(1)] * change.count("$"))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "count = count + 1, price = numeric_mul(price, -1 * -1)",
+        "count = (SELECT count(*) FROM sales) * 2 WHERE price > -1 AND price <= 0.1",
+        "count = 2 /* price + 1 */ WHERE item <> 'price + $1'",
+    ],
+)
+def test_sqlite_accepts_exact_arithmetic_beside_a_decimal(change):
+    assert running(f"UPDATE sales SET {change}") == [{"item": "tea", "price": Decimal("0.1"), "count": 2}]
+
+
+@pytest.mark.parametrize(
+    ("statement", "sentence"),
+    [
+        (("COMMIT",), "takes one INSERT"),
+        (("",), "takes one INSERT"),
+        (("DELETE FROM sales; COMMIT",), "takes one INSERT"),
+        (("INSERT INTO other VALUES (1)",), "other is not in the `tables`"),
+        (
+            ("WITH x AS (SELECT 1) UPDATE sequencer_checkpoints SET reader = ''",),
+            "sequencer_checkpoints is not",
+        ),
+        (("DELETE FROM sales WHERE item = ?", "tea"), r"got 1 arguments for 0 parameters \(\$1"),
+        (("DELETE FROM sales WHERE item = $2", "tea"), "without a gap"),
+        (("UPDATE sales SET item = $1", ["tea"]), "no column holds a list"),
+        (("UPDATE sales SET item = $1", datetime(2026, 1, 1)), "needs a time zone"),  # noqa: DTZ001
+        (("UPDATE sales SET price = $1", Decimal("NaN")), "must be finite"),
+        (("UPDATE sales SET price = $1", Decimal("1E+999999999")), "must be finite"),
+    ],
+)
+def test_a_wrong_statement_fails_in_its_handler(statement, sentence):
+    with pytest.raises((TypeError, ValueError), match=sentence):
+        running(*statement)
+
+
+@pytest.mark.parametrize(
+    ("between", "runs"),
+    [
+        ("INSERT INTO b VALUES (coalesce($1, 0)) ON CONFLICT (n) DO UPDATE SET n = b.n + 1", 2),
+        ("DELETE FROM b WHERE n IN ($1, 2)", 2),
+        ("DELETE FROM a", 3),
+        ("INSERT INTO b SELECT * FROM a", 3),
+        ("UPDATE b SET n = a.n FROM a", 3),
+        ("DELETE FROM b USING a", 3),
+        ("UPDATE b SET n = count_a()", 3),
+    ],
+)
+def test_a_statement_passes_only_those_that_cannot_see_its_table(between, runs):
+    insert = parse("INSERT INTO a (n) VALUES ($1)", "ab")
+    assert len(regroup([(insert, [(1,)]), (parse(between, "ab"), [()]), (insert, [(2,)])])) == runs
+
+
+@pytest.mark.parametrize(
+    ("name", "columns", "options", "sentence"),
+    [
+        ("Sales", {"n": int}, {}, "the name 'Sales' must have"),
+        ("sequencer_tables", {"n": int}, {}, "must not begin with"),
+        ("sales", {}, {}, "needs a column"),
+        ("sales", {"n": "TEXT"}, {}, "column n has the type 'TEXT'. Use str"),
+        ("sales", {"n": int | str}, {}, "column n has the type"),
+        ("sales", {"n": Enum("Mixed", {"A": 1, "B": "b"})}, {}, "column n has the type"),
+        ("sales", {"n": int}, {"indexes": [("n", "m")]}, "names 'm', which is not a column"),
+        ("sales", {"n": int | None}, {"key": "n"}, "key cannot be None"),
+    ],
+)
+def test_a_wrong_table_is_refused(name, columns, options, sentence):
+    with pytest.raises(ConfigError, match=sentence):
+        Table(name, columns, **options)
+
+
+@pytest.mark.parametrize(
+    "attributes", [{"tables": Sales.tables[0]}, {"tables": Sales.tables * 2}, {"config_type": Sold}]
+)
+def test_a_wrong_class_is_refused(attributes):
+    with pytest.raises(ConfigError, match=r"Wrong\.(tables|config_type)"):
+        type("Wrong", (Projection,), attributes)
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "mysql://ida:hidden@127.0.0.1/a",
+        "postgresql://ida:1/hidden@127.0.0.1/a",
+        "postgresql://ida:x@hidden@127.0.0.1/a",
+        "postgresql://ida:[hidden@127.0.0.1/a",
+        "postgresql://ida:hidden/a",
+        "sqlite://hidden.db",
+        "sqlite:///:memory:",
+    ],
+)
+def test_a_wrong_url_is_refused_without_its_password(url):
+    with pytest.raises(ConfigError, match=r"database (must be|is not a valid URL)") as caught:
+        make_reader(Sales, {"database": url})
+    assert "hidden" not in str(caught.value)
+
+
+def test_without_asyncpg_the_error_says_what_to_install(monkeypatch):
+    monkeypatch.setitem(sys.modules, "asyncpg", None)
+    with pytest.raises(ConfigError, match="`pip install asyncpg`"):
+        make_reader(Sales, {"database": "postgresql://127.0.0.1/a"})
