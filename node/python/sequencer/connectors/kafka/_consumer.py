@@ -1,0 +1,176 @@
+"""Reads the committed records of a source's topics, and maps them to commands. Every method blocks."""
+
+import logging
+import time
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+import msgspec
+from confluent_kafka import IsolationLevel, KafkaError, KafkaException, Message, TopicPartition
+from confluent_kafka.admin import OffsetSpec
+
+from sequencer.connectors.kafka import _obstacles
+from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic
+from sequencer.connectors.kafka._marks import Mark, Offsets, Run
+from sequencer.connectors.kafka._settings import SourceSettings
+from sequencer.reader import Retry, StopReading
+from sequencer.reading._turn import describe, is_outage
+
+_LOG = logging.getLogger(__name__)
+_SUMMARY_BYTES_MAX: Final = 15_000
+"""Room for the offsets in a cursor record. A partition takes up to 9 bytes, and a topic about 40 and its name."""
+_LINGER_S: Final = 0.01
+"""Longest wait for more records behind the first one of a batch."""
+_CHECK_EVERY_S: Final = 1.0
+"""Interval at which an idle source looks for new partitions, and thereby notices an outage."""
+
+
+class Batch(NamedTuple):
+    """Commands with their mark.
+
+    Attributes:
+        oldest_ns: Timestamp of the first record; 0 without one.
+        is_behind: Whether more than another batch waits in Kafka.
+        failure: What to raise behind these commands.
+    """
+
+    mark: Mark
+    commands: list[msgspec.Struct]
+    oldest_ns: int = 0
+    is_behind: bool = False
+    failure: Exception | None = None
+
+
+class TopicsChanged(Exception):
+    """The topics are not those that were assigned, or an offset is gone. The source must look at them again."""
+
+
+class Records(Connection):
+    """The consumer of the source `name`, until its topics change or something fails."""
+
+    def __init__(
+        self, settings: SourceSettings, name: str, command: Callable[[Message], object], batch_size: int
+    ) -> None:
+        super().__init__(settings, f"sequencer.{name}", f"Read on the topics {', '.join(settings.topics)}")
+        self._names, self._begin = sorted(set(settings.topics)), settings.begin
+        self._command, self._batch_size = command, batch_size
+        self._topics: dict[str, Topic] = {}
+        self._check_due = 0.0
+
+    def assign(self, offsets: Offsets) -> list[Mark]:
+        """Begin to read at these offsets. If topics are new, only return the marks that say where they begin.
+
+        Raises:
+            Obstacle: A topic was created again, or lacks an offset.
+        """
+        self._topics = topics = self._describe(self._names)
+        if missing := [name for name in self._names if name not in topics]:
+            raise StopReading(f"Kafka has no topic {missing[0]}. Create it, or correct `topics`.")
+        counts = {name: len(known.next) for name, known in offsets.items()}
+        counts |= {name: topic.partitions for name, topic in topics.items()}
+        if sum(40 + len(name) + 9 * count for name, count in counts.items()) > _SUMMARY_BYTES_MAX:
+            raise StopReading(
+                f"The offsets of {sum(counts.values())} partitions in {len(counts)} topics do not fit into one cursor "
+                "record. Give the topics that this source has not read yet to another source."
+            )
+        beginnings, places = [], []
+        for name, topic in topics.items():
+            earliest = self._offsets(name, OffsetSpec.earliest())
+            if (known := offsets.get(name)) is None:
+                first = earliest if self._begin == "earliest" else self._offsets(name, OffsetSpec.latest())
+                beginnings.append(_obstacles.begin_at(name, topic.id, first))
+                continue
+            if known.id != topic.id:
+                raise _obstacles.recreated(name, topic.id, earliest)
+            latest = self._offsets(name, OffsetSpec.latest(), IsolationLevel.READ_UNCOMMITTED)
+            if obstacle := _obstacles.missing_offsets(name, known, earliest, latest):
+                raise obstacle
+            wanted = [*known.next, *[0] * topic.partitions][: topic.partitions]
+            places += [TopicPartition(name, partition, offset) for partition, offset in enumerate(wanted)]
+        if not beginnings:
+            self._open_consumer({}).assign(places)
+        return beginnings
+
+    def fetch(self) -> Batch:
+        """Return the next batch, which is empty after a short time without records.
+
+        Raises:
+            TopicsChanged: See there.
+        """
+        consumer = self._consumer
+        assert consumer is not None  # noqa: S101  # `assign` comes first
+        first = consumer.poll(SLICE_S)
+        records = [] if first is None else [first]
+        if records and self._batch_size > 1:
+            records += consumer.consume(self._batch_size - 1, _LINGER_S)
+        # A record does not carry the id of its topic. Only a check behind the fetch proves which topic it came from.
+        if records or time.monotonic() > self._check_due:
+            if self._describe(self._names) != self._topics:
+                raise TopicsChanged
+            self._check_due = time.monotonic() + _CHECK_EVERY_S
+        mark = Mark([(name, self._topics[name].id) for name in self._names], [])
+        commands: list[msgspec.Struct] = []
+        failure = self._map(records, mark, commands)
+        ends = {(self._names[run.topic], run.partition): run.end for run in mark.runs}
+        waiting = sum(
+            consumer.get_watermark_offsets(TopicPartition(*place), cached=True)[1] - end
+            for place, end in ends.items()
+        )
+        oldest_ms = next((record.timestamp()[1] for record in records if record.error() is None), 0)
+        return Batch(mark, commands, max(oldest_ms, 0) * 1_000_000, waiting > self._batch_size, failure)
+
+    def _map(self, records: list[Message], mark: Mark, commands: list[msgspec.Struct]) -> Exception | None:
+        """Fill a mark and its commands, up to the first failure."""
+        command_of, topic, run = self._command, None, Run(0, -1, [], 0)
+        for record in records:
+            error = record.error()
+            if error is not None and error.code() != KafkaError._PARTITION_EOF:
+                if error.code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
+                    continue
+                return self._failure_of(error)
+            offset: int = record.offset()  # type: ignore[assignment]  # only other errors have none
+            if record.partition() != run.partition or record.topic() != topic:
+                topic = record.topic()
+                run = Run(self._names.index(topic or ""), record.partition() or 0, [], offset)
+                mark.runs.append(run)
+            if error is not None:
+                # The end of a partition lies behind its aborted records and the markers of transactions. Retention may
+                # delete those, and no record would be missing.
+                run.end = offset
+                continue
+            try:
+                command = command_of(record)
+                if command is not None:
+                    if not isinstance(command, msgspec.Struct):
+                        raise StopReading(
+                            f"it has returned a {type(command).__name__}, not a message or None"
+                        )
+                    commands.append(command)
+                    run.offsets.append(offset)
+            except Exception as failure:  # noqa: BLE001  # the mapping is the user's
+                run.end = offset
+                if is_outage(failure):
+                    return failure
+                _LOG.error("a record has failed", extra={"facts": {"offset": offset}}, exc_info=failure)
+                why = str(failure) if isinstance(failure, StopReading) else describe(failure)
+                return _obstacles.bad_record(
+                    mark.topics[run.topic], run.partition, offset, f"has failed in `command`: {why}"
+                )
+            run.end = offset + 1
+        return None
+
+    def _failure_of(self, error: KafkaError) -> Exception:
+        if error.code() == KafkaError._AUTO_OFFSET_RESET:
+            # The next attempt finds out which offsets are missing.
+            return Retry(f"Kafka does not have the next offset of a partition: {error.str()}.")
+        return self._translate(error)
+
+    def _offsets(
+        self, name: str, which: OffsetSpec, isolation: IsolationLevel = IsolationLevel.READ_COMMITTED
+    ) -> list[int]:
+        asked = {TopicPartition(name, partition): which for partition in range(self._topics[name].partitions)}
+        futures = self._admin.list_offsets(asked, isolation_level=isolation, request_timeout=self._request_s)
+        found = {place.partition: self._result(future, "answer").offset for place, future in futures.items()}
+        if min(found.values()) < 0:
+            raise KafkaException(KafkaError(KafkaError.OFFSET_NOT_AVAILABLE))
+        return [found[partition] for partition in range(len(asked))]

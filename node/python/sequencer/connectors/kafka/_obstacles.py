@@ -1,0 +1,89 @@
+"""The reasons for which a source stops until a person decides. Nothing here does I/O."""
+
+from collections.abc import Sequence
+
+from sequencer.connectors.kafka._marks import Mark, Run, TopicOffsets
+
+
+class Obstacle(Exception):
+    """A source cannot go on without losing something.
+
+    Attributes:
+        subject: The same whenever the source meets this obstacle again.
+        sentence: What is wrong. It enters the log, so it contains nothing of a record but its place.
+        retry: When `sequencer reader retry` helps.
+        skip: What `sequencer reader skip` does.
+        remedy: The mark that does so.
+    """
+
+    def __init__(self, subject: str, sentence: str, *, retry: str, skip: str, remedy: Mark) -> None:
+        super().__init__(sentence)
+        self.subject, self.sentence, self.retry, self.skip, self.remedy = (
+            subject,
+            sentence,
+            retry,
+            skip,
+            remedy,
+        )
+
+    def advice(self, name: str, ticket: int) -> str:
+        """Return the whole problem of the reader `name`."""
+        return (
+            f"{self.sentence} Run `sequencer reader retry {name}` {self.retry}, or `sequencer reader skip {name} "
+            f"{ticket}` to {self.skip}."
+        )
+
+
+def bad_record(topic: tuple[str, str], partition: int, offset: int, why: str) -> Obstacle:
+    """Return the obstacle for a record without a valid command. `topic` is a name and an id."""
+    return Obstacle(
+        f"record {topic[1]} {partition} {offset}",
+        f"The record at offset {offset} of topic {topic[0]}, partition {partition}, {why[:400].rstrip('.')}.",
+        retry="once the cause is gone",
+        skip="leave out this record",
+        remedy=Mark([topic], [Run(0, partition, [], offset + 1)]),
+    )
+
+
+def recreated(name: str, topic_id: str, earliest: Sequence[int]) -> Obstacle:
+    """Return the obstacle for a topic with another id than the known one."""
+    return Obstacle(
+        f"topic {topic_id}",
+        f"Topic {name} is not the one that this source has read: it was deleted and created again, or `brokers` names "
+        "another Kafka cluster. Unread records of the old topic may be lost, and the new one may repeat old records.",
+        retry="if Kafka has the old topic again",
+        skip="read the new topic from its beginning",
+        remedy=begin_at(name, topic_id, earliest),
+    )
+
+
+def missing_offsets(
+    name: str, known: TopicOffsets, earliest: Sequence[int], latest: Sequence[int]
+) -> Obstacle | None:
+    """Return the obstacle for the partitions of a topic that lack their next offset; None if there is none."""
+    wanted = [*known.next, *[0] * len(earliest)][: len(earliest)]
+    nearest = [
+        min(max(offset, low), high) for offset, low, high in zip(wanted, earliest, latest, strict=True)
+    ]
+    if not (wrong := [partition for partition, offset in enumerate(wanted) if offset != nearest[partition]]):
+        return None
+    first = wrong[0]
+    if wanted[first] < nearest[first]:
+        what = f"Kafka has deleted offsets {wanted[first]} to {nearest[first] - 1}, which this source has not read,"
+    else:
+        what = f"Kafka has lost offsets {nearest[first]} to {wanted[first] - 1}, which this source has read,"
+    others = f" Partitions with such a gap: {len(wrong)}." if len(wrong) > 1 else ""
+    return Obstacle(
+        f"gap {known.id} {first} {wanted[first]}",
+        f"{what} in topic {name}, partition {first}.{others}",
+        retry="if Kafka has them again",
+        skip="go on at the nearest offsets that it has",
+        remedy=Mark([(name, known.id)], [Run(0, partition, [], nearest[partition]) for partition in wrong]),
+    )
+
+
+def begin_at(name: str, topic_id: str, offsets: Sequence[int]) -> Mark:
+    """Return the mark that sets all offsets of a topic."""
+    return Mark(
+        [(name, topic_id)], [Run(0, partition, [], offset) for partition, offset in enumerate(offsets)]
+    )

@@ -1,0 +1,100 @@
+"""Base class of readers that turn Kafka's records into commands."""
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, ClassVar
+
+import msgspec
+
+from sequencer.connectors.kafka._obstacles import Obstacle
+from sequencer.connectors.kafka._publisher import Publisher
+from sequencer.connectors.kafka._settings import SourceSettings, require_library
+from sequencer.errors import ConfigError
+from sequencer.reading import Source, Turn
+
+if TYPE_CHECKING:
+    from confluent_kafka import Message
+
+    from sequencer.connectors.kafka._consumer import Records
+
+_BATCH_MAX = 10_000
+"""The mark of such a batch fits into a frame."""
+
+
+class KafkaSource(Source):
+    """A source whose method `command` maps each committed record. Each command enters the log exactly once.
+
+    The commands of a partition keep its order. The offsets live in the log, not in a consumer group.
+
+    Class attributes:
+        batch_size: Largest number of records behind one mark.
+    """
+
+    config_type: ClassVar[type[msgspec.Struct] | None] = SourceSettings
+    config: SourceSettings
+    batch_size: int = 1000
+
+    def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
+        require_library()
+        name, command = type(self).__qualname__, type(self).command
+        if command is KafkaSource.command or asyncio.iscoroutinefunction(command):
+            raise ConfigError(f"{name} needs a plain method `def command(self, record)`.", path=name)
+        if not 0 < self.batch_size <= _BATCH_MAX:
+            raise ConfigError(f"{name}.batch_size must be 1 to {_BATCH_MAX}.", path=name)
+        if self.start != "now":
+            raise ConfigError(
+                f"{name}.start does not apply to Kafka; set `begin` in the configuration.", path=name
+            )
+        super().__init__(config)
+
+    def command(self, record: "Message") -> msgspec.Struct | None:
+        """Return the command for a record of confluent-kafka; None to leave the record out.
+
+        It runs in a thread, and may get a record again. `Retry` and `OSError` mean an outage. Any other exception stops
+        the source at the record, until `sequencer reader skip` or `retry`.
+        """
+        raise NotImplementedError
+
+    async def run(self, turn: Turn) -> None:
+        """Publish the commands, until the task is cancelled or something fails."""
+        from sequencer.connectors.kafka._consumer import Records, TopicsChanged
+
+        obstacle: Obstacle | None = None
+        while True:
+            publisher = await Publisher.recover(turn)
+            if obstacle is not None:
+                await publisher.stop_at(obstacle)
+            obstacle, records = None, Records(self.config, self.name, self.command, self.batch_size)
+            try:
+                with contextlib.suppress(TopicsChanged):
+                    await _pump(turn, records, publisher)
+            except Obstacle as found:
+                obstacle = found
+            finally:
+                await records.close()
+
+
+async def _pump(turn: Turn, records: "Records", publisher: Publisher) -> None:
+    while beginnings := await records.call(records.assign, publisher.offsets):
+        for mark in beginnings:
+            await publisher.publish(mark)
+    caught_up_ns, upcoming = 0, records.call(records.fetch)
+    try:
+        while True:
+            batch = await upcoming
+            if batch.failure is None:
+                upcoming = records.call(records.fetch)
+            # A producer may give its records any time. None has waited since before the source last caught up.
+            turn.waiting_ns = batch.oldest_ns and min(max(batch.oldest_ns, caught_up_ns), turn.facts.now_ns)
+            if batch.commands:
+                await publisher.publish(batch.mark, batch.commands)
+            else:
+                publisher.pass_over(batch.mark)
+            if batch.failure is not None:
+                raise batch.failure
+            turn.recover()
+            if batch.mark.runs and not batch.is_behind:
+                turn.waiting_ns, caught_up_ns = 0, turn.facts.now_ns
+    finally:
+        if not upcoming.cancel() and not upcoming.cancelled():
+            upcoming.exception()

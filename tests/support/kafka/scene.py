@@ -1,0 +1,134 @@
+"""A cluster of one node, with connectors that run in threads of the test, which saves a process for each."""
+
+import asyncio
+import re
+import shlex
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+from sequencer._bodies import OwnerKind, schema_body
+from sequencer.client._facts import ReaderFacts
+from sequencer.local import ClusterSettings, RunningCluster, run_cluster
+from sequencer.node.config import Durability
+from sequencer.reader import Reader
+from sequencer.reading import ReaderSettings, run_reader
+from sequencer.types import FrameKind
+from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+
+
+class Scene:
+    """A running cluster, and a thread with an event loop for its client and its readers."""
+
+    def __init__(self, cluster: RunningCluster, loop: asyncio.AbstractEventLoop) -> None:
+        self.cluster, self._loop = cluster, loop
+        self.client = self.wait(self._connect())
+
+    def wait(self, coroutine):
+        """Run a coroutine in the thread, and return its result."""
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(WAIT_S)
+
+    def allow(self, *schemas: int) -> None:
+        """Let clients publish version 1 of these schemas."""
+        for schema in schemas:
+            body = schema_body(schema_id=schema, version=1, owner_kind=OwnerKind.CLASS, owner=0)
+            self.cluster.admin.log.send(FrameKind.SCHEMA_REGISTRATION, body)
+
+    def publish(self, messages: Iterable[msgspec.Struct | bytes]) -> list[int]:
+        """Publish messages, and return their positions."""
+
+        async def publish() -> list[int]:
+            async with await self.client.open_session("tests") as session:
+                return list(await session.publish_many(messages))
+
+        return self.wait(publish())
+
+    def frames(self, begin: int = 0) -> list:
+        """Return the committed log from a position on."""
+
+        async def read() -> list:
+            return [frame async for frame in self.client.subscribe(begin, live=False)]
+
+        return self.wait(read())
+
+    def facts(self, name: str) -> ReaderFacts:
+        """Return what the log says about a reader."""
+
+        async def look() -> ReaderFacts:
+            return await self.client._facts().reader(name)
+
+        return self.wait(look())
+
+    def problem(self, name: str, words: str, state: str = "stopped") -> str:
+        """Wait until a reader is in a state because of a problem with these words, and return the problem."""
+
+        def look() -> str | None:
+            facts = self.facts(name)
+            return facts.problem if facts.state == state and words in facts.problem else None
+
+        try:
+            return wait_for(look, f"{name} {state} with {words!r}")
+        except AssertionError as error:
+            error.add_note(str(self.facts(name)))
+            raise
+
+    def follow(self, advice: str, verb: str, *more: object) -> None:
+        """Run the command `sequencer reader VERB` that a text recommends."""
+        (command,) = re.findall(rf"`sequencer (reader {verb} [^`]*)`", advice)
+        done = sequencer(*shlex.split(command), *more, "--dir", self.cluster.directory)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    @contextmanager
+    def reader(
+        self, cls: type[Reader], name: str, stores: tuple[str, ...] = (), **config: object
+    ) -> Iterator:
+        """Run an instance of a reader from its first cursor record on, and stop it in order."""
+        found = self.cluster.connection
+        settings = ReaderSettings(
+            cluster=found.cluster,
+            addresses=found.addresses,
+            name=name,
+            instance="a",
+            stores=stores,
+            timeout_s=30,
+        )
+        reader = cls(msgspec.convert(config, cls.config_type))
+        stopping, before = asyncio.Event(), self.facts(name).reported_ns
+        running = asyncio.run_coroutine_threadsafe(run_reader(settings, reader, stopping), self._loop)
+        try:
+            wait_for(
+                lambda: running.done() or self.facts(name).reported_ns > before or None,
+                f"the start of {name}",
+            )
+            yield reader
+        finally:
+            self._loop.call_soon_threadsafe(stopping.set)
+            running.result(WAIT_S)
+
+    async def _connect(self):
+        return self.cluster.connection.async_client()
+
+
+@contextmanager
+def running_scene(directory: Path) -> Iterator[Scene]:
+    """Run the cluster in a directory, or a new one there."""
+    loop = asyncio.new_event_loop()
+    thread = threading.Thread(target=loop.run_forever)
+    thread.start()
+    try:
+        is_new = not directory.exists()
+        settings = ClusterSettings(nodes=1, durability=Durability.MEMORY) if is_new else None
+        with run_cluster(directory, settings) as cluster:
+            cluster.wait_for_leader(WAIT_S)
+            scene = Scene(cluster, loop)
+            try:
+                yield scene
+            finally:
+                scene.wait(scene.client.close())
+                scene.wait(loop.shutdown_default_executor())
+    finally:
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.close()

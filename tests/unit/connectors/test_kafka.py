@@ -1,0 +1,137 @@
+"""The parts of the Kafka connectors that need no broker: settings, records, and the rules for missing offsets."""
+
+import sys
+from decimal import Decimal
+
+import msgspec
+import pytest
+from sequencer.connectors.kafka import KafkaSink, KafkaSource, SinkSettings, SourceSettings
+from sequencer.connectors.kafka._marks import Summary, TopicOffsets, apply_mark
+from sequencer.connectors.kafka._obstacles import missing_offsets
+from sequencer.errors import ConfigError
+from sequencer.reader import handles
+from sequencer.state_machine import message
+from sequencer.testing import MemoryLog
+from support.kafka.connectors import Forwarder, Receiver
+
+
+@message(schema=3710)
+class Paid(msgspec.Struct, frozen=True):
+    account: str
+    amount: Decimal
+
+
+def produced(*arguments, **keywords):
+    class Feed(KafkaSink):
+        @handles(Paid)
+        def paid(self, paid, delivery):
+            self.produce(*(arguments or ("payments", paid)), **keywords)
+
+    log, feed = MemoryLog(), Feed.in_memory()
+    log.read(feed)
+    position = log.publish(Paid("ann", Decimal("1.50")))
+    (record,) = feed.records
+    assert record.headers[:2] == [("sequencer-key", str(position)), ("sequencer-position", str(position))]
+    return record
+
+
+def test_a_struct_becomes_json():
+    record = produced(key="ann", headers={"kind": "paid"})
+    assert (record.topic, record.key, record.value) == (
+        "payments",
+        b"ann",
+        b'{"account":"ann","amount":"1.50"}',
+    )
+    assert record.headers[2:] == [("kind", b"paid")]
+
+
+@pytest.mark.parametrize(
+    ("value", "encoded"), [(b"\xff", b"\xff"), (bytearray(b"a"), b"a"), ("ü", "ü".encode()), (None, None)]
+)
+def test_bytes_texts_and_tombstones_stay_as_they_are(value, encoded):
+    assert produced("t", value).value == encoded
+
+
+@pytest.mark.parametrize("wrong", [{"key": 7}, {"headers": {"n": 7}}, {"headers": {7: "n"}}])
+def test_a_wrong_type_fails_in_the_handler(wrong):
+    with pytest.raises(TypeError, match="not int"):
+        produced(**wrong)
+
+
+@pytest.mark.parametrize(
+    "client",
+    [
+        {"acks": 1},
+        {"topic.request.required.acks": 1},
+        {"enable": {"idempotence": False}},
+        {"isolation.level": "read_uncommitted"},
+        {"auto.offset.reset": "latest"},
+        {"default.topic.config": {"acks": 1}},
+        {"transactional.id": "other"},
+        {"metadata.broker.list": "other"},
+    ],
+)
+def test_no_property_can_switch_off_a_guarantee(client):
+    with pytest.raises(msgspec.ValidationError, match=r"remove `.*` from `client`"):
+        msgspec.convert({"brokers": "b:1", "client": client}, SinkSettings)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "words"),
+    [
+        ({"brokers": " "}, "`brokers` is empty"),
+        ({"topics": []}, "length >= 1"),
+        ({"topics": ["a b"]}, "no name of a topic"),
+        ({"client": {"debug": ["all"]}}, "must be a text"),
+    ],
+)
+def test_wrong_settings_are_named(wrong, words):
+    with pytest.raises(msgspec.ValidationError, match=words):
+        msgspec.convert({"brokers": "b:1", "topics": ["t"], **wrong}, SourceSettings)
+
+
+def test_the_settings_of_a_subclass_show_no_secret():
+    settings = Forwarder.config_type(brokers="b:1", topic="t", client={"sasl": {"password": "hunter2"}})
+    assert settings.properties() == {"sasl.password": "hunter2", "bootstrap.servers": "b:1"}
+    assert "hunter2" not in f"{settings} {settings!r} {settings.without_secrets('wrong: hunter2')}"
+
+
+@pytest.mark.parametrize("cls", [Forwarder, Receiver])
+def test_a_missing_library_names_the_extra(cls, monkeypatch):
+    monkeypatch.setitem(sys.modules, "confluent_kafka", None)
+    with pytest.raises(ConfigError, match="extra `kafka`"):
+        cls()
+    assert produced().topic == "payments"
+
+
+def test_a_source_needs_a_plain_method():
+    class Waiting(KafkaSource):
+        async def command(self, record):
+            return None
+
+    for cls in (KafkaSource, Waiting):
+        with pytest.raises(ConfigError, match="needs a plain method"):
+            cls()
+
+
+@pytest.mark.parametrize(
+    ("known", "words", "after"),
+    [
+        ([5, 9, 0], None, None),
+        ([4, 9], "deleted offsets 4 to 4, which this source has not read, in topic t, partition 0.", [5, 9]),
+        ([5, 12], "lost offsets 9 to 11, which this source has read, in topic t, partition 1.", [5, 9]),
+        ([0], "Partitions with such a gap: 2.", [5, 2]),
+    ],
+)
+def test_a_skip_goes_on_at_the_nearest_offsets(known, words, after):
+    offsets = {"t": TopicOffsets("id", known)}
+    obstacle = missing_offsets("t", offsets["t"], earliest=[5, 2, 0], latest=[8, 9, 0])
+    if words is None:
+        assert obstacle is None
+    else:
+        assert words in obstacle.sentence
+        assert apply_mark(offsets, obstacle.remedy, 0)["t"].next == after
+
+
+def test_the_data_of_another_kind_of_reader_is_no_summary():
+    assert Summary.decode(b'{"cluster":"c"}') is None
