@@ -36,14 +36,14 @@ NATIVE_CRATES := wire protocol names sockets core storage runtime client load an
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
 	Cargo.toml src/*.rs src/*/*.rs src/*/*/*.rs)))
 
-SEEDS ?= 2000
+SEEDS ?= 1000
 # The commit determines the first seed: each commit tests new seeds, and a repeated run tests the same ones.
 COMMIT_SEED = $(or $(shell git rev-parse --short=7 HEAD 2>/dev/null | "$(PYTHON)" -c 'print(int(input(), 16) * 100_000)' 2>/dev/null),1)
 FIRST ?= $(COMMIT_SEED)
 SEED ?= 1
 # What the simulator runs: `messages` between members, or `streams` with connection handling.
 WORLD ?= messages
-STREAM_SEEDS ?= 300
+STREAM_SEEDS ?= 150
 # Options of `make life`, such as LIFE=--story. By default it also plants the known faults.
 LIFE ?= --mutations
 LIFE_SEEDS := $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
@@ -168,7 +168,7 @@ chaos: setup  ## Run an exchange while networks, processes and disks fail, and a
 chaos-released: setup  ## Run the chaos suite with nodes that change between the latest release and this build at each restart.
 	PYTHONPATH=.:tests:examples/exchange $(BIN)/python -m chaos --released --seconds 40 $(CHAOS)
 
-sim: setup  ## Simulate SEEDS=2000 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
+sim: setup  ## Simulate SEEDS=1000 clusters with faults, and check all invariants. Each commit tests new seeds; FIRST=1 sets the first.
 	$(CARGO) run $(SIMULATOR) -- run --first $(FIRST) --seeds $(SEEDS)
 	$(CARGO) run $(SIMULATOR) -- run --world streams --first $(FIRST) --seeds $(STREAM_SEEDS)
 

@@ -28,22 +28,19 @@ def no_pods(namespace: Namespace) -> None:
     )
 
 
-def test_a_cluster_that_is_applied_again_has_its_log(namespace: Namespace) -> None:
+def test_data_outlives_the_resource_unless_that_says_twice_to_delete_it(namespace: Namespace) -> None:
     cluster = new_cluster(namespace)
     with Load(cluster, rate_per_s=100, client=cluster.client) as load:
         load.finish("before the resource is deleted")
     end = cluster.wait_until_all_agree()
     cluster.resource.delete()
     no_pods(namespace)
-    again = new_cluster(namespace)
+    again = new_cluster(namespace, deletionPolicy="Delete")
     assert again.name == cluster.name
     assert again.wait_until_all_agree() > end
 
-
-def test_data_is_deleted_when_the_resource_says_so_twice(namespace: Namespace) -> None:
-    cluster = new_cluster(namespace, deletionPolicy="Delete")
     namespace.run("annotate", KIND, "main", f"{CONFIRM}=main")
-    cluster.resource.delete(limit_s=2 * POD_WAIT_S)
+    again.resource.delete(limit_s=2 * POD_WAIT_S)
     no_pods(namespace)
     for kind, name in (("configmap", "main-members"), ("secret", "main-credentials")):
         assert not Resource(namespace, kind, name).is_there()
@@ -79,7 +76,7 @@ def test_a_namespace_that_admits_no_such_pods_is_named_until_it_does(namespace: 
 def test_helm_upgrades_and_uninstalls_without_touching_a_cluster(
     namespace: Namespace, operator: Installation
 ) -> None:
-    cluster = new_cluster(namespace, deletionPolicy="Delete")
+    cluster = new_cluster(namespace, replicas=1, deletionPolicy="Delete")
     before = cluster.uids()
     with Load(cluster, rate_per_s=100, client=cluster.client) as load:
         operator.upgrade(logLevel="debug", replicas=2)

@@ -2,8 +2,8 @@
 
 Everything is real: `kubectl`, the operator, and the tunnel through a member's pod. As a user with only the role for
 administrators, the test checks the status, messages across a transfer of the leadership, live figures, logs and
-`doctor`. Then it runs all commands of the guides for upgrades and for members. In a second test, a handler slows down
-until `kubectl get sms` and the plugin name it.
+`doctor`. Then it runs all commands of the guide for members. The long tests run those of the guide for upgrades, and
+slow a handler down until `kubectl get sms` and the plugin name it.
 """
 
 import json
@@ -17,11 +17,11 @@ import pytest
 from support.processes.leadership import hand_over
 
 from e2e.bank import Bank, load_banks
-from e2e.cluster import ClusterError, Provider
+from e2e.cluster import ClusterError, Provider, until
 from e2e.cluster.cache import REPOSITORY
 from e2e.installation import Installation
-from e2e.namespaces import Namespace
-from e2e.operated_cluster import new_cluster
+from e2e.namespaces import POD_WAIT_S, Namespace
+from e2e.operated_cluster import OperatedCluster, new_cluster
 from e2e.plugin import new_administrator, run_guide, run_plugin
 
 
@@ -51,20 +51,30 @@ def test_a_cluster_is_operated_with_the_plugin(
 
     pods = {line.split()[0] for line in logs.result().splitlines()}
     assert pods >= {cluster.pod(member) for member in cluster.addresses}
-    commands = run_guide(namespace, REPOSITORY / "docs" / "guides" / "upgrades.md", tmp_path)
-    assert any("upgrade main --image" in command for command in commands)
     run_guide(namespace, REPOSITORY / "docs" / "guides" / "kubernetes-members.md", tmp_path)
-    status = cluster.resource.status()
     # A second change of the number of members may continue the first one.
-    types = [past["type"] for past in status["history"]]
-    assert (set(types[:-2]), types[-2:]) == ({"Scale"}, ["Upgrade", "Upgrade"])
-    assert {past["result"] for past in status["history"]} == {"Succeeded"}
+    assert set(history(cluster)) == {("Scale", "Succeeded")}
 
     namespace.run("delete", "rolebinding", "ada")
     with pytest.raises(
         ClusterError, match="ada lacks the permission `list` for `sequencerclusters` in namespace"
     ):
         plugin("trim", "0")
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("operator")
+def test_the_guide_for_upgrades_leads_there_and_back(namespace: Namespace, tmp_path: Path) -> None:
+    cluster = new_cluster(namespace)
+    run_guide(namespace, REPOSITORY / "docs" / "guides" / "upgrades.md", tmp_path)
+    assert history(cluster) == [("Upgrade", "Succeeded")] * 2
+
+
+def history(cluster: OperatedCluster) -> list[tuple[str, str]]:
+    """Return type and result of each operation, once the last one has ended."""
+    resource = cluster.resource
+    until("no operation runs", lambda: "operation" not in resource.status(), limit_s=POD_WAIT_S, look="")
+    return [(past["type"], past["result"]) for past in resource.status()["history"]]
 
 
 @pytest.mark.soak

@@ -5,7 +5,8 @@ host cannot run a suite, the suite writes the reason to the file that SUITE_NOT_
 The exit status is 0 if no suite has failed. The last line of the output contains the counts.
 
 Tests of processes and pods often wait. So a run with `e2e` uses the idle cores: it compiles what later suites need, and
-runs the suites without time limits, in the background and at the lowest priority.
+runs the suites without time limits, in the background and at the lowest priority. Those without cargo have a queue of
+their own, so that the last ones do not leave a core idle.
 
 The duration of each Python test goes to `.cache/durations.tsv`, the slowest first.
 """
@@ -25,6 +26,7 @@ from pathlib import Path
 
 BACKGROUND = ("check", "sim", "second-opinion", "sim-mutations", "life")
 """Suites without time limits."""
+WITHOUT_CARGO = ("life",)
 BUILDS = {"test-released": "released-builds", "e2e": "e2e-programs", "test-rust": "rust-tests"}
 """Targets that compile what a suite needs."""
 DURATIONS = Path(".cache/durations.tsv")
@@ -92,13 +94,15 @@ def run_quietly(make: str, target: str, stopping: threading.Event) -> tuple[bool
 def run_overlapped(make: str, suites: list[str]) -> list[Outcome]:
     """Run suites, some of them in the background."""
     stopping = threading.Event()
-    with ThreadPoolExecutor(1) as pool:
+    with ThreadPoolExecutor(1) as pool, ThreadPoolExecutor(1) as beside:
         try:
             # If a build fails, its suite repeats it and reports the reason.
             for build in (BUILDS[one] for one in suites if one in BUILDS):
                 pool.submit(run_quietly, make, build, stopping)
             quiet = {
-                one: pool.submit(run_quietly, make, one, stopping) for one in suites if one in BACKGROUND
+                one: (beside if one in WITHOUT_CARGO else pool).submit(run_quietly, make, one, stopping)
+                for one in suites
+                if one in BACKGROUND
             }
             outcomes = [run(make, one) for one in suites if one not in BACKGROUND]
             for suite, result in quiet.items():

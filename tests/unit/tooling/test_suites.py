@@ -51,6 +51,15 @@ def test_a_failure_in_the_background_fails_the_run_and_is_shown(
     assert "priority 19" in printed and "Failed: sim." in printed and "2 passed, 1 failed" in printed
 
 
+def test_a_suite_without_cargo_runs_beside_the_others_of_the_background(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("Makefile").write_text(
+        "e2e e2e-programs: ; @true\nlife: ; @touch began\n"
+        "sim: ; @timeout 60 sh -c 'until test -e began; do sleep 0.05; done'\n"
+    )
+    assert main("make", ["e2e", "sim", "life"]) == 0
+
+
 def test_each_test_of_all_suites_has_one_duration(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(Path(suites.__file__).parent))
