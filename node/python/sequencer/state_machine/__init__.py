@@ -27,6 +27,7 @@ from sequencer.state_machine._machine import (
     validates,
 )
 from sequencer.state_machine._random import Random
+from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.inputs import (
     BadInput,
     BadInputPolicy,
@@ -49,6 +50,7 @@ __all__ = [
     "DeterminismError",
     "Diverged",
     "Divergence",
+    "ExpiringMap",
     "HandoverError",
     "Input",
     "Kernel",

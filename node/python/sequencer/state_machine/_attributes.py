@@ -16,7 +16,7 @@ from sequencer.state_machine._exact_form import ExactForm
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, outline
-from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, decoder_of, encode_plain
+from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
 from sequencer.state_machine._state import Kept, StateCodec
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
@@ -162,7 +162,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
     if not why:
         try:
             if not is_exact:
-                found = decoder_of(codec.types.get(name, Any)).decode(data)
+                found = codec.plain_decoder(name).decode(data)
                 return Decoded(found if codec.has_hooks else restored(found, like), lost)
             found = ExactForm(shape, replaced=() if facts is None else facts.classes).read(bytes(data), like)
             # With an equal type, a value that did not fit the declaration before need not fit it now.

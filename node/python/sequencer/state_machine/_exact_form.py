@@ -11,6 +11,8 @@ little longer than one without.
  str    bytes               text with surrogates
  list, tuple, set, frozenset, deque, dict, defaultdict, OrderedDict, Counter, value, clock, enum, fields, subclass
 ```
+
+A class is named `module:name`, and a member of a union of messages `schema 102`; see `_unions`.
 """
 
 import enum
@@ -42,6 +44,7 @@ from sequencer.state_machine._round_trip import (
     member_of,
     shapes_in,
 )
+from sequencer.state_machine._unions import blank_type, union_members
 from sequencer.state_machine.instances import NoFormError, field_names, look_up, make_instance
 
 Node = list[Any]
@@ -89,6 +92,8 @@ class ExactForm:
         # Types that validate their values may reject the current ones, so they do not decode anything here.
         self.is_judged = any(one.is_judged for one in shapes)
         self._is_typed = is_typed and not self.is_judged
+        self._members = {cls: f"schema {number}" for cls, number in union_members(shape).items()}
+        self._with_unions = set(filter(union_members, shapes)) if self._members else set()
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -118,7 +123,8 @@ class ExactForm:
     # Writing.
 
     def _fits(self, items: Sequence[Any], shape: Shape) -> bool:
-        return self._is_typed and shape.annotation is not None and shape.fits(items, FREE)
+        is_decodable = shape.annotation is not None and shape not in self._with_unions
+        return self._is_typed and is_decodable and shape.fits(items, FREE)
 
     def _encode(self, found: object) -> bytes:
         return encode_plain(found, has_sets=self._has_sets)
@@ -185,6 +191,10 @@ class ExactForm:
             inner = list(chain.from_iterable(items))
             item_shape = its.item if isinstance(its, Items) else UNKNOWN
             return [f"{cls.__name__}s", list(map(len, items)), self._write_many(inner, item_shape)]
+        is_row = cls is tuple and isinstance(shape, Tuple) and shape in self._with_unions
+        if is_row and set(map(len, items)) == {len(parts := list(shape.inner()))}:
+            columns = zip(zip(*items, strict=True), parts, strict=True)
+            return ["rows", [self._write_many(list(column), part) for column, part in columns]]
         if (names := field_names(cls)) is not None:
             return self._write_fields(cls, names, items)
         return ["each", [self._write(item, shape, like) for item in items]]
@@ -194,7 +204,8 @@ class ExactForm:
         columns = [
             self._write_many([getattr(it, name) for it in items], fields.get(name, UNKNOWN)) for name in names
         ]
-        extra = [{name: vars(it)[name] for name in sorted(extra_names(it, names))} for it in items]
+        having = items if hasattr(items[0], "__dict__") else ()
+        extra = [{name: vars(it)[name] for name in sorted(extra_names(it, names))} for it in having]
         return [
             "fields",
             self._name(cls),
@@ -257,6 +268,8 @@ class ExactForm:
     # Classes.
 
     def _name(self, cls: type) -> str:
+        if cls in self._members:
+            return self._members[cls]
         if not self._has_names:
             return ""
         name = _full_name(cls)
@@ -274,6 +287,11 @@ class ExactForm:
         return found if isinstance(found, type) else None
 
     def _class(self, name: str, shape: Shape = UNKNOWN) -> Any:  # noqa: ANN401  # a type
+        if name.startswith("schema "):
+            named = [cls for cls, known in self._members.items() if known == name]
+            if not named:
+                raise NoFormError(f"it contains a message of {name}, which no union in its declared type has")
+            return named[0]
         found = self._find(name)
         if name in self._replaced and found not in self._classes:
             members = shape.members if isinstance(shape, Either) else [shape]
@@ -289,6 +307,10 @@ class ExactForm:
 
     # Reading.
 
+    def _decodable(self, shape: Shape) -> Any:  # noqa: ANN401  # a type
+        """Return the type for a part in the plain form. Another version may have written it without a union."""
+        return blank_type(shape) if shape in self._with_unions else shape.annotation
+
     def _read(self, node: Node, shape: Shape, like: object = None) -> Any:  # noqa: ANN401  # any value
         declared = shape
         if node[0] != "typed":
@@ -298,7 +320,7 @@ class ExactForm:
             case ["plain", data]:
                 return _ANYTHING.decode(data)
             case ["typed", data]:
-                return decoder_of(shape.annotation).decode(data)
+                return decoder_of(self._decodable(shape)).decode(data)
             case ["int", data]:
                 return int.from_bytes(data, "little", signed=True)
             case ["str", data]:
@@ -333,7 +355,9 @@ class ExactForm:
             case ["plain", data]:
                 return _ANYTHING.decode(data)  # type: ignore[no-any-return]  # a list, as it was written
             case ["typed", data]:
-                items: list[Any] = decoder_of(types.GenericAlias(list, (shape.annotation,))).decode(data)
+                items: list[Any] = decoder_of(types.GenericAlias(list, (self._decodable(shape),))).decode(
+                    data
+                )
                 return items
             case ["mixed", kinds, groups]:
                 found = [iter(self._read_many(group, shape, like)) for group in groups]
@@ -347,6 +371,10 @@ class ExactForm:
                 its = member_of(shape, Items, Tuple)
                 inner = iter(self._read_many(many, its.item if isinstance(its, Items) else UNKNOWN))
                 return [_ITEMS[kind[:-1]](islice(inner, size)) for size in sizes]
+            case ["rows", columns]:
+                parts = shape.items if isinstance(shape, Tuple) else ()
+                parts = parts if len(parts) == len(columns) else [UNKNOWN] * len(columns)
+                return list(zip(*map(self._read_many, columns, parts), strict=True))
             case ["fields", name, count, names, columns, extra]:
                 return self._read_fields(self._class(name, shape), count, (names, columns), extra)
             case ["each", nodes]:

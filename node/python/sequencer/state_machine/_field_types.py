@@ -32,7 +32,8 @@ def find_in_type(annotation: Any, path: str) -> Found:  # noqa: ANN401  # types 
     try:
         waiting = [(types.type_info(_with_lists(annotation)), False)]
     except (TypeError, NameError, ValueError) as error:
-        raise MisuseError(f"its type is not supported: {error}", path=path) from error
+        more = "; in state, a union may also consist of messages" if "must be tagged" in str(error) else ""
+        raise MisuseError(f"its type is not supported: {error}{more}", path=path) from error
     has_sets = has_sets_in_classes = False
     unreadable: dict[str, None] = {}
     seen: set[type] = set()

@@ -96,8 +96,11 @@ def describe(shape: Shape, within: tuple[Shape, ...] = ()) -> str:
             form = "({})" if _is_positional(shape) else "{{{}}}"
             omits = "?" if getattr(_config(shape), "omit_defaults", False) else ""
             return "".join(_tag(shape)) + form.format(", ".join(named)) + omits
+        case Either():
+            tags = ("".join(_schema_tag(shape, member)) for member in shape.members)
+            return " | ".join(sorted(map(str.__add__, tags, inner)))
         case _:
-            return " | ".join(sorted(inner))
+            return UNDECLARED
 
 
 def built_in_type(description: str) -> Any:  # noqa: ANN401  # a type
@@ -210,6 +213,11 @@ def _tag(shape: Fields | Record) -> tuple[str, ...]:
     return () if tag is None else (f"<{tag}>",)
 
 
+def _schema_tag(union: Either, member: Shape) -> tuple[str, ...]:
+    is_named = isinstance(member, Fields) and member.cls in union.schemas
+    return (f"<schema {union.schemas[member.classes[0]]}>",) if is_named else ()
+
+
 def _only(cls: Any, values: _Values) -> _Values:  # noqa: ANN401  # a type
     # A value may have another class than the declared one.
     return lambda: filter(type(cls).__instancecheck__.__get__(cls), values())
@@ -240,7 +248,9 @@ def _places(
                     yield Place((*path, f"={name}"), is_used, code=repr(member.value))
         case Either():
             for member in shape.members:
-                yield from _places(member, path, values, within, is_exact)
+                if tag := _schema_tag(shape, member):
+                    yield Place((*path, *tag), _has_any(_only(member.classes[0], values)))
+                yield from _places(member, (*path, *tag), values, within, is_exact)
         case Items() | Tuple():
             is_set = isinstance(shape, Items) and shape.cls in (set, frozenset)
             items = _spread(iter, lambda: filter(_is_collection, values()))

@@ -18,6 +18,10 @@ UNSAVABLE: Final = (TypeError, NotImplementedError, RecursionError)
 """Errors for a value of a type that has no plain form, or for one that contains itself."""
 
 
+class Unnamed:
+    """Stands for a type with a union of messages, whose values the plain form cannot hold; see `_unions`."""
+
+
 def encode_plain(found: object, *, has_sets: bool) -> bytes:
     """Encode a value.
 
@@ -66,6 +70,8 @@ def _to_plain(found: object) -> object:
 
 
 def _from_plain(annotation: Any, plain: Any) -> Any:  # noqa: ANN401  # a hook of msgspec
+    if annotation is Unnamed:
+        raise ValueError("it was saved without the schema ids that a union of messages needs")
     if annotation is deque or get_origin(annotation) is deque:
         arguments = get_args(annotation)
         items: Any = types.GenericAlias(list, arguments) if arguments else list

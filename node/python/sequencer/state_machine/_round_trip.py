@@ -23,6 +23,9 @@ from uuid import UUID
 
 import msgspec
 
+from sequencer.state_machine.expiring import ExpiringMap
+from sequencer.state_machine.messages import is_message, schema_of
+
 ATOMS: frozenset[type] = frozenset((type(None), bool, int, float, str, bytes))
 """Types whose values are restored unchanged even if no type is declared."""
 DICTS: frozenset[type] = frozenset((dict, defaultdict, OrderedDict, Counter))
@@ -233,10 +236,22 @@ class Record(Shape):
 
 
 class Either(Shape):
-    """Union."""
+    """Union.
+
+    Attributes:
+        schemas: Schema ids by class, if only these ids distinguish the members; see `_unions`. Otherwise empty.
+    """
 
     def __init__(self, members: Sequence[Shape]) -> None:
         self.members = members
+        classes = [member.cls for member in members if isinstance(member, Fields)]
+        is_by_schema = (
+            len(classes) > 1
+            and all(map(is_message, classes))
+            and any(cls.__struct_config__.tag is None for cls in classes)
+            and all(isinstance(member, Fields | Leaf | Choice | Clock) for member in members)
+        )
+        self.schemas = {cls: schema_of(cls, "").schema_id for cls in classes} if is_by_schema else {}
 
     def fits(self, items: Sequence[Any], reached: Reached) -> bool:
         by_type: dict[type, list[Any]] = {}
@@ -313,6 +328,10 @@ def _read(annotation: Any, known: dict[Any, Shape]) -> Shape:  # noqa: ANN401  #
         if len(arguments) == 2 and arguments[1] is Ellipsis:
             return Items(tuple, read(arguments[0])[0])
         return Tuple(read(*arguments)) if arguments else Items(tuple, UNKNOWN)
+    if cls is ExpiringMap and arguments:
+        key, value = arguments
+        fields = dict[key, tuple[int, value]], deque[key], deque[int]  # type: ignore[valid-type]  # known at run time
+        return Fields(cls, lambda: dict(zip(ExpiringMap.__struct_fields__, read(*fields), strict=True)))
     if cls is Counter:
         return Dict(*read(arguments[0] if arguments else Any, int))
     if issubclass(cls, typing.Mapping) and not typing.is_typeddict(cls):

@@ -41,6 +41,7 @@ from sequencer.state_machine._round_trip import (
     shapes_in,
 )
 from sequencer.state_machine._sharing import CONTAINERS, PLAIN, check_reached_once
+from sequencer.state_machine._unions import blank_type, find_around_unions, is_blank, union_members
 from sequencer.state_machine.instances import NoFormError, field_names
 
 _Reached = dict[int, str]
@@ -85,6 +86,7 @@ class StateCodec:
             name: ExactForm(shape, is_typed=name not in self._exact_only)
             for name, shape in self._shapes.items()
         }
+        self._with_unions = {name for name, shape in self._shapes.items() if union_members(shape)}
         self._with_floats = {name for name, shape in self._shapes.items() if _has_floats(shape)}
         self._slots = [] if self.has_hooks else _slots_of(cls)
         self._known_names = attribute_names(cls)
@@ -160,6 +162,12 @@ class StateCodec:
     def shape(self, name: str) -> Shape:
         """Return the declared type of an attribute."""
         return self._shapes.get(name, UNKNOWN)
+
+    def plain_decoder(self, name: str) -> "Decoder[Any]":
+        """Return the decoder for the plain form of an attribute."""
+        if name in self._with_unions:
+            return decoder_of(blank_type(self._shapes[name]))
+        return decoder_of(self.types.get(name, Any))
 
     def is_declared(self, name: str) -> bool:
         """Return whether the class declares an attribute, or `__init__` sets it."""
@@ -309,7 +317,7 @@ class StateCodec:
     def _read_plain(self, name: str, data: bytes | msgspec.Raw, like: object) -> Any:  # noqa: ANN401  # any state
         if name not in self.types:
             return _ANYTHING.decode(data)
-        found = decoder_of(self.types[name]).decode(data)
+        found = self.plain_decoder(name).decode(data)
         if name in self._with_floats and encode_plain(found, has_sets=name in self._with_sets) != bytes(data):
             found = with_whole_numbers(found, _ANYTHING.decode(data))
         return found if self.has_hooks else restored(found, like)
@@ -340,7 +348,7 @@ class StateCodec:
 
     def _plain(self, name: str, found: object) -> bytes | None:
         """Encode an attribute in the plain form; return None if it has none."""
-        if name in self._exact_only:
+        if name in self._exact_only or (name in self._with_unions and not is_blank(found)):
             return None
         try:
             return encode_plain(found, has_sets=name in self._with_sets)
@@ -392,7 +400,7 @@ class StateCodec:
         if name not in self._forms or not self._forms[name].is_judged:
             return True
         try:
-            found = decoder_of(self.types[name]).decode(data)
+            found = self.plain_decoder(name).decode(data)
             return encode_plain(found, has_sets=name in self._with_sets) == data
         except (msgspec.MsgspecError, *UNWRITABLE):
             return False
@@ -486,7 +494,12 @@ def _inspect_declared(cls: type[StateMachine]) -> dict[str, _Inspected]:
 
 def _inspect(annotation: object, path: str) -> _Inspected:
     """Inspect a declared type, and refuse it if its values cannot be restored."""
-    found = find_in_type(readable(annotation), path)
+    try:
+        found = find_in_type(readable(annotation), path)
+    except MisuseError as error:
+        if not isinstance(error.__cause__, TypeError) or not _has_unions(annotation):
+            raise
+        found = find_around_unions(shape_of(annotation), path)
     if found.unreadable:
         raise MisuseError(
             f"snapshots cannot restore it, because its type contains {', '.join(found.unreadable)}; declare a more "
@@ -494,6 +507,13 @@ def _inspect(annotation: object, path: str) -> _Inspected:
             path=path,
         )
     return _Inspected(annotation, found, shape_of(annotation))
+
+
+def _has_unions(annotation: object) -> bool:
+    try:
+        return bool(union_members(shape_of(annotation)))
+    except (NameError, TypeError):
+        return False
 
 
 def _slots_of(cls: type) -> list[str]:

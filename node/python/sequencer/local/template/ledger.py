@@ -6,6 +6,7 @@ from zoneinfo import ZoneInfo
 from msgspec import Struct
 from sequencer.state_machine import (
     Context,
+    ExpiringMap,
     Moment,
     Reject,
     StateMachine,
@@ -20,12 +21,13 @@ from sequencer.state_machine import (
 
 CAPITAL = 10_000
 DAILY_LIMIT = 1_000
+KEEP_KEYS = timedelta(days=7)
 NEW_YORK = ZoneInfo("America/New_York")
 
 
 @message(schema=101)
 class Transfer(Struct, frozen=True):
-    """Request of a client. A repetition with the same key is booked once."""
+    """Request of a client. A repetition with the same key within `KEEP_KEYS` is booked once."""
 
     key: str
     source: str
@@ -69,18 +71,18 @@ class Ledger(StateMachine, name="ledger"):
 
     balances: dict[str, int]
     spent_today: dict[str, int]
-    booked: dict[str, Booked]
+    booked: ExpiringMap[str, Booked]
 
     def __init__(self) -> None:
         self.balances = {"ann": CAPITAL, "bob": 0}
         self.spent_today = {}
-        self.booked = {}
+        self.booked = ExpiringMap()
 
     @validates(Transfer)
     def check(self, transfer: Transfer, moment: Moment) -> None:
         """Answer a repeated or invalid transfer before the handler runs."""
-        if transfer.key in self.booked:
-            raise Reject(self.booked[transfer.key])
+        if booked := self.booked.get(transfer.key, moment):
+            raise Reject(booked)
         if not 0 < transfer.cents <= self.balances.get(transfer.source, 0):
             raise Reject(Refused(transfer.key, "invalid amount"))
         if self.spent_today.get(transfer.source, 0) + transfer.cents > DAILY_LIMIT:
@@ -93,8 +95,9 @@ class Ledger(StateMachine, name="ledger"):
         self.balances[source] -= cents
         self.balances[target] = self.balances.get(target, 0) + cents
         self.spent_today[source] = self.spent_today.get(source, 0) + cents
-        self.booked[transfer.key] = Booked(transfer.key, source, self.balances[source])
-        ctx.emit(self.booked[transfer.key])
+        booked = Booked(transfer.key, source, self.balances[source])
+        self.booked.put(transfer.key, booked, ctx, keep=KEEP_KEYS)
+        ctx.emit(booked)
 
     @on_start
     @on_timer("midnight")

@@ -1,0 +1,323 @@
+"""Unions of messages and `ExpiringMap` as state: snapshots, digests, conversions, and expiry on a log in memory."""
+
+import dataclasses
+from collections import defaultdict, deque
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from types import SimpleNamespace
+from uuid import UUID
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from sequencer.state_machine import (
+    Context,
+    ExpiringMap,
+    HandoverError,
+    Kernel,
+    MisuseError,
+    Moment,
+    Reject,
+    StateMachine,
+    answers,
+    handles,
+    invariant,
+    message,
+    migrates,
+    validates,
+)
+from sequencer.state_machine._state import StateCodec
+from sequencer.state_machine.exports import read_export, short_hash
+from sequencer.testing import MemoryLog
+
+MINUTE = timedelta(minutes=1)
+SOMEDAY = datetime(2030, 1, 1, tzinfo=UTC)
+
+
+@message(schema=901)
+class Done(msgspec.Struct, frozen=True):
+    key: str
+
+
+@message(schema=902)
+class Refused(msgspec.Struct, frozen=True):
+    """Has the same encoding as `Done`."""
+
+    key: str
+
+
+@message(schema=903)
+class Priced(msgspec.Struct, frozen=True, array_like=True):
+    price: Decimal
+    legs: tuple[int, ...] = ()
+
+
+@message(schema=904)
+class Request(msgspec.Struct, frozen=True):
+    key: str
+
+
+@message(schema=905)
+class Look(msgspec.Struct, frozen=True):
+    key: str
+
+
+@dataclasses.dataclass
+class Order:
+    outcome: Done | Refused | None
+    tags: set[str]
+    earlier: "list[Order]"
+
+
+def machine(annotation, value, **members):
+    """Return a state machine with the single attribute `x`."""
+
+    def init(self):
+        self.x = value() if callable(value) else value
+
+    return type("Books", (StateMachine,), {"__annotations__": {"x": annotation}, "__init__": init, **members})
+
+
+def kernel_with(cls, value):
+    kernel = Kernel([cls], service=1, version=1)
+    kernel.machines[0].x = value
+    return kernel
+
+
+def digested(kernel):
+    return StateCodec(type(kernel.machines[0])).encode(kernel.machines[0])
+
+
+def convert(annotation, value, new):
+    export = kernel_with(machine(annotation, None), value).export(2)
+    kernel, _, lost = Kernel.continue_from(export, [new], epoch=2, service=1, version=2)
+    return kernel.machines[0].x, lost
+
+
+BOTH = {"a": Done("a"), "b": Refused("b"), "c": Done("c")}
+STATES = [
+    (dict[str, Done | Refused], BOTH),
+    (dict[str, Done | Refused], {}),
+    (dict[str, Done | Refused] | None, None),
+    (dict[str, Done | Refused] | None, {}),
+    (Done | Refused, Refused("a")),
+    (Done | Refused | None, None),
+    (list[Done | Priced | int | None], [Priced(Decimal("1.10"), (2**70,)), None, 7, Done("a")]),
+    (tuple[Done | Refused, ...], ()),
+    (tuple[int, Done | Refused], (1, Refused("a"))),
+    (set[Done | Refused], {Done("a"), Refused("a"), Refused("b")}),
+    (deque[Done | Refused], deque()),
+    (deque[Done | Refused], deque([Refused("a")], maxlen=3)),
+    (defaultdict[str, list[Done | Refused]], defaultdict(list, a=[Done("a"), Refused("a")], b=[])),
+    (list[Order], [Order(None, {"x", "y"}, [Order(Refused("a"), set(), [])])]),
+    (ExpiringMap[str, Done | Refused], ExpiringMap.of(BOTH, until=SOMEDAY)),
+    (ExpiringMap[str, Done | Refused], ExpiringMap()),
+    (
+        ExpiringMap[tuple[bytes, UUID], Priced],
+        ExpiringMap.of({(b"a", UUID(int=1)): Priced(Decimal(1))}, until=SOMEDAY),
+    ),
+    (dict[int, ExpiringMap[str, float]], {1: ExpiringMap.of({"a": 1, "b": 0.5}, until=SOMEDAY)}),
+]
+
+
+@pytest.mark.parametrize(("annotation", "value"), STATES)
+def test_a_state_comes_back_from_a_snapshot_and_from_an_export(annotation, value):
+    cls = machine(annotation, None)
+    kernel = kernel_with(cls, value)
+    restored = Kernel.restore(kernel.snapshot(), [cls], service=1, version=1)
+    assert digested(restored) == digested(kernel)
+    assert b"cannot be kept" not in digested(kernel)
+    for found in (restored.machines[0].x, convert(annotation, value, machine(annotation, None))[0]):
+        assert (type(found), found) == (type(value), value)
+        assert "set" in str(annotation) or "Order" in str(annotation) or repr(found) == repr(value)
+
+
+@pytest.mark.parametrize("wrap", [dict, lambda entries: ExpiringMap.of(entries, until=SOMEDAY)])
+def test_digests_and_canaries_distinguish_members_with_equal_fields(wrap):
+    cls = machine(type(wrap({}))[str, Done | Refused], None)
+    kernels = [kernel_with(cls, wrap({"a": kind("a")})) for kind in (Done, Refused, Done)]
+    for digests in (list(map(digested, kernels)), [read_export(it.export(2)).digest for it in kernels]):
+        assert digests[0] == digests[2] != digests[1]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "expected"),
+    [
+        (dict[str, Done | Refused], BOTH, 7227216164212327620),
+        (ExpiringMap[str, Done | Refused], ExpiringMap.of(BOTH, until=SOMEDAY), 6509406421895349924),
+        (ExpiringMap[str, Done], ExpiringMap.of({"a": Done("a")}, until=SOMEDAY), 13847259176704056719),
+    ],
+)
+def test_the_bytes_behind_a_digest_never_change(annotation, value, expected):
+    assert short_hash(digested(kernel_with(machine(annotation, None), value))) == expected
+
+
+def test_a_later_version_may_rename_members_and_add_members_and_fields():
+    @message(schema=902, version=2)
+    class Declined(msgspec.Struct, frozen=True):
+        key: str
+        reason: str = "unknown"
+
+    new = machine(dict[str, Priced | Declined | Done], dict)
+    assert convert(dict[str, Done | Refused], BOTH, new) == (BOTH | {"b": Declined("b")}, [])
+
+
+def test_a_conversion_names_a_lost_field_of_one_member():
+    @message(schema=902, version=2)
+    class Declined(msgspec.Struct, frozen=True):
+        pass
+
+    assert convert(dict[str, Done | Refused], BOTH, machine(dict[str, Done | Declined], dict))[1] == [
+        "Books.x.key"
+    ]
+
+
+def test_a_member_can_be_removed_only_while_the_state_has_none():
+    new = machine(dict[str, Done | Priced], dict)
+    assert convert(dict[str, Done | Refused], {"a": Done("a")}, new) == ({"a": Done("a")}, [])
+    with pytest.raises(HandoverError, match="cannot hold its schema 902"):
+        convert(dict[str, Done | Refused], BOTH, new)
+    with pytest.raises(MisuseError, match="schema 902, which no union"):
+        Kernel.restore(
+            kernel_with(machine(dict[str, Done | Refused], dict), BOTH).snapshot(),
+            [new],
+            service=1,
+            version=1,
+        )
+
+
+def test_a_dict_of_one_message_needs_a_migration_to_become_a_map_of_a_union():
+    class Before:
+        x: dict[str, Done]
+
+    @migrates(from_version=1)
+    def migrate(self, before: Before):
+        self.x = ExpiringMap.of(before.x, until=SOMEDAY)
+
+    old = {"a": Done("a")}
+    assert convert(dict[str, Done], {}, machine(dict[str, Done | Refused], dict)) == ({}, [])
+    with pytest.raises(HandoverError, match="without the schema ids"):
+        convert(dict[str, Done], old, machine(dict[str, Done | Refused], dict))
+    with pytest.raises(HandoverError, match="does not fit"):
+        convert(dict[str, Done], old, machine(ExpiringMap[str, Done], ExpiringMap))
+    new = machine(ExpiringMap[str, Done | Refused], ExpiringMap, migrate=migrate)
+    assert convert(dict[str, Done], old, new) == (ExpiringMap.of(old, until=SOMEDAY), [])
+
+
+class Unmarked(msgspec.Struct):
+    key: str
+
+
+def second_version():
+    @message(schema=901, version=2)
+    class Done2(msgspec.Struct, frozen=True):
+        key: str
+
+    return Done2
+
+
+@pytest.mark.parametrize(
+    ("annotation", "text"),
+    [
+        (dict[str, Done | Unmarked], "a union may also consist of messages"),
+        (dict[str, Done | second_version()], "both have schema 901"),
+        (dict[object, Done | Refused], "contains Any"),
+        (ExpiringMap, "contains Any"),
+    ],
+)
+def test_a_type_that_cannot_be_restored_is_refused_at_the_start(annotation, text):
+    with pytest.raises(MisuseError, match=text):
+        Kernel([machine(annotation, None)], service=1, version=1)
+
+
+class Desk(StateMachine):
+    given: ExpiringMap[str, Done | Refused]
+    handled: int = 0
+
+    def __init__(self):
+        self.given = ExpiringMap()
+
+    @validates(Request)
+    def check(self, request: Request, moment: Moment) -> None:
+        if answer := self.given.get(request.key, moment):
+            raise Reject(answer)
+
+    @handles(Request)
+    def handle(self, request: Request, ctx: Context) -> None:
+        self.handled += 1
+        answer = (Done if self.handled % 2 else Refused)(request.key)
+        self.given.put(request.key, answer, ctx, keep=MINUTE)
+        ctx.emit(answer)
+
+    @answers(Look)
+    def look(self, look: Look, moment: Moment) -> Done | Refused | Look:
+        return self.given.get(look.key, moment) or look
+
+    @invariant
+    def has_own_keys(self, moment: Moment) -> bool:
+        return all(key == answer.key for key, answer in self.given.items(moment))
+
+
+def test_a_key_expires_at_its_time_without_an_input_and_across_restarts_and_versions():
+    log, anything = MemoryLog(), Done | Refused | Look
+    desk = log.start(Desk)
+    assert log.call(desk, Request("a"), anything) == Done("a")
+    log.advance(60, ns=-1)
+    desk.snapshot()
+    desk.restart()
+    desk = log.upgrade(desk, Desk)
+    assert log.call(desk, Request("a"), anything) == log.query(desk, Look("a"), anything).value == Done("a")
+    log.advance(ns=1)
+    assert log.query(desk, Look("a"), anything).value == log.ask(desk, Look("a"), anything) == Look("a")
+    assert log.call(desk, Request("a"), anything) == Refused("a")
+    log.check()
+
+
+def at(seconds):
+    return SimpleNamespace(time_ns=seconds * 10**9)
+
+
+@settings(max_examples=60, deadline=None)
+@given(
+    st.lists(st.tuples(st.integers(0, 3), st.sampled_from("abcdefghijkl"), st.integers(0, 9)), max_size=60)
+)
+def test_the_map_equals_a_dict_that_is_filtered_at_each_lookup(steps):
+    codec, now, puts = StateCodec(Desk), 0, []
+    steady, restarted, model = Desk(), Desk(), {}
+    for pause, key, keep in steps:
+        now += pause**3
+        model.pop(key, None)
+        for desk in (steady, restarted):
+            if keep:
+                desk.given.put(key, Done(str(now)), at(now), keep=timedelta(seconds=keep))
+            else:
+                desk.given.discard(key)
+        if keep:
+            model[key] = now + keep, Done(str(now))
+            puts.append((now, 1 + sum(then > now - 9 for then, _ in puts)))
+        restarted = codec.decode(*codec.keep(restarted))
+        live = {key: value for key, (end, value) in model.items() if now < end}
+        assert list(steady.given.items(at(now))) == list(live.items())
+        assert all(steady.given.get(key, at(now)) == live.get(key) for key in model)
+        assert codec.encode(restarted) == codec.encode(steady)
+        assert steady.given.stored <= max((count for _, count in puts), default=0)
+
+
+def test_a_put_after_a_pause_frees_only_a_few_entries_and_later_ones_free_the_rest():
+    keys = ExpiringMap()
+    for key in range(800):
+        keys.put(key, key, at(0), keep=MINUTE)
+    keys.put(-1, 0, at(60), keep=MINUTE)
+    assert keys.stored == 800 - 8 + 1
+    for second in range(61, 1000):
+        keys.put(-second, 0, at(second), keep=MINUTE)
+    assert keys.stored == 60
+
+
+def test_misuse_of_the_map_names_the_remedy():
+    with pytest.raises(MisuseError, match=r"use `get\(key, moment\)`"):
+        assert "a" in ExpiringMap()
+    for keep in (60, timedelta(0)):
+        with pytest.raises(MisuseError, match="positive timedelta"):
+            ExpiringMap().put("a", 1, at(0), keep=keep)
