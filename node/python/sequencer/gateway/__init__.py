@@ -9,6 +9,7 @@ from sequencer.gateway._gateway import Gateway, Link, LogMessage, Note
 from sequencer.gateway._host import GatewayHost, run_gateway
 from sequencer.gateway._settings import GatewaySettings
 from sequencer.gateway._states import DemoteReason, GatewayState
+from sequencer.gateway._typed_state import State
 
 __all__ = [
     "DemoteReason",
@@ -19,5 +20,6 @@ __all__ = [
     "Link",
     "LogMessage",
     "Note",
+    "State",
     "run_gateway",
 ]

@@ -11,10 +11,13 @@ import msgspec
 
 from sequencer.client import Restore
 from sequencer.gateway._states import DemoteReason, GatewayState
+from sequencer.gateway._typed_state import TypedState, state_types
 from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
+
+_TYPED_STATE = "_sequencer_typed_state"
 
 
 class Note(msgspec.Struct, frozen=True, gc=False):
@@ -43,6 +46,11 @@ class LogMessage(NamedTuple):
     schema_id: int
     value: msgspec.Struct | None
     """Decoded payload; None if it cannot be decoded with its schema."""
+
+    @property
+    def time_ns(self) -> int:
+        """The same as `timestamp_ns`, so that the message can tell an `ExpiringMap` the time."""
+        return self.timestamp_ns
 
 
 class Link(Protocol):
@@ -177,10 +185,14 @@ class Gateway:
     from the log to clients only in response to `on_log_message` and while `link.may_speak` is true. Then clients
     receive only committed data.
 
+    Declare the attributes that follow the log with their types, as in `balances: State[dict[str, int]]`, and assign
+    them in `__init__`. Snapshots then save them like the state of a state machine. Or define `snapshot` and `restore`.
+
     Class attributes:
         messages: Classes of the messages and outputs to receive, each with its schema.
-        state_version: Version of the state that `snapshot` returns. Snapshots of other versions are skipped, and the
-            log is read from the beginning. A canary compares its state only with one of the same version.
+        state_version: Version of the declared state, or of what `snapshot` returns. Snapshots of other versions are
+            skipped, and the log is read from the beginning. A canary compares its state only with one of the same
+            version.
         config_type: Struct with the fields of the `--config` file; None for no configuration.
         request_kind: Name by which commands find the groups of a protocol, such as `FIX`; empty for no requests.
 
@@ -259,12 +271,14 @@ class Gateway:
         """Return the encoded state, or None for no snapshots. The state must depend only on the log that was read.
 
         The host may call this method in a forked copy of the process. So it must not change anything, use a connection,
-        or wait for another thread.
+        or wait for another thread. By default it encodes the attributes that are declared as `State`.
         """
-        return None
+        return None if (typed := typed_state(self)) is None else typed.encode()
 
     def restore(self, state: bytes) -> None:
         """Restore a state that `snapshot` returned."""
+        if (typed := typed_state(self)) is not None:
+            typed.restore(state)
 
     def start_trouble(self) -> str:
         """Return why this code must not replace the other gateways; empty if it may. Called in another thread.
@@ -276,3 +290,15 @@ class Gateway:
     def metrics(self) -> "Iterable[Metric]":
         """Return metrics of the protocol. Called in another thread."""
         return ()
+
+
+def typed_state(gateway: Gateway) -> TypedState | None:
+    """Return the declared state of a gateway; None if it has none. Hosts call this first, before the state changes.
+
+    Raises:
+        MisuseError: The declared state cannot be saved.
+    """
+    if _TYPED_STATE not in vars(gateway):
+        vars(gateway)[_TYPED_STATE] = TypedState(gateway) if state_types(type(gateway)) else None
+    found: TypedState | None = vars(gateway)[_TYPED_STATE]
+    return found

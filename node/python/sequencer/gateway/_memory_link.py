@@ -10,7 +10,7 @@ import msgspec
 
 from sequencer.errors import NotActiveError
 from sequencer.gateway._decoding import Decoder, encode_for_group
-from sequencer.gateway._gateway import Gateway, LogMessage, Note
+from sequencer.gateway._gateway import Gateway, LogMessage, Note, typed_state
 from sequencer.gateway._listening import ChosenConnections, Port
 from sequencer.gateway._states import GatewayState
 from sequencer.state_machine.inputs import AT, END
@@ -54,6 +54,7 @@ class MemoryLink:
 
     def __init__(self, group: Group, gateway: Gateway) -> None:
         self._group, self._gateway = group, gateway
+        typed_state(gateway)
         self._decoder = Decoder(gateway.messages, holders=(SESSION,))
         self.directory: Path | None = None
         self._tasks: set[asyncio.Task[None]] = set()

@@ -24,7 +24,7 @@ from sequencer._anchors import Anchor
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, StorageError
 from sequencer.gateway._evidence import state_digest
-from sequencer.gateway._gateway import Gateway
+from sequencer.gateway._gateway import Gateway, typed_state
 from sequencer.gateway._role import Grant, RoleView
 from sequencer.gateway._settings import GatewaySettings, group_id
 from sequencer.gateway._versions import RELEASED, Versions, code_of
@@ -103,6 +103,7 @@ class GatewaySnapshots:
     ) -> None:
         self._settings = settings
         self._gateway = gateway
+        self._has_state = typed_state(gateway) is not None or type(gateway).snapshot is not Gateway.snapshot
         self._code = code_of(type(gateway))
         self._saved: SavedState | None = None
         if directory is not None:
@@ -282,7 +283,7 @@ class GatewaySnapshots:
 
     async def keep_stored(self, can_read: Callable[[Position], Awaitable[bool]]) -> None:
         """Make a snapshot due whenever a store has none and the beginning of the log is gone. Runs until cancelled."""
-        if (saved := self._saved) is None or type(self._gateway).snapshot is Gateway.snapshot:
+        if (saved := self._saved) is None or not self._has_state:
             return
         while saved.uploads is not None:
             # The uploads report a store that fails.
