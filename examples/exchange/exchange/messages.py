@@ -113,8 +113,13 @@ class Reason(IntEnum):
 
 
 def order_id(account: int, number: int) -> int:
-    """Return the id of an order, from its account and its number within the account."""
-    return account << _NUMBER_BITS | number
+    """Return the id of an order, from its account and its number within the account.
+
+    If one of them is out of range, return 0, which no order has. Otherwise a client could name any order.
+    """
+    return (
+        account << _NUMBER_BITS | number if 0 <= number <= NUMBER_MAX and 0 <= account <= ACCOUNT_MAX else 0
+    )
 
 
 # Commands.

@@ -316,14 +316,11 @@ class Risk(StateMachine):
         ctx.emit(ReplaceAccepted(order, hold.account, hold.instrument, quantity, price))
 
     def _why_not_cancel(self, cancel: CancelOrder) -> Reason | None:
-        # A negative number must not reach an order of the FIX desk.
-        order = order_id(cancel.account, cancel.number)
-        return None if order > 0 and order in self.holds else Reason.UNKNOWN_ORDER
+        return None if order_id(cancel.account, cancel.number) in self.holds else Reason.UNKNOWN_ORDER
 
     def _why_not_replace(self, replace: ReplaceOrder) -> Reason | None:
-        order = order_id(replace.account, replace.number)
-        hold = self.holds.get(order)
-        if hold is None or order < 0:
+        hold = self.holds.get(order_id(replace.account, replace.number))
+        if hold is None:
             return Reason.UNKNOWN_ORDER
         return self._why_not_change(hold, replace.quantity, replace.price)
 

@@ -75,6 +75,22 @@ def test_what_is_refused(name: str) -> None:
     log.check()
 
 
+@pytest.mark.parametrize("key", [0, 1])
+@pytest.mark.parametrize(("account", "number"), [(2, (1 << 32) + 7), (0, (3 << 32) + 7), (2**62, 7), (2, -1)])
+def test_a_number_out_of_range_reaches_no_order_of_another_account(
+    account: int, number: int, key: int
+) -> None:
+    log = MemoryLog()
+    risk = start(log)
+    log.publish(Deposit(3, CASH, 1_000))
+    log.publish(limit(3, 7, BUY, 1, 100))
+    risk.take()
+    log.publish(CancelOrder(account, number, key))
+    log.publish(ReplaceOrder(account, number, 2, 100, 2 * key))
+    log.publish(NewOrder(account, number, 1, BUY, Kind.LIMIT, 1, 1, 3 * key))
+    assert [(type(it), it.order) for it in risk.take()] == [(Rejected, 0)] * 3
+
+
 def test_a_number_is_taken_once() -> None:
     log = MemoryLog()
     risk = start(log)
