@@ -25,7 +25,7 @@ from exchange.messages import (
 )
 from exchange.risk import Risk
 from exchange.ws.client import Market
-from exchange.ws.protocol import Execution, Level, Snapshot, Trade
+from exchange.ws.protocol import Balance, Execution, Level, Snapshot, Trade
 from exchange.ws.view import INCREMENTS_MAX, View, new_view
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -160,6 +160,9 @@ def test_executions_are_numbered_and_each_key_is_decided_once(commands: Sequence
         assert decided == sorted(set(decided))
         assert view.accounts.accounts[account].decided.keys() == set(decided)
     assert not view.accounts.commands
+    for number, known in log._services[0].kernels[0].machine(Risk).accounts.items():
+        lots = sorted((instrument, it.quantity) for instrument, it in known.positions.items())
+        assert view.accounts.find(number).balance() == Balance(cash=known.cash, positions=lots)
     assert not any(account.undecided for account in view.accounts.accounts.values())
     for number in view.accounts.accounts:
         found = [order for order, it in view.books.orders.items() if it.account == number]

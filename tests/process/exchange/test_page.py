@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack
 
 import pytest
-from exchange.messages import CancelOrder, Kind, NewOrder, Side
+from exchange.messages import CASH, CancelOrder, Deposit, Kind, NewOrder, Side
 from playwright.async_api import expect
 from support.exchange.browser import Chromium, chromium_running, log_in, shot
 from support.exchange.memory_gateway import Door, door
@@ -52,6 +52,26 @@ def test_orders_by_keyboard_show_in_the_book_and_among_ones_own(chromium: Chromi
             await own.get_by_role("button", name="Cancel order 1").press("Enter")
             await expect(own).to_contain_text("cancelled")
             await expect(page.locator("#bids tbody tr")).to_have_count(0)
+
+    chromium.run(story())
+
+
+def test_cash_and_position_follow_trades_and_deposits_also_across_a_pause(chromium: Chromium) -> None:
+    async def story() -> None:
+        async with door() as one, chromium.page(one.port) as page:
+            await log_in(page, "token-3")
+            figures = page.locator("#balance dd")
+            await expect(figures).to_have_text(["0", "0"])
+            one.link.log.publish(Deposit(3, CASH, 5_000))
+            rest(one, 1, Side.SELL, 10, 100)
+            await expect(figures).to_have_text(["5,000", "0"])
+            await page.locator("#quantity").press("Enter")
+            await expect(figures).to_have_text(["4,900", "1"])
+            one.link.demote()
+            await expect(page.locator("#connection")).to_have_text("On standby")
+            rest(one, 2, Side.BUY, 2, 100, account=3)
+            one.link.promote()
+            await expect(figures).to_have_text(["4,700", "3"])
 
     chromium.run(story())
 

@@ -5,6 +5,7 @@
 2. Executions of an account are numbered in the order of the log, so all gateways assign the same numbers. The newest
    executions are kept for clients that reconnect and have missed some.
 3. The deciding execution of each recent command is kept. It answers duplicates of the command.
+4. Cash and positions follow from deposits and trades, as in risk.
 """
 
 from collections.abc import Callable
@@ -13,8 +14,10 @@ from typing import Final
 import msgspec
 
 from exchange.messages import (
+    CASH,
     CancelAccepted,
     CancelOrder,
+    Deposited,
     ExecutionReport,
     NewOrder,
     OrderAccepted,
@@ -26,7 +29,7 @@ from exchange.messages import (
     TooLate,
 )
 from exchange.ws.books import SIDES, Tracked
-from exchange.ws.protocol import Execution, RequestWord
+from exchange.ws.protocol import Balance, Execution, RequestWord
 
 Command = NewOrder | CancelOrder | ReplaceOrder
 Decision = OrderAccepted | CancelAccepted | ReplaceAccepted | Rejected
@@ -63,6 +66,13 @@ class Account(msgspec.Struct):
     """Decisions for keys up to this one may no longer be kept."""
     last_number: int = 0
     """Highest number of an accepted order. Programs may send orders without keys, so it can exceed `last_key`."""
+    cash: int = 0
+    positions: dict[int, int] = {}
+    """Lots by instrument."""
+
+    def balance(self) -> Balance:
+        """Return cash and positions."""
+        return Balance(cash=self.cash, positions=sorted(self.positions.items()))
 
     def after(self, seq: int, count: int) -> list[Execution]:
         """Return up to `count` kept executions with numbers above `seq`."""
@@ -95,6 +105,20 @@ class Accounts(msgspec.Struct):
         if found is None:
             found = self.accounts[account] = Account()
         return found
+
+    def deposit(self, it: Deposited) -> None:
+        """Book a deposit."""
+        account = self._of(it.account)
+        if it.instrument == CASH:
+            account.cash += it.amount
+        else:
+            account.positions[it.instrument] = account.positions.get(it.instrument, 0) + it.amount
+
+    def trade(self, it: ExecutionReport, order: Tracked) -> None:
+        """Book one side of a trade."""
+        account, lots = self._of(it.account), -it.last_quantity if order.side else it.last_quantity
+        account.cash -= lots * it.last_price
+        account.positions[order.instrument] = account.positions.get(order.instrument, 0) + lots
 
     def command(self, position: int, it: Command) -> None:
         """Process a command in the log."""

@@ -59,6 +59,8 @@ class Audience:
         """Welcomed clients, by account."""
         self._executions: defaultdict[int, list[Execution]] = defaultdict(list)
         """Executions of the current batch for welcomed clients, by account."""
+        self._balances: set[Connection] = set()
+        """Clients that want their balance, which the current batch has changed."""
         self._followers = Followers(self.may_speak, link.spawn)
         self._heard_s = 0.0
 
@@ -75,6 +77,11 @@ class Audience:
         """Keep an execution for the client of its account, until `flush`."""
         if account in self._welcome:
             self._executions[account].append(execution)
+
+    def tell_balance(self, account: int) -> None:
+        """Note that the balance of an account has changed, until `flush`."""
+        if (connection := self._welcome.get(account)) is not None and connection.wants_balances:
+            self._balances.add(connection)
 
     def tell_market(self, instrument: int, increment: Level | Trade) -> None:
         """Keep an increment for all followers of an instrument, until `flush`."""
@@ -93,6 +100,8 @@ class Audience:
                 connection.executions_to = executions[-1].seq
                 connection.send_frame(b"".join(map(frame_of, executions)) + self._followers.take(connection))
         self._executions.clear()
+        while self._balances:
+            self._send_balance(self._balances.pop())
         self._followers.flush()
 
     # Clients that connect and disconnect.
@@ -280,6 +289,11 @@ class Audience:
                 others=config.others,
             )
         )
+        self._send_balance(connection)
+
+    def _send_balance(self, connection: Connection) -> None:
+        if connection.wants_balances and connection.is_welcome and self.may_speak():
+            connection.send(self._view.accounts.find(connection.account).balance())
 
     def _catch_up(self, connection: Connection) -> None:
         missed = self._view.accounts.find(connection.account).after(connection.executions_to, PIECE)

@@ -20,6 +20,7 @@ from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from exchange.ws.protocol import (
+    Balance,
     Cancel,
     CloseCode,
     Execution,
@@ -326,7 +327,7 @@ class WsClient:
                 self.markets.setdefault(message.instrument, Market()).take(message)
             case Standby():
                 self._welcome.clear()
-            case Heartbeat():
+            case Balance() | Heartbeat():
                 pass
         self._on_message(message)
 

@@ -69,6 +69,7 @@ class Connection:
         was_welcome: The client has received `welcome` at least once.
         last_execution: Number of the last execution that the client has seen, from its login, or from the messages sent
             before it had to wait.
+        wants_balances: The client has asked for `balance` in its login.
         executions_to: Number of the newest execution sent to the client.
         subscriptions: Instruments that the client follows, each with the number of the last increment sent.
         refused_to: Highest key of a command that was refused here.
@@ -90,6 +91,7 @@ class Connection:
         self.is_welcome = False
         self.was_welcome = False
         self.last_execution: int | None = None
+        self.wants_balances = False
         self.executions_to = 0
         self.refused_to = 0
         self.subscriptions: dict[int, int] = {}

@@ -19,7 +19,7 @@ from sequencer.gateway import DemoteReason, Gateway, LogMessage
 from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.exceptions import ConnectionClosed
 
-from exchange.messages import CancelOrder, NewOrder, ReplaceOrder
+from exchange.messages import CancelOrder, Deposited, ExecutionReport, NewOrder, ReplaceOrder
 from exchange.ws.audience import Audience
 from exchange.ws.commands import Commands, Order
 from exchange.ws.config import WsConfig, token_hash
@@ -48,7 +48,7 @@ class WsGateway(Gateway):
     """See the module's description."""
 
     messages = MESSAGES
-    state_version = 2
+    state_version = 3
     config_type = WsConfig
 
     def __init__(self, config: msgspec.Struct | None = None) -> None:
@@ -90,6 +90,8 @@ class WsGateway(Gateway):
         self._view.apply(message, self._tell_account, self._tell_market)
         if isinstance(value, NewOrder | CancelOrder | ReplaceOrder) and value.key:
             self._commands.arrived(value.account, value.key)
+        elif (type(value) is ExecutionReport and value.last_quantity) or type(value) is Deposited:
+            self._audience.tell_balance(value.account)
 
     def on_batch_end(self) -> None:
         """Send the gathered results."""
@@ -271,6 +273,7 @@ class WsGateway(Gateway):
             self._end(connection, CloseCode.BAD_TOKEN, "the token is not known")
             return
         connection.account, connection.last_execution = account, login.last_execution
+        connection.wants_balances = login.balances
 
     def _end(self, connection: Connection, code: CloseCode, why: str) -> None:
         self.link.spawn(connection.end(code, why))

@@ -44,6 +44,8 @@ class Login(_Base, frozen=True, tag="login", kw_only=True):
     token: Annotated[str, Meta(min_length=1, max_length=256)]
     last_execution: Number | None = None
     """Last execution that the client has seen. The gateway sends all later ones; by default, only new ones."""
+    balances: bool = False
+    """Send `balance` after each `welcome`, and after deposits and trades."""
 
 
 class New(_Base, frozen=True, tag="new", kw_only=True):
@@ -231,6 +233,14 @@ class Trade(_Base, frozen=True, tag="trade", kw_only=True):
     aggressor: SideWord
 
 
+class Balance(_Base, frozen=True, tag="balance", kw_only=True):
+    """What the account owns, including what its open orders hold. Each one replaces the one before."""
+
+    cash: int
+    positions: list[tuple[int, int]]
+    """Instrument and lots, sorted by instrument."""
+
+
 class Heartbeat(_Base, frozen=True, tag="heartbeat", kw_only=True):
     """The gateway is active, and has read the log up to `position`."""
 
@@ -260,7 +270,9 @@ class Problem(_Base, frozen=True, tag="error", kw_only=True):
     cl_ord_id: int = 0
 
 
-FromGateway = Welcome | Standby | Execution | Repeat | Snapshot | Level | Trade | Heartbeat | Problem
+FromGateway = (
+    Welcome | Standby | Execution | Repeat | Snapshot | Level | Trade | Balance | Heartbeat | Problem
+)
 
 
 class CloseCode(IntEnum):
@@ -289,6 +301,7 @@ _decode_gateway = msgspec.json.Decoder(FromGateway).decode
 __all__ = [
     "DEPTH_MAX",
     "VERSION",
+    "Balance",
     "Cancel",
     "CloseCode",
     "Execution",

@@ -10,6 +10,7 @@ from sequencer.gateway import LogMessage
 from exchange.messages import (
     CancelAccepted,
     CancelOrder,
+    Deposited,
     ExecutionReport,
     InstrumentOpened,
     NewOrder,
@@ -28,7 +29,7 @@ from exchange.ws.protocol import Execution, Level, OpenOrder, Snapshot, Trade
 
 MESSAGES: Final[tuple[type[msgspec.Struct], ...]] = (
     *(NewOrder, CancelOrder, ReplaceOrder),
-    *(InstrumentOpened, OrderAccepted, CancelAccepted, ReplaceAccepted, Rejected, Repeated),
+    *(Deposited, InstrumentOpened, OrderAccepted, CancelAccepted, ReplaceAccepted, Rejected, Repeated),
     *(ExecutionReport, TooLate, TopOfBook),
 )
 """Types of messages that the view processes."""
@@ -76,6 +77,8 @@ class View(msgspec.Struct):
                 accounts.repeat(message.cause, it)
             case ExecutionReport():
                 order = books.report(it, keep)
+                if it.last_quantity and order is not None:
+                    accounts.trade(it, order)
                 # Orders of FIX counterparties have negative ids. They change the books, but have no executions here.
                 if it.order > 0:
                     accounts.report(message.position, it, order, tell_account)
@@ -83,6 +86,8 @@ class View(msgspec.Struct):
                 books.too_late(it.order)
                 if it.order > 0:
                     accounts.too_late(message.position, it, tell_account)
+            case Deposited():
+                accounts.deposit(it)
             case InstrumentOpened():
                 books.open(it.instrument, it.symbol)
             case TopOfBook():

@@ -60,7 +60,7 @@ export class Connection {
     const socket = this.#socket = new WebSocket(url);
     socket.onopen = () => {
       const seen = this.#last === null ? {} : { lastExecution: this.#last };
-      socket.send(JSON.stringify({ type: "login", token: this.#token, ...seen }));
+      socket.send(JSON.stringify({ type: "login", token: this.#token, balances: true, ...seen }));
     };
     socket.onmessage = (event) => {
       if (socket !== this.#socket) return;

@@ -4,7 +4,7 @@ import { Connection } from "/connection.js";
 
 const ROWS = 10, TRADES = 20, ENDED_KEPT = 20;
 const $ = (id) => document.getElementById(id);
-const state = { orders: new Map(), sent: new Map(), instrument: null, book: null, trades: [], isDirty: false };
+const state = { orders: new Map(), sent: new Map(), instrument: null, book: null, trades: [], balance: null, isDirty: false };
 
 // Messages from gateways.
 
@@ -44,6 +44,7 @@ const handlers = {
     const ended = [...state.orders.values()].filter((one) => one.state !== "open");
     for (const one of ended.slice(0, Math.max(0, ended.length - ENDED_KEPT))) state.orders.delete(one.order);
   },
+  balance(it) { state.balance = { cash: it.cash, positions: new Map(it.positions) }; },
   repeat(it) { decided(it.clOrdId, it.execution); },
   error(it) { answer(it.clOrdId, it.code === "forgotten" ? "not known" : "not accepted", it.message); },
   snapshot(it) { state.book = { buy: new Map(it.bids), sell: new Map(it.asks) }; },
@@ -98,6 +99,8 @@ function draw() {
   $("last").textContent = last?.price ?? "–";
   $("last").dataset.side = last?.aggressor ?? "";
   $("spread").textContent = spread === null ? "" : `spread ${spread}`;
+  $("cash").textContent = state.balance?.cash.toLocaleString("en") ?? "–";
+  $("position").textContent = state.balance ? (state.balance.positions.get(state.instrument) ?? 0).toLocaleString("en") : "–";
   show("trades", state.trades, (it) => it.seq, (row, it) => {
     say(row, "price", it.price).dataset.side = it.aggressor;
     say(row, "lots", it.quantity);
@@ -163,6 +166,7 @@ $("login").addEventListener("submit", (event) => {
   event.preventDefault();
   $("refusal").textContent = "";
   state.sent.clear();
+  state.balance = null;
   connection.logIn($("token").value);
 });
 $("entry").addEventListener("input", nameButton);
