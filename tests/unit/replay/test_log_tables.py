@@ -11,7 +11,9 @@ import pyarrow.parquet as pq
 import pytest
 from sequencer._native import LogWriter
 from sequencer.cli.app import run
+from sequencer.errors import RejectedError
 from sequencer.replay import RecordedLog
+from sequencer.replay._columns import Columns
 from sequencer.state_machine import message, upcast
 from sequencer.types import FrameKind, Position, Term
 from support.logs.builder import LogBuilder
@@ -63,11 +65,42 @@ def test_one_class_has_a_column_for_each_field(log: RecordedLog) -> None:
     assert log.to_arrow(Order).drop_columns(["position", "time"]).to_pydict() == {
         "cause": [0, 72, 0],
         "source_id": [0, 7, 0],
-        "fills": [[{"price": "0.10"}], [], None],
+        "fills": [[{"price": Decimal("0.10")}], [], None],
         "side": [None, "BUY", None],
         "message.time": [NOON, NOON, None],
         "tags": [None, '{"ü":1}', None],
     }
+
+
+@pytest.mark.parametrize(
+    ("value", "places", "fits"),
+    [
+        ("-" + "9" * 20 + "." + "9" * 18, 18, True),
+        ("1." + "0" * 60, 18, True),
+        ("1E+3", 0, True),
+        ("1E-19", 18, False),
+        ("1E+20", 18, False),
+        ("0.125", 2, False),
+        ("NaN", 18, False),
+        ("-Infinity", 18, False),
+    ],
+)
+def test_a_decimal_keeps_its_value_or_the_export_fails(value: str, places: int, fits: bool) -> None:
+    fills = [Fill(Decimal(value))]
+    assert Columns(Fill, None).of(fills)["price"].to_pylist() == [str(Decimal(value))]
+    if fits:
+        assert Columns(Fill, places).of(fills)["price"].to_pylist() == [Decimal(value)]
+    else:
+        with pytest.raises(RejectedError, match=r"Fill\.price does not fit.*`--decimal-places`"):
+            Columns(Fill, places).of(fills)
+
+
+@pytest.mark.parametrize(("places", "kind"), [("2", "decimal128(38, 2)"), ("text", "string"), ("39", None)])
+def test_the_command_chooses_the_column_for_decimals(log: RecordedLog, places: str, kind: str | None) -> None:
+    file = log.path / "orders.parquet"
+    words = ["log", "export", "--types", f"{__name__}:Order", "--log", str(log.path), str(file)]
+    assert run([*words, "--decimal-places", places]) == (0 if kind else 2)
+    assert not kind or f"price: {kind}" in str(pq.read_schema(file).field("fills").type)
 
 
 def test_uncommitted_messages_are_left_out(log: RecordedLog) -> None:

@@ -30,6 +30,9 @@ def export(
     from_position: FromOption = None,
     to_position: ToOption = None,
     types: TypesOption = None,
+    decimal_places: Annotated[
+        str, typer.Option(metavar="N|text", help="Scale of the columns for Decimal, which have 38 digits.")
+    ] = "18",
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Write the committed messages and outputs of some classes to a Parquet file, one row each. Needs pyarrow.
@@ -41,6 +44,9 @@ def export(
     Example: sequencer log export booked.parquet --types ledger:Booked
     """
     check_range(from_position, to_position)
+    if decimal_places != "text" and decimal_places not in map(str, range(39)):
+        raise typer.BadParameter(f"--decimal-places takes 0 to 38, or `text`, not {decimal_places!r}.")
+    places = None if decimal_places == "text" else int(decimal_places)
     known = load_types(types)
     if known is None or not known.classes:
         raise typer.BadParameter("name a module with message classes: --types MODULE.")
@@ -48,7 +54,9 @@ def export(
     history = open_stored(log, options) if stored else open_history(disk_of(log, options), options)
     begin = from_position or 0
     try:
-        rows = history.to_parquet(file, *known.classes.values(), begin=begin, until=to_position)
+        rows = history.to_parquet(
+            file, *known.classes.values(), begin=begin, until=to_position, decimal_places=places
+        )
     except OSError as error:
         raise FailedError(f"{file} cannot be written: {error.strerror or error}.") from error
     end = max(begin, history.committed) if to_position is None else to_position

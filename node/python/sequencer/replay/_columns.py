@@ -1,12 +1,14 @@
 """Arrow columns for the fields of a message class.
 
-Numbers, text, bytes, dates, lists and structs keep their types. Decimals, UUIDs, enums and times of day become text, so
-that no digit and no offset is lost. Any other type becomes JSON text.
+Numbers, decimals, text, bytes, dates, lists and structs keep their types. UUIDs, enums and times of day become text, so
+that no offset is lost. Any other type becomes JSON text.
 Invariant: a value keeps its meaning in its column, or the conversion fails and names the field.
 """
 
 from collections.abc import Callable
 from datetime import datetime, time
+from decimal import Context, Decimal, DecimalException, Inexact, InvalidOperation
+from functools import partial
 from operator import attrgetter
 from typing import Any
 
@@ -30,6 +32,9 @@ _PLAIN = {
     inspect.DateType: pa.date32(),
     inspect.TimeDeltaType: pa.duration("us"),
 }
+DIGITS = 38
+"""Precision of a decimal column: the most that common readers of Parquet take."""
+_EXACT = Context(prec=DIGITS, traps=[Inexact, InvalidOperation])
 _TOO_LARGE = (
     "it has an int of 2**63 or more; declare it as Annotated[int, msgspec.Meta(ge=0)] for an unsigned column"
 )
@@ -38,19 +43,26 @@ _TOO_LARGE = (
 class Columns:
     """Converter for one message class.
 
+    Args:
+        places: Decimal places of the columns for `Decimal`; None for text.
+
     Raises:
-        ConfigError: The type of a field cannot be resolved.
+        ConfigError: The type of a field cannot be resolved, or `places` is out of range.
     """
 
-    def __init__(self, struct: type[msgspec.Struct]) -> None:
+    def __init__(self, struct: type[msgspec.Struct], places: int | None) -> None:
         self.struct = struct
+        if places is not None and not 0 <= places <= DIGITS:
+            raise ConfigError(
+                f"A column has 0 to {DIGITS} decimal places, not {places}.", path="decimal_places"
+            )
         try:
             infos = {one.name: inspect.type_info(one.type) for one in msgspec.structs.fields(struct)}
         except (NameError, TypeError) as error:
             raise ConfigError(
                 f"The fields of {struct.__qualname__} have no valid types: {error}.", path="types"
             ) from error
-        self._fields = {name: _column(info, (struct,)) for name, info in infos.items()}
+        self._fields = {name: _column(info, (struct,), places) for name, info in infos.items()}
 
     def of(self, messages: list[msgspec.Struct | None]) -> dict[str, pa.Array]:
         """Return one array for each field.
@@ -79,11 +91,13 @@ class Columns:
         return arrays
 
 
-def _column(info: inspect.Type, outer: tuple[type, ...]) -> tuple[pa.DataType, Convert | None]:
+def _column(
+    info: inspect.Type, outer: tuple[type, ...], places: int | None
+) -> tuple[pa.DataType, Convert | None]:
     """Return the type of a column, and the conversion that its values need. `outer` are the enclosing structs."""
     match info:
         case inspect.Metadata():
-            return _column(info.type, outer)
+            return _column(info.type, outer, places)
         case inspect.IntType(ge=int(least)) | inspect.IntType(gt=int(least)) if least >= 0:
             return pa.uint64(), None
         case _ if type(info) in _PLAIN:
@@ -94,25 +108,39 @@ def _column(info: inspect.Type, outer: tuple[type, ...]) -> tuple[pa.DataType, C
             return pa.timestamp("us", "UTC"), _with_zone
         case inspect.TimeType():
             return pa.string(), time.isoformat
+        case inspect.DecimalType() if places is not None:
+            return pa.decimal128(DIGITS, places), partial(_exactly, places)
         case inspect.DecimalType() | inspect.UUIDType():
             return pa.string(), str
         case inspect.LiteralType() if len(kinds := set(map(type, info.values))) == 1:
-            return _column(inspect.type_info(kinds.pop()), outer)
+            return _column(inspect.type_info(kinds.pop()), outer, places)
         case inspect.EnumType():
             # A flag without a member has no name.
             return pa.string(), lambda member: member.name or str(member.value)
         case inspect.UnionType(types=(one, inspect.NoneType()) | (inspect.NoneType(), one)):
-            return _column(one, outer)
+            return _column(one, outer, places)
         case inspect.ListType() | inspect.VarTupleType():
-            kind, convert = _column(info.item_type, outer)
+            kind, convert = _column(info.item_type, outer, places)
             return pa.list_(kind), lambda items: [_apply(convert, item) for item in items]
         case inspect.StructType() if info.fields and info.cls not in outer:
-            fields = {one.name: _column(one.type, (*outer, info.cls)) for one in info.fields}
+            fields = {one.name: _column(one.type, (*outer, info.cls), places) for one in info.fields}
             return pa.struct({name: kind for name, (kind, _) in fields.items()}), lambda value: {
                 name: _apply(convert, getattr(value, name)) for name, (_, convert) in fields.items()
             }
         case _:
             return pa.string(), lambda value: msgspec.json.encode(json_value(value)).decode()
+
+
+def _exactly(places: int, value: Decimal) -> Decimal:
+    try:
+        if value.is_finite():
+            return value.quantize(Decimal(f"1e-{places}"), context=_EXACT)
+    except DecimalException:
+        pass
+    raise ValueError(
+        f"{value} is no number with at most {DIGITS - places} digits before the point and {places} behind it; choose "
+        "another `--decimal-places`, or `text` (in Python `decimal_places=None`)"
+    )
 
 
 def _with_zone(moment: datetime) -> datetime:

@@ -183,7 +183,11 @@ class LogHistory(ABC):
             yield from self._stream_recent(max(begin, self.start), until)
 
     def to_arrow(
-        self, *messages: type[msgspec.Struct], begin: int = 0, until: int | None = None
+        self,
+        *messages: type[msgspec.Struct],
+        begin: int = 0,
+        until: int | None = None,
+        decimal_places: int | None = 18,
     ) -> "pyarrow.Table":
         """Return the committed messages and outputs of these classes, one row each, in the order of the log.
 
@@ -196,16 +200,22 @@ class LogHistory(ABC):
         Args:
             begin: Position of the first frame to read.
             until: Position at which the last frame ends; None for the end of the committed log.
+            decimal_places: Scale of the columns for `Decimal`, which have 38 digits; None for text. Nothing is rounded.
 
         Raises:
             ConfigError: pyarrow is not installed, no message class is given, or as `survey`.
             RejectedError: A value would lose its meaning in its column.
             CorruptionError, StorageError: As `survey` and `parts`.
         """
-        return self._batches(messages, Position(begin), until).read_all()
+        return self._batches(messages, Position(begin), until, decimal_places).read_all()
 
     def to_parquet(
-        self, path: str | Path, *messages: type[msgspec.Struct], begin: int = 0, until: int | None = None
+        self,
+        path: str | Path,
+        *messages: type[msgspec.Struct],
+        begin: int = 0,
+        until: int | None = None,
+        decimal_places: int | None = 18,
     ) -> int:
         """Write the table of `to_arrow` to a file, with bounded memory. Return the number of rows.
 
@@ -214,7 +224,7 @@ class LogHistory(ABC):
             OSError: The file cannot be written.
             As `to_arrow`.
         """
-        batches = self._batches(messages, Position(begin), until)
+        batches = self._batches(messages, Position(begin), until, decimal_places)
         from sequencer.replay._parquet_file import write_parquet
 
         return write_parquet(Path(path), batches)
@@ -270,7 +280,11 @@ class LogHistory(ABC):
         return self.parts(self.survey(0, begin=begin, until=until))
 
     def _batches(
-        self, messages: tuple[type[msgspec.Struct], ...], begin: Position, until: int | None
+        self,
+        messages: tuple[type[msgspec.Struct], ...],
+        begin: Position,
+        until: int | None,
+        decimal_places: int | None,
     ) -> "pyarrow.RecordBatchReader":
         if find_spec("pyarrow") is None:
             raise ConfigError("Tables need pyarrow. Install it: `pip install pyarrow`.", path="pyarrow")
@@ -295,4 +309,4 @@ class LogHistory(ABC):
                 newer,
                 self.committed,
             )
-        return read_batches(chain(stored, recent), messages)
+        return read_batches(chain(stored, recent), messages, decimal_places)

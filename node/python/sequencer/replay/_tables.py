@@ -41,10 +41,14 @@ _Undecoded = Counter[tuple[type[msgspec.Struct], int]]
 
 
 def read_batches(
-    parts: Iterable[tuple[Position, Term, bytes]], messages: Sequence[type[msgspec.Struct]]
+    parts: Iterable[tuple[Position, Term, bytes]],
+    messages: Sequence[type[msgspec.Struct]],
+    decimal_places: int | None,
 ) -> pa.RecordBatchReader:
     """Return one batch for each part with such messages; `RecordedLog.to_arrow` describes the columns."""
-    columns = {number: Columns(struct) for number, struct in MessageTypes(messages).classes.items()}
+    columns = {
+        number: Columns(struct, decimal_places) for number, struct in MessageTypes(messages).classes.items()
+    }
 
     def batches() -> Iterator[pa.RecordBatch]:
         undecoded = _Undecoded()
