@@ -49,15 +49,15 @@ class PostgresServer:
         self.programs = programs()
         (self.port,) = free_ports(1)
         self.url = f"postgresql://admin:{PASSWORD}@127.0.0.1:{self.port}/postgres"
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def __enter__(self) -> Self:
         self._home = Path(tempfile.mkdtemp(prefix="sequencer-postgres-"))
         self._as_user: dict[str, Any] = {"cwd": self._home}
-        self._process: subprocess.Popen[bytes] | None = None
         if os.geteuid() == 0:
             nobody = pwd.getpwnam("nobody")
             os.chown(self._home, nobody.pw_uid, nobody.pw_gid)
             self._as_user |= {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
-
-    def __enter__(self) -> Self:
         try:
             (self._home / "password").write_text(PASSWORD, encoding="utf-8")
             (self._home / "password").chmod(0o644)

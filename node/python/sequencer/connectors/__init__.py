@@ -2,3 +2,5 @@
 
 What all readers share, such as roles, cursors and retries, belongs in `sequencer.reader` and `sequencer.reading`.
 """
+
+__all__: list[str] = []
