@@ -223,9 +223,13 @@ class MemoryLog(MemoryLeader):
         message: msgspec.Struct,
         answer: "TypeForm[R]",
         *,
+        through: Sequence[TestedService] = (),
         where: Callable[[R], bool] | None = None,
     ) -> R:
         """Publish a message, and return the answer that it has caused, like `Session.call`.
+
+        Args:
+            through: The other services of a chain; the answer may come from any of them.
 
         Raises:
             NoAnswerError: The service sent no such answer.
@@ -233,17 +237,28 @@ class MemoryLog(MemoryLeader):
         """
         first, at = len(self._inputs), self.publish(message)
         self._learn_messages()
-        frames = map(self._to_frame, self._inputs[first:])
-        outputs = [frame for frame in frames if (frame.cause, frame.source) == (at, service.id)]
-        for one in outputs:
+        named = {one.id: one for one in (service, *through)}
+        causes, followed, outputs, others = {at}, {at}, [], set[int]()
+        for one in map(self._to_frame, self._inputs[first:]):
+            if one.kind is not FrameKind.OUTPUT or one.cause not in causes:
+                continue
+            causes.add(one.position)
+            if one.source not in named:
+                others.add(one.source)
+            if one.source not in named or one.cause not in followed:
+                continue
+            outputs.append(one)
+            if through:
+                followed.add(one.position)
             if one.schema_id in message_classes(answer):
-                found = read_answer(
-                    service, repr(message), answer, (one.schema_id, one.schema_version, one.payload)
-                )
+                content = one.schema_id, one.schema_version, one.payload
+                found = read_answer(named[one.source], repr(message), answer, content)
                 if where is None or where(found):
                     return found
         sent = ", ".join(repr(one.message) for one in outputs) or "nothing"
-        raise NoAnswerError(f"service {service.name} answered {message!r} with {sent}", position=at)
+        names = sorted({it.kernels[0].name for it in self._services if it.service in others})
+        hint = f"; to follow the chain, add {' and '.join(names)} to `through`" if names else ""
+        raise NoAnswerError(f"service {service.name} answered {message!r} with {sent}{hint}", position=at)
 
     def publish_raw(
         self, payload: bytes, *, schema: tuple[int, int], session: int = 1_000_001, cause: int = 0
