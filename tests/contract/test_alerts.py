@@ -40,9 +40,11 @@ def test_conditions_and_reasons_in_the_alerts_exist_in_the_operator() -> None:
 
 
 def test_each_kind_of_verdict_has_an_alert_and_a_section_of_the_guide() -> None:
-    named = re.findall(r'sequencer_verdict\{kind=~?"([^"]+)"', ALERTS.read_text(encoding="utf-8"))
-    # The alert about the clock reads the metrics behind its verdict.
-    assert {kind for one in named for kind in one.split("|")} | {"clock_off"} == set(VerdictKind)
+    named = re.findall(r'sequencer_(?:reader_)?verdict\{kind=~?"([^"]+)"', ALERTS.read_text(encoding="utf-8"))
+    # The alert about the clock reads the metrics behind its verdict. The readers of a copy wait on purpose.
+    assert {kind for one in named for kind in one.split("|")} | {"clock_off", "reader_off"} == set(
+        VerdictKind
+    )
     guide = PAGE.with_name("verdicts.md").read_text(encoding="utf-8")
     assert re.findall(r"^### `(\w+)`$", guide, re.MULTILINE) == list(VerdictKind)
 

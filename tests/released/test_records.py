@@ -4,6 +4,7 @@ Processes, loopback sockets and files are real. No released leader admits a type
 the log file of a stopped member, from where they reach all other processes in the usual way.
 """
 
+import asyncio
 import contextlib
 import json
 import subprocess
@@ -11,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
 from released.build import CURRENT, Build
 from released.mixed_cluster import MixedCluster, run, run_command
 from released.scene import Scene, audit
@@ -33,11 +35,13 @@ from sequencer._switch_records import (
     encode,
 )
 from sequencer.cli.exits import ExitCode
+from sequencer.client import Client
+from sequencer.errors import RejectedError
 from sequencer.local.cluster import data_path
 from sequencer.node.config import Limits
 from sequencer.replay.log_records import FRAMES_AT, read_segments, read_watermark, segment_path
 from sequencer.types import FrameKind, Position, Term, service_id
-from support.processes.dev_cluster import wait_for
+from support.processes.dev_cluster import WAIT_S, wait_for
 
 VECTORS = json.loads((Path(__file__).parents[1] / "data/wire/records.json").read_bytes())
 ONE_SEGMENT = Limits(reserve_bytes=0)
@@ -150,6 +154,20 @@ def test_all_programs_of_the_releases_skip_typed_records(
     run(latest, "backup", "restore", "--from", cluster.name, "--into", tmp_path / "restored", *store.option)
 
 
+def test_a_released_leader_refuses_a_lookup_in_a_way_that_ends_it(
+    tmp_path: Path, builds: Sequence[Build]
+) -> None:
+    async def look_up(cluster: MixedCluster) -> None:
+        async with Client(list(cluster.addresses.values()), cluster=cluster.name) as client:
+            await client._facts().reader("report")
+
+    with MixedCluster(tmp_path, dict(enumerate(builds, 1))) as cluster:
+        for leader in (1, 2):
+            cluster.hand_over(leader)
+            with pytest.raises(RejectedError, match="the leader runs an earlier release"):
+                asyncio.run(asyncio.wait_for(look_up(cluster), WAIT_S))
+
+
 def test_the_finalization_waits_for_the_archiver_and_released_programs_go_on_beside_a_transfer(
     tmp_path: Path, builds: Sequence[Build], latest: Build
 ) -> None:
@@ -235,17 +253,25 @@ def decode(log: bytes) -> list[_native.Frame]:
 def append_records(cluster: MixedCluster, node: int) -> list[int]:
     """Append typed records to the log of a member that has stopped cleanly; return their positions.
 
-    One concerns the cluster, and one the bank. The latter is larger than every body that the releases know.
+    One concerns the cluster, and one the bank. The latter is larger than every body that the releases know. The records
+    of readers follow, with the id of the bank, as for a reader of that name.
     """
     directory = cluster.log_directory(node)
     (segment,), watermark = read_segments(directory), read_watermark(directory)
     assert watermark is not None
     last = decode(cluster.read_from_disk(node, watermark.intent))[-1]
     at, places = last.end, []
+    kind = FrameKind.CLUSTER_VERSION
+    records = [
+        (service, _native.encode_record("unknown_record", record_type=99, needs=3, body=fields)[2])
+        for service, fields in ((0, b""), (BANK, bytes(range(255)) * 4))
+    ]
+    records += [
+        (BANK, bytes.fromhex(one["hex"])) for one in VECTORS["records"] if one["name"].startswith("reader_")
+    ]
     with segment_path(directory, segment.base).open("r+b") as file:
         file.seek(FRAMES_AT + at)
-        for service, fields in ((0, b""), (BANK, bytes(range(255)) * 4)):
-            kind, _, body = _native.encode_record("unknown_record", record_type=99, needs=3, body=fields)
+        for service, body in records:
             places.append(int(at))
             frame = _native.encode_frame(
                 kind, body, at=at, term=last.term, source_id=service, timestamp_ns=last.timestamp_ns

@@ -171,6 +171,7 @@ def healthy() -> dict[str, str]:
             fix("is_held", session=session): always(not is_open),
             fix("unsent_messages", session=session): always(0),
         }
+    found[member("reader_verdict_is_unknown", reader="report")] = always(0)
     found[series("sequencer_backup_waiting_seconds", sequencer_cluster="main", store="s3://a")] = always(1)
     upkeep = series(
         "sequencer_backup_upkeep_is_failing", sequencer_cluster="main", store="s3://a", task="retention"

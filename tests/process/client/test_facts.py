@@ -51,8 +51,8 @@ async def role_of(client, session):
 async def play(cluster):
     async with client_of(cluster, "report") as client, client_of(cluster, "other") as other:
         facts, group = client._facts(), reader_group("report")
-        first = await client.open_session("report/a", group=group)
-        second = await client.open_session("report/b", group=group)
+        first = await client.open_session("report/a", group=group, idle_timeout_s=WAIT_S)
+        second = await client.open_session("report/b", group=group, idle_timeout_s=WAIT_S)
         assert not (await facts.reader("report")).is_known
         assert await facts.lookup("no such topic", "") is None
         with pytest.raises(RejectedError, match="sequencer finalize"):

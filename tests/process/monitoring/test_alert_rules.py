@@ -39,11 +39,12 @@ Changes = dict[str, str | None]
 """Samples of changed series by name; None removes a series."""
 OF_RISK = {**CLUSTER, "service": "risk"}
 CHECK = {"service": "risk", "handler": "Risk.check"}
+OF_REPORT = {**CLUSTER, "reader": "report"}
 OF_FIX = {"namespace": "trading", "group": "fix"}
 OF_ACME = {**OF_FIX, "session": "acme"}
 ONLY_IN_TROUBLE = {
     *("sequencer_verdict", "sequencer_fix_is_in_doubt", "sequencer_fix_discarded_messages"),
-    *("sequencer_fix_lacks_messages", "sequencer_fix_mapping_errors_total"),
+    *("sequencer_fix_lacks_messages", "sequencer_fix_mapping_errors_total", "sequencer_reader_verdict"),
 }
 NOT_READY: Changes = {
     **{replica("is_ready", one): always(0) for one in REPLICAS},
@@ -255,6 +256,31 @@ CASES: list[tuple[str, Changes, dict[str, str], str]] = [
         changed("Canary", "Failed", 0, *RISK),
         {"namespace": "trading", "name": "risk"},
         "The new version of service trading/risk has failed, and will not be promoted.",
+    ),
+    (
+        "SequencerReaderStopped",
+        {member("reader_verdict", kind="reader_stopped", reader="report"): always(2)},
+        OF_REPORT,
+        "Reader trading/report has stopped, and waits for a person.",
+    ),
+    (
+        # Its process starts and fails again and again.
+        "SequencerReaderAbsent",
+        {
+            member("reader_verdict", kind="reader_absent", reader="report"): "2 stale " * (STEPS // 2),
+            member("reader_verdict_is_unknown", reader="report"): "0 1 " * (STEPS // 2),
+        },
+        OF_REPORT,
+        "Reader trading/report has no active instance that reports.",
+    ),
+    (
+        "SequencerReaderBehind",
+        {
+            member("reader_verdict", kind="reader_retrying", reader="report"): "1 stale " * (STEPS // 2),
+            member("reader_verdict", kind="reader_lagging", reader="report"): "stale 2 " * (STEPS // 2),
+        },
+        OF_REPORT,
+        "Reader trading/report is behind the log, or cannot reach its target.",
     ),
     (
         "SequencerFixSessionInDoubt",

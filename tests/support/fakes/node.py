@@ -73,6 +73,7 @@ def status_tree(**changes: Any) -> dict[str, Any]:  # any field of the status
         "connections": 5,
         "subscribers": 2,
         "services": [],
+        "readers": [],
         "unattributed_outputs": 0,
         "uptime_s": 1.5,
         "takeover_ns": None,

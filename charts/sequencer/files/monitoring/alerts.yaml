@@ -299,6 +299,36 @@ groups:
             promoted.
           runbook_url: docs/guides/alerts.md#sequencercanaryfailed
 
+  - name: sequencer-readers
+    rules:
+      - alert: SequencerReaderStopped
+        expr: max by (namespace, sequencer_cluster, reader) (sequencer_reader_verdict{kind="reader_stopped"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Reader {{ $labels.namespace }}/{{ $labels.reader }} has stopped, and waits for a person.
+          runbook_url: docs/guides/alerts.md#sequencerreaderstopped
+
+      - alert: SequencerReaderAbsent
+        expr: |
+          max by (namespace, sequencer_cluster, reader) (
+            sequencer_reader_verdict{kind="reader_absent"} or sequencer_reader_verdict_is_unknown == 1
+          )
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Reader {{ $labels.namespace }}/{{ $labels.reader }} has no active instance that reports.
+          runbook_url: docs/guides/alerts.md#sequencerreaderabsent
+
+      - alert: SequencerReaderBehind
+        expr: |
+          max by (namespace, sequencer_cluster, reader) (sequencer_reader_verdict{kind=~"reader_retrying|reader_lagging"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Reader {{ $labels.namespace }}/{{ $labels.reader }} is behind the log, or cannot reach its target.
+          runbook_url: docs/guides/alerts.md#sequencerreaderbehind
+
   - name: sequencer-fix
     rules:
       - alert: SequencerFixSessionInDoubt

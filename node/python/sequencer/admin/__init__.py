@@ -11,9 +11,11 @@ from sequencer.admin._admin import AddedMember, Admin, Change, Finalization, Lea
 from sequencer.admin._cluster_status import ClusterStatus, NodeReport
 from sequencer.admin._connection import Connection
 from sequencer.admin._profiles import Profile, Profiles
+from sequencer.admin._reader import Reaction, ReaderAdmin
 from sequencer.admin._service_health import ServiceHealth, judge_services
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
+from sequencer.node.reader_health import ReaderHealth
 
 if TYPE_CHECKING:
     from sequencer.admin._backup import Activation, BackupAdmin
@@ -45,6 +47,9 @@ __all__ = [
     "NodeReport",
     "Profile",
     "Profiles",
+    "Reaction",
+    "ReaderAdmin",
+    "ReaderHealth",
     "Service",
     "ServiceHealth",
     "ServiceSnapshot",

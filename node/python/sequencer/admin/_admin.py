@@ -10,11 +10,14 @@ from sequencer import _native
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
+from sequencer.admin._reader import ReaderAdmin
 from sequencer.admin._service_health import ServiceHealth
+from sequencer.admin._verdicts import reader_health
 from sequencer.admin._waiting import wait_for
 from sequencer.admin.endpoint import AdminClient
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import FailedError, RefusedError, UnavailableError
+from sequencer.node.reader_health import ReaderHealth
 from sequencer.node.status import MemberRole, NodeStatus
 from sequencer.types import service_id as derived_id
 
@@ -176,6 +179,18 @@ class Admin:
         from sequencer.admin._service import Service
 
         return Service(self, service, service_id)
+
+    def readers(self, *, command_options: str = "") -> list[ReaderHealth]:
+        """Return whether each reader works. For one that does not, the result says why, and what to do.
+
+        Args:
+            command_options: Text to append to advised commands, such as ` --profile prod`.
+        """
+        return reader_health(self.leader(), command_options)
+
+    def reader(self, name: str, *, command_options: str = "") -> ReaderAdmin:
+        """Return an object that administers one reader; see `readers` for the options."""
+        return ReaderAdmin(self, name, command_options)
 
     def _check_same_service(self, name: str, service_id: int | None) -> None:
         """Refuse the id of another service: a change would reach that one, and print this name."""

@@ -2,8 +2,9 @@
 
 from dataclasses import dataclass
 
-from sequencer.admin._verdicts import node_verdicts, service_figures
+from sequencer.admin._verdicts import node_verdicts, reader_health, service_figures
 from sequencer.errors import CertificateRefusedError, FailedError, UnavailableError
+from sequencer.node.reader_health import ReaderHealth
 from sequencer.node.status import NodeStatus, Role
 from sequencer.performance.values import PerformanceVerdict, ServiceFigures, VerdictKind
 
@@ -69,6 +70,10 @@ class ClusterStatus:
         """State, lag and processing times of each service in use; empty without a `judge`."""
         return [] if (judge := self.judge) is None else service_figures(judge)
 
+    def readers(self, command_options: str = "") -> list[ReaderHealth]:
+        """Return whether each reader works; empty without a `judge`. The argument is that of `verdicts`."""
+        return [] if (judge := self.judge) is None else reader_health(judge, command_options)
+
     def verdicts(self, command_options: str = "") -> list[PerformanceVerdict]:
         """Return what is slow: the verdicts of the `judge`, and those of the other nodes on their disks.
 
@@ -81,6 +86,7 @@ class ClusterStatus:
         # A node may have answered at two addresses.
         others = {one.node: one for one in self.statuses if judge is None or one.node != judge.node}
         found = [] if judge is None else node_verdicts(judge, command_options)
+        found += [one.verdict for one in self.readers(command_options) if one.verdict is not None]
         for other in others.values():
             own = node_verdicts(other, command_options)
             found += [one for one in own if one.kind == VerdictKind.DISK_FILLING]

@@ -7,6 +7,7 @@ import re
 
 import msgspec
 
+from sequencer.node.reader_health import ReaderHealth, judge_readers
 from sequencer.node.status import NodeStatus
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ServiceFigures
 
@@ -23,10 +24,20 @@ def node_verdicts(status: NodeStatus, options: str = "") -> list[PerformanceVerd
         from sequencer.node.evidence import judge_status
 
         found = judge_status(status)
+    return [_with_options(one, options) for one in found]
+
+
+def reader_health(leader: NodeStatus, options: str = "") -> list[ReaderHealth]:
+    """Return whether each reader works, with `options` as for `node_verdicts`."""
     return [
-        msgspec.structs.replace(one, advice=_COMMAND.sub(lambda match: f"`{match[1]}{options}`", one.advice))
-        for one in found
+        msgspec.structs.replace(one, verdict=one.verdict and _with_options(one.verdict, options))
+        for one in judge_readers(leader)
     ]
+
+
+def _with_options(verdict: PerformanceVerdict, options: str) -> PerformanceVerdict:
+    advice = _COMMAND.sub(lambda match: f"`{match[1]}{options}`", verdict.advice)
+    return msgspec.structs.replace(verdict, advice=advice)
 
 
 def service_figures(leader: NodeStatus) -> list[ServiceFigures]:

@@ -26,6 +26,7 @@ _COMMANDS = (
 """Commands without subcommands, in the order of the help text."""
 _GROUPS = {
     "service": "service.app",
+    "reader": "reader.app",
     "leader": "leader",
     "member": "member",
     "backup": "backup.app",

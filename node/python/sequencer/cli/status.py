@@ -6,9 +6,10 @@ from sequencer.admin import ClusterStatus, ServiceHealth
 from sequencer.admin._service_views import read_health
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
+from sequencer.cli.reader.status import reader_table, unknown_reader_lines
 from sequencer.cli.service.status import advice_flags, print_health
 from sequencer.cli.verdict_text import unknown_lines, verdict_lines
-from sequencer.node.status import Holder, NodeStatus
+from sequencer.node.status import Holder, NodeStatus, Retention
 from sequencer.performance.values import OK, UNKNOWN
 
 MIB = 1 << 20
@@ -29,7 +30,7 @@ NUMBERS = ("term", "commit", "durable", "end", "lag")
 
 
 def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> None:
-    """Print each node's role, log positions and whether it has caught up, the state of each service, and what is slow.
+    """Print each node's role, positions and whether it has caught up, each service and reader, and what is slow.
 
     Example: sequencer status --node 10.0.0.1:7401 --token-file admin-token
     """
@@ -43,6 +44,7 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
             to_json(cluster)
             | {
                 "services": services,
+                "readers": cluster.readers(options.flags()),
                 "verdicts": cluster.verdicts(options.flags()),
                 "figures": cluster.figures,
             }
@@ -54,6 +56,9 @@ def status(options: ConnectionOptions, output: OutputOption = Output.TEXT) -> No
         if services:
             print_text("")
             print_health(services)
+        if readers := cluster.readers():
+            print_text("")
+            print_table(reader_table(readers))
         if lines := list(performance_lines(cluster, services, options.flags())):
             print_text("")
             for line, color in lines:
@@ -101,6 +106,10 @@ def headlines(cluster: ClusterStatus) -> list[str]:
         lines.append(
             "This cluster refuses all messages: a restored one has replaced it, or it is being deleted."
         )
+    elif (
+        copy := next((one.retention for one in statuses if one.retention.are_gateways_off), None)
+    ) is not None:
+        lines.append(_describe_copy(copy))
     if any(found.insecure for found in statuses):
         lines.append("The cluster is insecure: clients need no credentials.")
     lines += [
@@ -132,8 +141,16 @@ def performance_lines(
         yield from unknown_lines((name, "A newer term has begun.") for name in sorted(up))
     figures = [one for one in cluster.figures if one.name in up]
     yield from unknown_lines((one.name, one.why_unknown) for one in figures if one.state == UNKNOWN)
+    yield from unknown_reader_lines(cluster.readers())
     if well := [one.name for one in figures if one.state == OK]:
         yield f"Keeping up: {', '.join(well)}.", ""
+
+
+def _describe_copy(retention: Retention) -> str:
+    origin = f" of cluster {retention.restores[-1].ancestor}" if retention.restores else ""
+    if any(one.mode == "drill" for one in retention.restores):
+        return f"This cluster is a drill of the backup{origin}. Its gateways and readers never become active."
+    return f"This cluster is a restored copy{origin}. Its gateways and readers wait for `sequencer backup activate`."
 
 
 def describe_holder(holder: Holder) -> str:

@@ -1,4 +1,4 @@
-"""Formats a report as text: a line about the log, and tables of services, replicas, handlers and nodes."""
+"""Formats a report as text: a line about the log, and tables of services, replicas, handlers, readers and nodes."""
 
 from collections.abc import Iterator
 
@@ -7,6 +7,7 @@ from rich.table import Table
 
 from sequencer._units import size_text
 from sequencer.cli.output import make_line, make_table
+from sequencer.cli.reader.status import reader_table, unknown_reader_lines
 from sequencer.cli.verdict_text import unknown_lines, verdict_lines
 from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.report import ReplicaPart, Report, ServicePart
@@ -42,6 +43,9 @@ def parts(report: Report) -> Iterator[RenderableType]:
     if handlers := _handler_rows(report):
         yield make_line("")
         yield make_table(_HANDLERS, handlers, right=("replica", *_HANDLERS[3:]))
+    if report.readers:
+        yield make_line("")
+        yield reader_table(report.readers)
     if report.waits:
         yield make_line("")
         yield _waits(report)
@@ -65,6 +69,7 @@ def headlines(report: Report) -> Iterator[tuple[str, str]]:
         yield f"Latencies are sampled from one of {log.looked_at_one_batch_of} batches. Counts are exact.", ""
     yield from verdict_lines(report.verdicts)
     yield from unknown_lines((one.name, one.why_unknown) for one in report.services if one.why_unknown)
+    yield from unknown_reader_lines(report.readers)
     for health in report.health:
         yield from ((line, "red") for line in health.lines())
     for service in report.services:

@@ -17,18 +17,25 @@ class VerdictWatch:
             return []
         # The nodes of a local cluster share their disk, so their verdicts on it count as one.
         now = {one.identity: one for one in cluster.verdicts()}
-        unknown = {one.name for one in cluster.figures if one.state == UNKNOWN}
-        ended = [key for key, one in self._holding.items() if key not in now and one.service not in unknown]
+        unknown = {(one.name, "") for one in cluster.figures if one.state == UNKNOWN}
+        unknown |= {("", one.name) for one in cluster.readers() if one.state == UNKNOWN}
+        ended = [
+            key
+            for key, one in self._holding.items()
+            if key not in now and (one.service, one.reader) not in unknown
+        ]
         begun = {key: one for key, one in now.items() if key not in self._holding}
-        # A service that goes from one verdict to the next has not recovered, so only the new one is news.
-        troubled = {(one.service, one.replica) for one in begun.values() if one.service}
+        # A service or reader that goes from one verdict to the next has not recovered, so only the new one is news.
+        troubled = {
+            (one.service, one.reader, one.replica) for one in begun.values() if one.service or one.reader
+        }
         gone = [self._holding.pop(key) for key in ended]
         self._holding |= begun
         return [
             *(
                 VerdictChanged(verdict=one, holds=False)
                 for one in gone
-                if (one.service, one.replica) not in troubled
+                if (one.service, one.reader, one.replica) not in troubled
             ),
             *(VerdictChanged(verdict=one, holds=True) for one in begun.values()),
         ]

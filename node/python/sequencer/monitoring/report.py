@@ -10,6 +10,7 @@ from sequencer.monitoring.log_metrics import LogLook
 from sequencer.monitoring.replica_metrics import HostLook
 from sequencer.monitoring.service_metrics import DivergenceSeen, ServiceLook
 from sequencer.monitoring.waits import Waited, WaitWindow
+from sequencer.node.reader_health import ReaderHealth
 from sequencer.node.status import ServiceStatus
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, ReplicaFigures, ServiceFigures
 
@@ -119,6 +120,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         waits: Where messages have waited on the leader.
         health: Whether each service answers.
         verdicts: What is slow, and what to do next.
+        readers: Whether each reader works.
     """
 
     window_s: float
@@ -130,6 +132,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     waits: tuple[Waited, ...] = ()
     health: tuple[ServiceHealth, ...] = ()
     verdicts: tuple[PerformanceVerdict, ...] = ()
+    readers: tuple[ReaderHealth, ...] = ()
 
 
 _Totals = dict[tuple[int, int], int]
@@ -202,6 +205,7 @@ class Reporter:
             waits=self._waits.look(status),
             health=tuple(judge_services(status, self._command_options)),
             verdicts=tuple(cluster.verdicts(self._command_options)),
+            readers=tuple(cluster.readers(self._command_options)),
         )
 
     def _shares(self, totals: _Totals, now_s: float) -> dict[tuple[int, int], float]:

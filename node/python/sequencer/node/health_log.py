@@ -11,6 +11,7 @@ import msgspec
 from sequencer.errors import UnavailableError
 from sequencer.node.evidence import Evidence
 from sequencer.node.native import NativeNode, read_status
+from sequencer.node.reader_health import judge_readers
 from sequencer.node.status import NodeStatus
 
 logger = logging.getLogger(__name__)
@@ -96,6 +97,11 @@ class Watch:
         """
         status = read_status(self._node)
         performance = None if self.evidence is None else self.evidence.performance(status)
+        status = msgspec.structs.replace(status, performance=performance)
+        if performance is None or not status.readers:
+            return status
+        verdicts = tuple(one.verdict for one in judge_readers(status) if one.verdict is not None)
+        performance = msgspec.structs.replace(performance, reader_verdicts=verdicts)
         return msgspec.structs.replace(status, performance=performance)
 
     async def run(self) -> None:

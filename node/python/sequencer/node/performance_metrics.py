@@ -1,9 +1,10 @@
-"""The verdicts of a node and the figures behind them, as metrics. Only the leader has those of services."""
+"""The verdicts of a node and the figures behind them, as metrics. Only the leader has those of services and readers."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
 from prometheus_client.core import GaugeMetricFamily, Metric
 
+from sequencer.node.reader_health import judge_readers
 from sequencer.node.status import NodeStatus, Role
 from sequencer.performance.values import UNKNOWN, Performance
 
@@ -63,6 +64,35 @@ def performance_metrics(status: NodeStatus) -> Iterator[Metric]:
         "Inputs of the handler in the last ten seconds.",
         _OF_HANDLER,
         ((labels, one.per_s) for labels, one in handlers),
+    )
+    yield from _reader_metrics(status)
+
+
+def _reader_metrics(status: NodeStatus) -> Iterator[Metric]:
+    readers = judge_readers(status)
+    yield _gauges(
+        "reader_verdict",
+        "One series for each reader with a verdict: 2 if it is critical, otherwise 1.",
+        ("reader", "kind"),
+        (((one.name, one.state), 1 + one.verdict.is_critical) for one in readers if one.verdict),
+    )
+    yield _gauges(
+        "reader_verdict_is_unknown",
+        "Whether the leader lacks a recent report to judge the reader.",
+        ("reader",),
+        (((one.name,), one.state == UNKNOWN) for one in readers),
+    )
+    yield _gauges(
+        "reader_reported_behind_seconds",
+        "Age of the oldest message that the reader had not finished at its newest report.",
+        ("reader",),
+        (((one.name,), one.behind_s) for one in readers),
+    )
+    yield _gauges(
+        "reader_held_bytes",
+        "Size of the log that the reader protects from trims.",
+        ("reader",),
+        (((one.name,), one.status.held_bytes) for one in readers),
     )
 
 

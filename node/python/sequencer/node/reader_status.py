@@ -12,6 +12,7 @@ class ReaderStatus(Struct, frozen=True, kw_only=True):
     group: Annotated[int, Meta(description="Id of its role group.")]
     cursor: Annotated[int, Meta(description="It needs no log before this position.")]
     reads_archive: Annotated[bool, Meta(description="Whether its instances also read archived log.")] = False
+    is_source: Annotated[bool, Meta(description="Whether it publishes commands from the outside.")] = False
     state: Annotated[
         str, Meta(description="`running`, `retrying` or `stopped`, according to its newest report.")
     ] = "running"
@@ -29,6 +30,7 @@ class ReaderStatus(Struct, frozen=True, kw_only=True):
     skips: Annotated[tuple[int, ...], Meta(description="The last 64 positions that it shall skip.")] = ()
     holder_name: Annotated[str, Meta(description="Session of the active instance; empty for none.")] = ""
     instances: Annotated[int, Meta(description="Number of instances with a live session.")] = 0
+    vacant_ns: Annotated[int, Meta(description="Time at which its role last became free; 0 for never.")] = 0
     is_off: Annotated[
         bool,
         Meta(description="Whether no instance becomes active, because the cluster is a copy or replaced."),

@@ -35,6 +35,16 @@ class VerdictKind(StrEnum):
     """The disk of this node will reach its reserve."""
     CLOCK_OFF = "clock_off"
     """The log's timestamps differ from the leader's wall clock."""
+    READER_STOPPED = "reader_stopped"
+    """A reader waits for a person."""
+    READER_ABSENT = "reader_absent"
+    """A reader has no instance."""
+    READER_RETRYING = "reader_retrying"
+    """A reader has failed, and tries again by itself."""
+    READER_LAGGING = "reader_lagging"
+    """The oldest message that a reader has not finished is seconds old."""
+    READER_OFF = "reader_off"
+    """A reader does not run, because the cluster is a copy, a drill, or replaced."""
 
 
 class PerformanceVerdict(Struct, frozen=True, kw_only=True):
@@ -42,7 +52,8 @@ class PerformanceVerdict(Struct, frozen=True, kw_only=True):
 
     kind: Annotated[str, Meta(description=f"One of {', '.join(f'`{one}`' for one in VerdictKind)}.")]
     is_critical: Annotated[bool, Meta(description="Whether clients suffer already.")] = False
-    service: Annotated[str, Meta(description="Name of the service; empty for a disk or the clock.")] = ""
+    service: Annotated[str, Meta(description="Name of the service; empty for any other subject.")] = ""
+    reader: Annotated[str, Meta(description="Name of the reader; empty for any other subject.")] = ""
     replica: Annotated[int | None, Meta(description="Number of the replica, if it concerns only one.")] = None
     node: Annotated[int | None, Meta(description="Id of the node, for a disk or the clock.")] = None
     handler: Annotated[
@@ -56,8 +67,8 @@ class PerformanceVerdict(Struct, frozen=True, kw_only=True):
 
     @property
     def identity(self) -> VerdictIdentity:
-        """Kind, service, replica and handler. A verdict whose figures change is still the same verdict."""
-        return self.kind, self.service, self.replica, self.handler
+        """Kind, service or reader, replica and handler. A verdict whose figures change is still the same verdict."""
+        return self.kind, self.service or self.reader, self.replica, self.handler
 
 
 class HandlerFigures(Struct, frozen=True, kw_only=True):
@@ -105,6 +116,9 @@ class Performance(Struct, frozen=True, kw_only=True):
     """What one node concludes from its samples. Each node judges its disk; the leader also judges the rest."""
 
     verdicts: Annotated[tuple[PerformanceVerdict, ...], Meta(description="Most serious first.")] = ()
+    reader_verdicts: Annotated[
+        tuple[PerformanceVerdict, ...], Meta(description="Verdicts on readers; empty except on a leader.")
+    ] = ()
     services: Annotated[
         tuple[ServiceFigures, ...] | None, Meta(description="Null except on a leader with recent samples.")
     ] = None

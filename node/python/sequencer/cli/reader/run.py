@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.option_groups import StdinOption

@@ -21,6 +21,7 @@ from sequencer.monitoring.doctor._disks import judge_disks
 from sequencer.monitoring.doctor._findings import Check, Diagnosis, Finding, Verdict
 from sequencer.monitoring.doctor._observations import Observations, Thresholds
 from sequencer.monitoring.doctor._probes import observe
+from sequencer.monitoring.doctor._readers import judge_reader_health
 from sequencer.monitoring.doctor._services import judge_service_health
 from sequencer.monitoring.doctor._stores import judge_stores
 from sequencer.monitoring.doctor._versions import judge_versions
@@ -35,6 +36,7 @@ _JUDGES: Mapping[Check, Callable[[Observations], Iterable[Finding]]] = {
     Check.DISKS: judge_disks,
     Check.STORES: judge_stores,
     Check.SERVICES: judge_service_health,
+    Check.READERS: judge_reader_health,
 }
 
 
@@ -47,7 +49,7 @@ def diagnose(
     command_options: str = "",
     environment: Environment = SYSTEM,
 ) -> Diagnosis:
-    """Check connection, certificates, versions, clocks, disks, stores and services, as `sequencer doctor` does.
+    """Check connection, certificates, versions, clocks, disks, stores, services and readers, like `sequencer doctor`.
 
     Nothing is changed. Failures of the cluster are findings, not exceptions.
 

@@ -125,6 +125,12 @@ def _release_advice(seen: Observations, holder: Holder) -> str:
             "replicas too. If the service is no longer needed, stop its replicas, and run "
             f"{seen.command(f'service delete {name}')}."
         )
+    if holder.kind == "reader":
+        name = shlex.quote(holder.name or "")
+        return (
+            f"{seen.command(f'reader status {name}')} shows why its cursor does not move. If the reader is no longer "
+            f"needed, stop it, and run {seen.command(f'reader delete {name}')}."
+        )
     return "The program that has set this pin must move or release it."
 
 

@@ -23,6 +23,8 @@ class Check(StrEnum):
     """Whether the object stores have the log of this cluster, and how far they lag."""
     SERVICES = "services"
     """Whether each service answers, and keeps up with its inputs."""
+    READERS = "readers"
+    """Whether each reader runs, and keeps up with the log."""
 
 
 class Verdict(StrEnum):

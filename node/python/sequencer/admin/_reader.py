@@ -1,0 +1,200 @@
+"""Administers one reader. Each order enters the log, where the active instance finds it and reports back."""
+
+import shlex
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
+
+from sequencer._reader_records import OrderKind
+from sequencer.admin._verdicts import reader_health
+from sequencer.admin._waiting import wait_for
+from sequencer.errors import FailedError, SubscriptionEndedError, UnavailableError
+from sequencer.node.reader_health import ReaderHealth
+from sequencer.node.reader_status import ReaderStatus
+from sequencer.node.status import NodeStatus
+from sequencer.types import Position
+
+if TYPE_CHECKING:
+    from sequencer.admin._admin import Admin, Change
+
+REACTION_WAIT_S: Final = 30.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class Reaction:
+    """What a reader has done after an order.
+
+    Attributes:
+        order: Position of the order in the log.
+        outcome: `running` if the reader has gone on; `stopped` or `retrying` if it has a problem again; `inactive` if
+            no instance is active, so that the next one finds the order; `pending` if the wait has ended first.
+        reader: The reader at that time.
+    """
+
+    order: Position
+    outcome: str
+    reader: ReaderHealth
+
+
+class ReaderAdmin:
+    """One reader: `Admin.reader`.
+
+    Each method raises `FailedError` if the cluster does not know the reader, and otherwise fails as those of `Admin`.
+    An order stays in force when the wait of `wait_s` seconds for the reader's reaction ends.
+
+    Args:
+        command_options: Text to append to advised commands, such as ` --profile prod`.
+    """
+
+    def __init__(self, admin: "Admin", name: str, command_options: str = "") -> None:
+        self._admin, self.name, self._options = admin, name, command_options
+
+    def status(self) -> ReaderHealth:
+        """Return whether the reader works, with its cursor and its hold."""
+        return self._find(self._admin.leader())
+
+    def skip(self, position: int, *, force: bool = False, wait_s: float = REACTION_WAIT_S) -> Reaction:
+        """Leave out the message at which the reader has stopped. It has no effects, also in a later rebuild.
+
+        Args:
+            force: Accept any position, such as that of a message for which the reader keeps retrying.
+
+        Raises:
+            FailedError: The reader has not stopped at this position. Nothing was changed.
+        """
+        before = self.status().status
+        if not force and (before.state != "stopped" or not position or before.problem_at != position):
+            if before.state == "stopped":
+                where = f"position {before.problem_at}" if before.problem_at else "no message"
+                state = f"has stopped at {where}, not at position {position}"
+            else:
+                state = "has not stopped"
+            raise FailedError(
+                f"Reader {self.name} {state}, so nothing is skipped. {self._command('status')} shows its state. To "
+                "skip the message all the same, add --force."
+            )
+        return self._order(OrderKind.SKIP, position, before, wait_s)
+
+    def retry(self, *, wait_s: float = REACTION_WAIT_S) -> Reaction:
+        """Let a reader that has stopped, or that waits between two attempts, try again now."""
+        return self._order(OrderKind.RETRY, 0, self.status().status, wait_s)
+
+    def check_rebuild(self, position: int = 0) -> ReaderHealth:
+        """Check that the reader can read the log again from a position on, and return its state. Nothing is changed.
+
+        Raises:
+            FailedError: The reader is a source, no frame begins at the position, or the log from there on is missing.
+        """
+        leader = self._admin.leader()
+        reader, commit = self._find(leader), leader.positions.commit
+        if reader.status.is_source:
+            raise FailedError(
+                f"{self.name} is a source: a rebuild would publish all its commands a second time. To do that on "
+                "purpose, run it under a new name."
+            )
+        if position > commit:
+            raise FailedError(
+                f"The log ends at position {commit}, before {position}. Name an earlier position."
+            )
+        if position < leader.retention.floor:
+            self._check_stores(leader, reader.status, position)
+        elif position not in (0, commit):
+            try:
+                self._admin.log.find(position, lambda _: True)
+            except SubscriptionEndedError as error:
+                raise FailedError(
+                    f"No frame begins at position {position}. `sequencer subscribe` shows the positions of messages."
+                ) from error
+        return reader
+
+    def rebuild(self, position: int = 0, *, wait_s: float = REACTION_WAIT_S) -> Reaction:
+        """Let the reader read the log again from a position on; returns when it has begun.
+
+        A projection first deletes all its rows. Any other reader repeats its effects, such as e-mails.
+
+        Raises:
+            FailedError: As for `check_rebuild`. Nothing was changed.
+        """
+        return self._order(OrderKind.REWIND, position, self.check_rebuild(position).status, wait_s)
+
+    def delete(self) -> "Change":
+        """Forget the reader's cursor, and release its hold. Refused while an instance is active.
+
+        Its target stays as it is. An instance that starts later is a new reader.
+        """
+        self.status()
+        return self._send(OrderKind.DELETE, 0)
+
+    def _find(self, leader: NodeStatus) -> ReaderHealth:
+        readers = {one.name: one for one in reader_health(leader, self._options)}
+        if self.name not in readers:
+            others = f"It knows {', '.join(readers)}." if readers else "A reader appears at its first start."
+            raise FailedError(f"The cluster knows no reader {self.name}. {others}")
+        return readers[self.name]
+
+    def _send(self, kind: OrderKind, position: int) -> "Change":
+        path = f"/v1/readers/{quote(self.name, safe='')}/orders"
+        return self._admin.change("POST", path, {"kind": kind.value, "position": position})
+
+    def _order(self, kind: OrderKind, position: int, before: ReaderStatus, wait_s: float) -> Reaction:
+        order = Position(self._send(kind, position).facts["position"])
+        # A reader is running while it fetches the message that has failed, so only its cursor shows a success.
+        must_pass = 0 if kind is OrderKind.REWIND or before.is_source else before.problem_at
+        last: Reaction | None = None
+
+        def is_settled() -> bool:
+            nonlocal last
+            try:
+                reader = self._find(self._admin.leader(wait_s=0))
+            except UnavailableError:
+                return False
+            last = Reaction(order=order, outcome=_outcome(reader.status, order, must_pass), reader=reader)
+            return last.outcome not in ("pending", "retrying")
+
+        wait_for(is_settled, clock=self._admin.environment.clock, timeout_s=wait_s)
+        if last is None:
+            # Not `UnavailableError`, which invites a second rebuild.
+            raise FailedError(
+                f"The order is in the log at position {order}, but no leader has answered since. Do not repeat it: "
+                f"{self._command('status')} shows its result."
+            )
+        return last
+
+    def _check_stores(self, leader: NodeStatus, reader: ReaderStatus, position: int) -> None:
+        floor, connection = leader.retention.floor, self._admin.resolved()
+        if not reader.reads_archive:
+            why = f"{self.name} reads no store. If one has the rest, restart the reader with --store."
+        elif not connection.stores:
+            why = "this command knows no store in which to check the rest. Name the reader's stores with --store."
+        elif not self._is_stored(position, floor):
+            why = f"no store has the log from {position} to there. `sequencer backup status` shows what they have."
+        else:
+            return
+        # The floor may lie within a frame.
+        first = self._admin.log.find(leader.positions.start, lambda frame: frame.at >= floor).at
+        raise FailedError(
+            f"Nothing was changed: the nodes have the log only from position {first} on, and {why} To do without the "
+            f"older messages, run {self._command('rebuild', f' --from {first}')}."
+        )
+
+    def _is_stored(self, position: int, end: int) -> bool:
+        # The libraries of the stores load slowly.
+        from sequencer.backup import ArchivedLog, LogArchive
+        from sequencer.object_store import ObjectStore
+
+        connection = self._admin.resolved()
+        stores = [ObjectStore(url, environment=self._admin.environment) for url in connection.stores]
+        log = ArchivedLog([LogArchive(store, cluster=connection.cluster) for store in stores])
+        try:
+            return log.open(Position(position), Position(end)) and log.read() is not None
+        finally:
+            log.close()
+
+    def _command(self, verb: str, more: str = "") -> str:
+        return f"`sequencer reader {verb} {shlex.quote(self.name)}{more}{self._options}`"
+
+
+def _outcome(reader: ReaderStatus, order: int, must_pass: int) -> str:
+    if reader.obeyed >= order and (reader.state != "running" or reader.cursor > must_pass or not must_pass):
+        return reader.state
+    return "inactive" if reader.is_off or not reader.instances else "pending"

@@ -1,0 +1,149 @@
+"""Judges readers by their reports in the log. `docs/internals/verdicts.md` has the rules.
+
+Invariants:
+- The result is a function of the leader's status alone.
+- Silence is not lag: a reader is behind only by a message that it has seen and not finished.
+- Without a recent report a reader is unknown, never fine.
+"""
+
+import re
+import shlex
+from typing import Final
+
+from msgspec import Struct
+
+from sequencer._units import size_text, span_text
+from sequencer.node.reader_status import ReaderStatus
+from sequencer.node.status import NodeStatus, Retention
+from sequencer.performance.values import OK, UNKNOWN, PerformanceVerdict, VerdictKind
+
+_LAGGING_S: Final = 5.0
+_CRITICAL_S: Final = 60.0
+_CHANGE_S: Final = 5.0
+"""Time that an instance gets to appear: after the last one has left, after an announcement, and after an election."""
+_BUSY_SILENCE_S: Final = 10.0
+_IDLE_SILENCE_S: Final = 180.0
+"""Ages at which a report no longer counts. An instance reports every 2 s with work or trouble, else once a minute."""
+_ADVICE: Final = re.compile(r"(?<=\. )(?=(?:(?!\. ).)*`sequencer )")
+"""Start of a sentence that names a command."""
+
+
+class ReaderHealth(Struct, frozen=True, kw_only=True):
+    """Whether a reader works.
+
+    Attributes:
+        name: Name of the reader.
+        state: `ok`, `unknown`, or the kind of its verdict.
+        why_unknown: Which evidence is missing, as a sentence.
+        behind_s: Least age of the oldest message that it has not finished; 0 for none, and None if it is unknown.
+        verdict: What is wrong, and what to do; None if nothing is known to be wrong.
+        status: Its cursor, hold, newest report and orders.
+    """
+
+    name: str
+    state: str
+    why_unknown: str = ""
+    behind_s: float | None = None
+    verdict: PerformanceVerdict | None = None
+    status: ReaderStatus
+
+
+def judge_readers(leader: NodeStatus) -> list[ReaderHealth]:
+    """Judge all readers, in the order of their names. A node that does not lead has no evidence, and gives none."""
+    led_s = 0.0 if leader.performance is None else leader.performance.window_s
+    readers = sorted(leader.readers, key=lambda one: one.name) if leader.admits else []
+    return [_judge(one, leader.retention, led_s) for one in readers]
+
+
+def _judge(reader: ReaderStatus, retention: Retention, led_s: float) -> ReaderHealth:
+    name = reader.name
+
+    def unknown(why: str) -> ReaderHealth:
+        return ReaderHealth(name=name, state=UNKNOWN, why_unknown=why, status=reader)
+
+    def found(verdict: PerformanceVerdict | None, behind_s: float | None = None) -> ReaderHealth:
+        state = OK if verdict is None else verdict.kind
+        return ReaderHealth(name=name, state=state, behind_s=behind_s, verdict=verdict, status=reader)
+
+    if reader.is_off:
+        return found(_off(name, retention))
+    if not reader.holder_name:
+        since_ns = max(reader.vacant_ns, 0 if reader.reported_ns else reader.ordered_ns)
+        if reader.instances or min(led_s, (reader.now_ns - since_ns) / 1e9) < _CHANGE_S:
+            return unknown("No instance has taken the role yet.")
+        return found(_absent(reader))
+    silent_s = (reader.now_ns - reader.reported_ns) / 1e9
+    is_busy = reader.waiting_ns or reader.state != "running"
+    is_rewound = reader.rewind and reader.rewind == reader.ordered and reader.reported_ns < reader.ordered_ns
+    if not reader.reported_ns or is_rewound:
+        return unknown("The active instance has not begun yet.")
+    if silent_s > (_BUSY_SILENCE_S if is_busy else _IDLE_SILENCE_S):
+        return unknown(f"The newest report of the active instance is {span_text(silent_s)} old.")
+    behind_s = max(0, reader.reported_ns - reader.waiting_ns) / 1e9 if reader.waiting_ns else 0.0
+    if reader.state == "running":
+        return found(_lagging(name, behind_s) if behind_s >= _LAGGING_S else None, behind_s)
+    # An instance that cannot reach its target may not read the log either.
+    verdict = _stopped(reader) if reader.state == "stopped" else _retrying(reader, behind_s)
+    return found(verdict, behind_s or None)
+
+
+def _verdict(
+    kind: VerdictKind, name: str, text: str, advice: str, *, is_critical: bool
+) -> PerformanceVerdict:
+    return PerformanceVerdict(
+        kind=kind, is_critical=is_critical, reader=name, text=f"Reader {name} {text}", advice=advice
+    )
+
+
+def _off(name: str, retention: Retention) -> PerformanceVerdict:
+    if retention.is_replaced:
+        text, advice = (
+            "does not run, because this cluster is closed.",
+            "Run it with the cluster that replaces this one.",
+        )
+    elif any(one.mode == "drill" for one in retention.restores):
+        text, advice = "does not run in a drill.", "Restore a copy or a replacement to run it."
+    else:
+        text = "waits until this copy is activated."
+        advice = (
+            "If the original cluster no longer acts on the same targets, run `sequencer backup activate`."
+        )
+    return _verdict(VerdictKind.READER_OFF, name, text, advice, is_critical=False)
+
+
+def _absent(reader: ReaderStatus) -> PerformanceVerdict:
+    text = "has no active instance" if reader.reported_ns else "is announced, but has never run"
+    held = "" if reader.held_from is None else f", and holds {size_text(reader.held_bytes)} of log"
+    advice = (
+        "Start it, or look at the log of its process. If it is no longer needed, run "
+        f"`sequencer reader delete {shlex.quote(reader.name)}`."
+    )
+    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.", advice, is_critical=True)
+
+
+def _stopped(reader: ReaderStatus) -> PerformanceVerdict:
+    # The reader knows best what helps, and says so behind the problem.
+    problem, *remedy = _ADVICE.split(reader.problem, maxsplit=1)
+    where = f" at position {reader.problem_at}" if reader.problem_at else ""
+    name = shlex.quote(reader.name)
+    advice = remedy[0] if remedy else f"Remove the cause, and run `sequencer reader retry {name}`."
+    text = f"has stopped{where}: {problem.rstrip('. ')}."
+    return _verdict(VerdictKind.READER_STOPPED, reader.name, text, advice, is_critical=True)
+
+
+def _retrying(reader: ReaderStatus, behind_s: float) -> PerformanceVerdict:
+    behind = f"is {span_text(behind_s)} behind, and " if behind_s >= _LAGGING_S else ""
+    text = f"{behind}tries again after a failure: {reader.problem.rstrip('. ')}."
+    advice = f"Check its target. It continues by itself; the log of {reader.holder_name} has the whole error."
+    return _verdict(
+        VerdictKind.READER_RETRYING, reader.name, text, advice, is_critical=behind_s >= _CRITICAL_S
+    )
+
+
+def _lagging(name: str, behind_s: float) -> PerformanceVerdict:
+    advice = (
+        "After a start, an outage or a rebuild, it catches up by itself. If the figure does not fall, make its "
+        "handlers or its target faster: only one instance works at a time."
+    )
+    text = f"is {span_text(behind_s)} behind."
+    return _verdict(VerdictKind.READER_LAGGING, name, text, advice, is_critical=behind_s >= _CRITICAL_S)

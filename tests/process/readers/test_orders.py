@@ -1,0 +1,157 @@
+"""The commands of `sequencer reader`, with real nodes, a real reader, and a store in a directory."""
+
+import io
+import json
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from sequencer._bodies import OwnerKind, schema_body
+from sequencer.admin import Admin, Connection
+from sequencer.cli.app import run
+from sequencer.client.blocking import Client
+from sequencer.node.config import Limits
+from sequencer.types import FrameKind
+from support.machines.services import ASK, Ask
+from support.processes.archiver import CopyProcess
+from support.processes.cluster import Cluster
+from support.processes.dev_cluster import WAIT_S, wait_for
+
+
+class Stage:
+    def __init__(self, cluster, capsys):
+        self.cluster, self.capsys, self.state = cluster, capsys, cluster.directory / "reader"
+        self.state.mkdir()
+        endpoints = [config.admin for config in cluster.configs.values()]
+        self.access = ["--node", ",".join(endpoints)]
+        self.admin = Admin(Connection(admin_endpoints=tuple(endpoints)))
+
+    def say(self, *words, code=0):
+        """Run a command, and return all that it has printed."""
+        ended = run([*map(str, words), *self.access])
+        text = "".join(self.capsys.readouterr())
+        assert ended == code, text
+        return text
+
+    def publish(self, *numbers):
+        addresses = list(self.cluster.addresses.values())
+        with Client(addresses, cluster=self.cluster.name) as client, client.open_session("test") as session:
+            return [session.publish(Ask(number)) for number in numbers]
+
+    @contextmanager
+    def reading(self, *options):
+        words = [
+            "reader",
+            "run",
+            "support.readers.journal:Journal",
+            "--name",
+            "journal",
+            "--state",
+            self.state,
+        ]
+        command = [sys.executable, "-m", "sequencer.cli", *words, "--stop-with-stdin", *self.access, *options]
+        # A pause of the host must not end the turn, since the reader would repeat lines.
+        command += ["--takeover-after", "30"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, cwd=Path(__file__).parents[2]) as process:
+            yield
+            process.communicate(timeout=WAIT_S)
+
+    def wait_for_state(self, state):
+        return wait_for(
+            lambda: next((one for one in self.admin.readers() if one.state == state), None), state
+        )
+
+    def wait_for_lines(self, *numbers):
+        path, wanted = self.state / "lines", list(map(str, numbers))
+        wait_for(
+            lambda: (path.exists() and path.read_text().split() == wanted) or None, f"the lines {wanted}"
+        )
+        path.unlink()
+
+
+@pytest.fixture
+def stage(tmp_path, capsys):
+    with Cluster(tmp_path, limits=Limits(reserve_bytes=0, snapshot_every_bytes=1 << 16)) as cluster:
+        cluster.finalize()
+        stage = Stage(cluster, capsys)
+        schema = schema_body(schema_id=ASK, version=1, owner_kind=OwnerKind.CLASS, owner=0)
+        stage.admin.log.send(FrameKind.SCHEMA_REGISTRATION, schema)
+        yield stage
+
+
+def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(stage, monkeypatch):
+    assert "knows no reader" in stage.say("reader", "list")
+    assert "knows no reader journal" in stage.say("reader", "retry", "journal", code=1)
+    for number in (2, 3):
+        (stage.state / f"broken-{number}").touch()
+    _, second, third, fourth = stage.publish(1, 2, 3, 4)
+
+    with stage.reading():
+        stage.wait_for_state("reader_stopped")
+        for command, code in (("status", 0), ("doctor", 1), ("reader list", 0), ("reader status journal", 0)):
+            text = stage.say(*command.split(), code=code)
+            assert f"Reader journal has stopped at position {second}: " in text
+            assert f"`sequencer reader skip journal {second} {' '.join(stage.access)}`" in text
+        leader = stage.admin.leader_endpoint()
+        assert 'sequencer_reader_verdict{kind="reader_stopped",reader="journal"} 2.0' in leader.metrics()
+
+        assert f"has stopped at position {second}, not" in stage.say(
+            "reader", "skip", "journal", third, code=1
+        )
+        assert f"stopped at position {second}: " in stage.say("reader", "retry", "journal", code=1)
+        assert f"stopped at position {third}: " in stage.say("reader", "skip", "journal", second, code=1)
+        (stage.state / "broken-3").unlink()
+        assert "Reader journal is running." in stage.say("reader", "retry", "journal")
+        stage.wait_for_lines(1, 3, 4)
+        assert "has not stopped" in stage.say("reader", "skip", "journal", fourth, code=1)
+        assert "is running" in stage.say("reader", "skip", "journal", fourth, "--force")
+
+        monkeypatch.setattr(sys, "stdin", io.StringIO("n\n"))
+        assert "repeats its effects" in stage.say("reader", "rebuild", "journal", code=1)
+        assert "No frame begins" in stage.say(
+            "reader", "rebuild", "journal", "--from", third + 8, "-y", code=1
+        )
+        assert "The log ends" in stage.say("reader", "rebuild", "journal", "--from", 1 << 40, "-y", code=1)
+        assert not stage.admin.reader("journal").status().status.rewind
+        monkeypatch.setattr(sys, "stdin", io.StringIO("y\n"))
+        assert "has begun again at position 0" in stage.say("reader", "rebuild", "journal")
+        stage.wait_for_lines(1, 3)
+        assert "stop all instances" in stage.say("reader", "delete", "journal", code=5)
+
+    assert json.loads(stage.say("reader", "retry", "journal", "-o", "json"))["outcome"] == "inactive"
+    assert "no active instance, and holds" in stage.wait_for_state("reader_absent").verdict.text
+    assert "is deleted" in stage.say("reader", "delete", "journal")
+    assert stage.admin.leader().retention.holder is None
+
+
+def test_a_rebuild_is_ordered_only_if_the_reader_can_get_the_log(stage, tmp_path):
+    rebuild = ("reader", "rebuild", "journal", "--yes")
+    (tmp_path / "empty").mkdir()
+    store, empty = (f"file://{tmp_path}/{name}" for name in ("store", "empty"))
+    _, second = stage.publish(1, 2)
+    with stage.reading():
+        stage.wait_for_lines(1, 2)
+        archiver = CopyProcess(stage.cluster, None, url=store)
+        try:
+            with Client(list(stage.cluster.addresses.values()), cluster=stage.cluster.name) as client:
+                client.open_session("filler").publish(bytes(1 << 16))
+            wait_for(lambda: (stage.admin.leader().retention.archived or 0) > second or None, "the copy")
+        finally:
+            archiver.stop()
+        wait_for(lambda: stage.admin.readers()[0].status.cursor > second or None, "the cursor")
+        wait_for(lambda: stage.admin.leader().positions.snapshot > second or None, "a snapshot")
+        stage.admin.trim(second - 8)
+        text = stage.say(*rebuild, "--store", store, code=1)
+        assert "reads no store" in text
+        assert f"rebuild journal --from {second} " in text
+
+    with stage.reading("--store", store):
+        wait_for(lambda: stage.admin.readers()[0].status.held_from is None or None, "the end of its hold")
+        assert "knows no store" in stage.say(*rebuild, code=1)
+        assert "no store has the log from 0" in stage.say(*rebuild, "--store", empty, code=1)
+        stage.say(*rebuild, "--store", store)
+        stage.wait_for_lines(1, 2)
+        stage.say(*rebuild, "--from", second)
+        stage.wait_for_lines(2)

@@ -1,0 +1,129 @@
+"""Verdicts on readers, and what commands make of them. Input: a leader's status with one reader."""
+
+from uuid import UUID
+
+import msgspec
+import pytest
+from sequencer.admin import Admin, ClusterStatus, Connection, NodeReport
+from sequencer.cli.status import headlines
+from sequencer.errors import FailedError
+from sequencer.local._verdict_watch import VerdictWatch
+from sequencer.node.performance_metrics import performance_metrics
+from sequencer.node.status import NodeStatus
+
+NOW = 10**6 * 10**9
+COPY = {
+    "are_gateways_off": True,
+    "restores": [{"ancestor": "old", "position": 8, "start": 80, "mode": "copy"}],
+}
+DRILL = COPY | {"restores": [COPY["restores"][0] | {"mode": "drill"}]}
+GONE = {"holder_name": "", "instances": 0}
+
+
+def ago(seconds):
+    return NOW - int(seconds * 1e9)
+
+
+def cluster(*, led_s=600, retention=None, **changes):
+    reader = {"name": "report", "group": 1, "cursor": 80, "holder_name": "report/a", "instances": 1}
+    reader |= {"now_ns": NOW, "reported_ns": ago(1), "held_from": 80, "held_bytes": 3 << 20}
+    tree = {
+        **{
+            "cluster": UUID(int=7),
+            "node": 1,
+            "data": UUID(int=7),
+            "term": 4,
+            "idle": "wait",
+            "role": "leader",
+        },
+        **{"admits": True, "is_voter": True, "is_caught_up": True, "durability": "fsync"},
+        "positions": {"start": 0, "snapshot": 0, "commit": 800, "durable": 800, "end": 800},
+        "performance": {"window_s": led_s},
+        "retention": retention or {},
+        "readers": [reader | {"is_off": retention is not None} | changes],
+    }
+    return ClusterStatus((NodeReport("n1", msgspec.convert(tree, NodeStatus)),))
+
+
+@pytest.mark.parametrize(
+    ("status", "state", "said"),
+    [
+        (cluster(reported_ns=ago(100)), "ok", ""),
+        (cluster(waiting_ns=ago(5)), "ok", ""),
+        # The reader may have finished that message since its report.
+        (cluster(waiting_ns=ago(9), reported_ns=ago(8)), "ok", ""),
+        (cluster(waiting_ns=ago(10)), "reader_lagging", "Reader report is 9 s behind."),
+        (cluster(reported_ns=ago(200)), "unknown", "is 3 min old"),
+        (cluster(waiting_ns=ago(60), reported_ns=ago(20)), "unknown", "is 20 s old"),
+        (cluster(reported_ns=0), "unknown", "has not begun"),
+        (cluster(state="stopped", rewind=8, ordered=8, ordered_ns=ago(0.5)), "unknown", "has not begun"),
+        (
+            cluster(state="retrying", problem="OSError"),
+            "reader_retrying",
+            "report tries again after a failure: OSE",
+        ),
+        (cluster(state="retrying", waiting_ns=ago(31)), "reader_retrying", "is 30 s behind, and tries"),
+        (
+            cluster(state="stopped", problem="No table", problem_at=96),
+            "reader_stopped",
+            "at position 96: No table.",
+        ),
+        (
+            cluster(**GONE, vacant_ns=ago(9)),
+            "reader_absent",
+            "has no active instance, and holds 3.0 MiB of log.",
+        ),
+        (cluster(**GONE, held_from=None), "reader_absent", "has no active instance."),
+        (cluster(**GONE, vacant_ns=ago(1)), "unknown", "No instance has taken"),
+        (cluster(**GONE, led_s=1), "unknown", "No instance has taken"),
+        (cluster(holder_name=""), "unknown", "No instance has taken"),
+        (cluster(**GONE, reported_ns=0, ordered_ns=ago(1)), "unknown", "No instance has taken"),
+        (cluster(**GONE, reported_ns=0, ordered_ns=ago(9)), "reader_absent", "has never run"),
+        (cluster(retention=COPY, state="stopped"), "reader_off", "waits until this copy is activated."),
+        (cluster(retention=DRILL), "reader_off", "does not run in a drill."),
+        (cluster(retention=COPY | {"is_replaced": True}), "reader_off", "this cluster is closed."),
+    ],
+)
+def test_a_reader_is_judged_by_its_newest_report(status, state, said):
+    (reader,) = status.readers()
+    assert reader.state == state
+    assert said in (reader.verdict.text if reader.verdict else reader.why_unknown)
+    assert status.verdicts() == ([reader.verdict] if reader.verdict else [])
+    series = {one.name: one.samples for one in performance_metrics(status.leader)}
+    assert [one.labels["kind"] for one in series["sequencer_reader_verdict"]] == [state] * bool(
+        reader.verdict
+    )
+    assert series["sequencer_reader_verdict_is_unknown"][0].value == (state == "unknown")
+
+
+def test_the_remedy_of_a_stopped_reader_becomes_advice_for_this_cluster():
+    problem = "Paid in v1.2 has failed. Twice. Fix it, or run `sequencer reader skip report 96`. Take care."
+    (verdict,) = cluster(state="stopped", problem=problem).verdicts(" --profile prod")
+    assert verdict.text == "Reader report has stopped: Paid in v1.2 has failed. Twice."
+    assert verdict.advice == "Fix it, or run `sequencer reader skip report 96 --profile prod`. Take care."
+
+
+def test_dev_reports_a_recovery_only_with_evidence():
+    watch = VerdictWatch()
+    steps = [cluster(state="retrying"), cluster(state="stopped"), cluster(holder_name=""), cluster()]
+    assert [[(one.verdict.kind, one.holds) for one in watch.changes(status)] for status in steps] == [
+        [("reader_retrying", True)],
+        [("reader_stopped", True)],
+        [],
+        [("reader_stopped", False)],
+    ]
+
+
+def test_the_status_says_that_a_cluster_is_a_copy_or_a_drill():
+    assert "is a restored copy of cluster old." in headlines(cluster(retention=COPY))[1]
+    assert "is a drill" in headlines(cluster(retention=DRILL))[1]
+    assert len(headlines(cluster())) == 1
+
+
+def test_a_source_is_never_rebuilt():
+    class Fixed(Admin):
+        def leader(self, **_):
+            return cluster(is_source=True).leader
+
+    with pytest.raises(FailedError, match="a second time"):
+        Fixed(Connection(admin_endpoints=("127.0.0.1:1",))).reader("report").rebuild()
