@@ -97,7 +97,7 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
         cluster.event("ready")
         assert "To ann@example.com: your balance is 9750" in guide.run("Run it", project)
         printed = guide.run("When a handler fails", project)
-        guide.run("Continue", project, values={"1136": re.search(r"reader skip receipts (\d+)", printed)[1]})
+        guide.run("Continue", project, values={"3472": re.search(r"reader skip receipts (\d+)", printed)[1]})
         with Client.from_directory(".sequencer") as client:
             records = b"".join(
                 one.payload for one in client.subscribe(live=False, kinds=[FrameKind.CLUSTER_VERSION])

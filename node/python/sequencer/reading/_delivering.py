@@ -210,7 +210,7 @@ class Deliverer:
             what = str(error)
         else:
             why = str(error) if isinstance(error, StopReading) else describe(error)
-            what = f"{message} at position {at} has failed: {why[:600].rstrip('.')}."
+            what = f"{message} has failed: {why[:600].rstrip('.')}."
         return StopReading(
             f"{what} Deploy corrected code, run `sequencer reader retry {name}` once the cause is gone, or leave the "
             f"message out with `sequencer reader skip {name} {at}`.",
