@@ -9,6 +9,7 @@ from sequencer.fix._metrics import metrics_of
 from sequencer.gateway.metrics import GatewayCollector
 from sequencer.monitoring.exporter import ReportCollector
 from sequencer.node.metrics import COUNTERS, NodeCollector
+from sequencer.reading._metrics import ReaderCollector
 from sequencer.service.metrics import ServiceCollector
 from sequencer_operator.metrics import Watching
 
@@ -64,6 +65,10 @@ def exporters() -> dict[str, tuple[str, list[Row]]]:
         "Replica": (
             "`sequencer service run` serves them at the address in `--metrics`.",
             ServiceCollector(anything).collect(),
+        ),
+        "Reader": (
+            "`sequencer reader run` serves them at the address in `--metrics`. The nodes serve lag and state.",
+            ReaderCollector(anything).collect(),
         ),
         "Gateway": (
             "`sequencer gateway` serves them at the address in `--metrics`. The gateway's class may add its own.",

@@ -35,7 +35,13 @@ def test_no_metric_is_defined_outside_of_the_modules_that_the_generator_reads():
     )
     assert {"/".join(path.parts[-2:]) for path in PYTHON if defines.search(read(path))} == {
         "node/performance_metrics.py",
-        *("node/metrics.py", "service/metrics.py", "gateway/metrics.py", "archiving/monitoring.py"),
+        *(
+            "node/metrics.py",
+            "service/metrics.py",
+            "gateway/metrics.py",
+            "reading/_metrics.py",
+            "archiving/monitoring.py",
+        ),
         *(
             "monitoring/exporter.py",
             "sequencer_operator/metrics.py",

@@ -15,7 +15,6 @@ from sequencer.types import FrameKind
 from support.processes.dev_cluster import WAIT_S, running, sequencer, wait_for
 from support.shown_output import Guide, blocks
 
-GUIDE = "docs/guides/readers.md"
 JOURNAL = """
 import msgspec
 from sequencer.reader import Reader, handles
@@ -85,14 +84,14 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
 ):
     assert sequencer("new", tmp_path / "ledger").returncode == 0
     monkeypatch.chdir(project := tmp_path / "ledger")
-    for block in blocks(GUIDE):
+    for block in blocks("docs/guides/readers.md"):
         if name := re.match(r"# (\w+\.py)\n", block.text):
             Path(name[1]).write_text(block.text)
         elif block.language == "toml":
             Path("pyproject.toml").write_text(f"{Path('pyproject.toml').read_text()}\n{block.text}")
     Path("journal.py").write_text(JOURNAL)
     Path("journal").touch()
-    with Guide(GUIDE) as guide, running(Path(".sequencer"), "--nodes", "1") as cluster:
+    with Guide("docs/guides/readers.md") as guide, running(Path(".sequencer"), "--nodes", "1") as cluster:
         assert "1 passed" in guide.run("Test it", project)
         cluster.event("ready")
         assert "To ann@example.com: your balance is 9750" in guide.run("Run it", project)

@@ -44,9 +44,10 @@ class ReaderCollector(Collector):
         )
         active.add_metric(labels, float(host.turn is not None))
         yield active
+        counts = dict(host.counts)
         for word, text in _COUNTERS.items():
             family = CounterMetricFamily(f"sequencer_reader_instance_{word}", text, labels=_LABELS)
-            family.add_metric(labels, host.counts[word])
+            family.add_metric(labels, counts.get(word, 0))
             yield family
 
 
