@@ -16,6 +16,7 @@ from sequencer._printable import printable
 from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
 from sequencer._toml_text import toml_text
 from sequencer.errors import ConfigError, FailedError
+from sequencer.local._dev_service import directory_option
 from sequencer.local._dev_settings import RunOptions
 from sequencer.local._imports import Sources, imported_sources, named_modules
 from sequencer.local._restarts import SupervisedProcess
@@ -56,11 +57,12 @@ class EdgeSupervisor(ABC, Generic[_E]):
         self._tried: object = None
         self._error = ""
         self._is_outdated = False
+        self._must_wait = False
 
     @property
     def is_ready(self) -> bool:
-        """Whether one process is active, with the present code."""
-        return self._active is not None and not self._is_outdated
+        """Whether one process is active with the present code, or the cluster lets none be active."""
+        return bool(self._processes) and not (self.is_starting or self.has_failed or self._is_outdated)
 
     @property
     def has_failed(self) -> bool:
@@ -70,7 +72,7 @@ class EdgeSupervisor(ABC, Generic[_E]):
     @property
     def is_starting(self) -> bool:
         """Whether processes run, of which none is active yet."""
-        return bool(self._processes) and self._active is None and not self.has_failed
+        return bool(self._processes) and self._active is None and not (self._must_wait or self.has_failed)
 
     def look(self, leader: NodeStatus, *, may_be_edited: bool, held: Collection[str] | None) -> None:
         """Start the processes, or restart them if their entry or files have changed.
@@ -95,6 +97,13 @@ class EdgeSupervisor(ABC, Generic[_E]):
         Raises:
             FailedError: A process keeps ending soon after its start, and the options are strict.
         """
+        must_wait = leader.retention.are_gateways_off and isinstance(self.entry, EdgeEntry)
+        if must_wait and not self._must_wait:
+            command = f"sequencer backup activate{directory_option(self._cluster.directory)}"
+            self._notify(
+                "inactive", f"{self._title('')} waits, because this cluster is a copy. To start it: {command}"
+            )
+        self._must_wait = must_wait
         for instance, one in self._processes.items():
             how = one.poll()
             self._read(instance, one.process, one.new_lines())

@@ -147,6 +147,7 @@ ProjectNoticeKind = Literal[
     "released",
     "restarting",
     "waiting",
+    "inactive",
     "output",
     "reader_active",
     "reader_ended",
@@ -168,6 +169,7 @@ class ProjectNotice:
             services one start. `left_out`: a variable of `needs` is not set. `removed`: the name has left the list.
             `released`: clients no longer own a schema. `restarting`, `waiting`: after an edit, a gateway, reader or
             program restarts, or cannot run. `output`: lines that a reader or program has printed.
+            `inactive`: a gateway or reader waits for the activation of a restored copy, and counts as ready.
         name: Name in the list; empty for the whole project.
         pid: Process id; 0 if the notice is not about one process.
         text: Sentences for people, in one or more lines.

@@ -107,7 +107,7 @@ class MemoryLog(MemoryLeader):
         return self._named[name]
 
     def reader(self, name: str, /, **config: object) -> TestedReader:
-        """Return a reader of the project. The first call starts it, as `read` does, with a temporary directory.
+        """Return a reader of the project. The first call starts it, as `read` does.
 
         Args:
             config: Fields that replace those of its configuration in pyproject.toml.

@@ -4,10 +4,7 @@ An error in a module stays the exception that it is, because a test shows its tr
 """
 
 import importlib
-import shutil
 import sys
-import tempfile
-import weakref
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeVar
@@ -44,13 +41,12 @@ class ProjectCode:
         return [_load(entry, one, StateMachine) for one in entry.entrypoints]
 
     def reader(self, name: str, config: Mapping[str, object]) -> Reader:
-        """Create a reader, with a directory that lasts as long as the reader does."""
+        """Create a reader with its configuration, of which `config` replaces fields."""
         entry = named(self.list.readers, name, "reader")
         reader = make_reader(
             _load(entry, entry.entrypoint, Reader), {**entry.read_config(self._root), **config}
         )
-        reader.name, reader.directory = name, Path(tempfile.mkdtemp(prefix="sequencer-"))
-        weakref.finalize(reader, shutil.rmtree, reader.directory, ignore_errors=True)
+        reader.name = name
         return reader
 
 
