@@ -183,7 +183,7 @@ pub enum Refusal {
     #[error("an instance of the reader is active, in session {session}; stop all instances first")]
     ReaderActive { session: u32 },
     #[error(
-        "the reader cannot return to position {position}: the log is trimmed up to {floor}, and no store holds it; name a later position"
+        "the reader cannot return to position {position}: the log is trimmed up to {floor}, and the reader reads no store; name a later position"
     )]
     RewindTrimmed { position: Position, floor: Position },
     #[error("the leader does not know the topic of this lookup; upgrade the members")]

@@ -1,4 +1,4 @@
-//! Actors that use the cluster: clients, gateways, services and an operator, and their interface to it.
+//! Actors that use the cluster: clients, gateways, services, a reader and an operator, and their interface to it.
 //!
 //! An actor sees what any outside program sees: the committed log, as served by some node, and the replies to its requests. Requests and replies are delayed,
 //! and may be lost. In some seeds, replicas of services also get uncommitted frames.
@@ -9,6 +9,7 @@ mod gateway;
 mod member_changes;
 mod operator;
 mod owned_request;
+mod reader;
 mod service;
 mod successor;
 
@@ -28,6 +29,7 @@ use conversion::Converting;
 use gateway::Gateway;
 use operator::{Operator, VERSIONS};
 pub(crate) use owned_request::{Asked, Control};
+pub(crate) use reader::Reading;
 pub(crate) use service::check_outputs;
 use service::{Replica as ServiceReplica, Store};
 pub(crate) use successor::check_versions;
@@ -67,7 +69,7 @@ pub(crate) fn settle(profile: &Profile, rng: &mut SplitMix64) -> Vec<Box<dyn Act
     actors
 }
 
-/// Creates the actors of the services whose versions continue each other's state, in some seeds.
+/// Creates the actors of the services whose versions continue each other's state, and a reader, in some seeds.
 pub(crate) fn settle_versions(seed: u64) -> Vec<Box<dyn Actor>> {
     let mut actors: Vec<Box<dyn Actor>> = Vec::new();
     if successor::has_versions(seed) {
@@ -76,6 +78,9 @@ pub(crate) fn settle_versions(seed: u64) -> Vec<Box<dyn Actor>> {
     }
     if Converting::is_in(seed) {
         actors.push(Box::new(Converting::default()));
+    }
+    if Reading::is_in(seed) {
+        actors.push(Box::new(Reading::default()));
     }
     actors
 }

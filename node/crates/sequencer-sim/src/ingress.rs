@@ -306,6 +306,7 @@ fn refusal_name(kind: &'static str) -> &'static str {
         "basis_replaced" => "refused: basis replaced",
         "output_gap" => "refused: output gap",
         "cause_outside" => "refused: cause outside of the epoch",
+        "reader_rewound" => "refused: reader rewound",
         "trim_held" => "refused: trim held",
         "change_pending" => "refused: membership change pending",
         "not_caught_up" => "refused: learner not caught up",

@@ -151,6 +151,8 @@ impl World {
         let mut profile = Profile::draw(&mut rng);
         if is_plain {
             profile.make_plain();
+        } else if actors::Reading::is_in(seed) {
+            profile.sessions_max += actors::Reading::SESSIONS;
         }
         let voters: Vec<NodeId> = (1..=profile.voters as u32).map(NodeId).collect();
         let founder = |id: &NodeId| SimNode::new(*id, founder_data(*id), &voters, &profile, &mut rng);

@@ -95,6 +95,8 @@ fn a_few_hundred_seeds_break_no_rule_and_see_everything() {
         "epochs abandoned",
         "switches converted",
         "switches void",
+        "cursors stored",
+        "refused: reader rewound",
         "parts applied ahead",
         "replicas restarted after running ahead",
         "refused: basis replaced",

@@ -135,6 +135,12 @@ pub enum Bug {
     TrustFastestStore,
     /// A report moves the hold of a store past log that the store lacks.
     PassGapOfStore,
+    /// A leader takes the cursor of a reader from an instance that has lost the role.
+    TrustStaleReader,
+    /// A leader takes the cursor of a reader from an instance that has not seen the newest rewind.
+    UndoRewind,
+    /// A leader trims log that a reader needs.
+    TrimAboveReader,
     /// A replaced cluster admits outputs and appends ticks.
     AnswerWhenReplaced,
     /// A leader admits the output of a replica that ran ahead, although its cause was replaced.
@@ -211,6 +217,9 @@ impl Bug {
         Bug::TrimAboveBase,
         Bug::TrustFastestStore,
         Bug::PassGapOfStore,
+        Bug::TrustStaleReader,
+        Bug::UndoRewind,
+        Bug::TrimAboveReader,
         Bug::AnswerWhenReplaced,
         Bug::AdmitReplacedCause,
         Bug::SnapshotAhead,
@@ -287,6 +296,9 @@ impl Bug {
             Bug::TrimAboveBase => "trim-above-base",
             Bug::TrustFastestStore => "trust-fastest-store",
             Bug::PassGapOfStore => "pass-gap-of-store",
+            Bug::TrustStaleReader => "trust-stale-reader",
+            Bug::UndoRewind => "undo-rewind",
+            Bug::TrimAboveReader => "trim-above-reader",
             Bug::AnswerWhenReplaced => "answer-when-replaced",
         }
     }

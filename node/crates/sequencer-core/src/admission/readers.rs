@@ -8,6 +8,7 @@
 //!
 //! Invariant: after an instance has lost the role, or after a `rewind` that it has not seen, it moves no cursor.
 
+use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{
     OrderKind, Position, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, Record,
     group_id,
@@ -30,11 +31,11 @@ impl Core {
         }
         let (session, found) = (report.session, report.role_epoch);
         let (current, holder) = self.ledger.group(group).map_or((0, None), |role| (role.epoch, role.holder));
-        if (current, holder) != (found, Some(session)) {
+        if (current, holder) != (found, Some(session)) && !mutations::is_active(Bug::TrustStaleReader) {
             return Err(Refusal::NotActive { session, group, found, current, holder });
         }
         let rewind = known.map_or(Position(0), |reader| reader.rewind);
-        if report.rewind != rewind {
+        if report.rewind != rewind && !mutations::is_active(Bug::UndoRewind) {
             return Err(Refusal::ReaderRewound { found: report.rewind, rewind });
         }
         self.check_committed(report.cursor)?;
@@ -58,12 +59,12 @@ impl Core {
             }
             (OrderKind::Retry, Some(_)) => {}
             (OrderKind::Skip, Some(_)) => self.check_committed(order.position)?,
-            (OrderKind::Rewind, Some(_)) => {
+            (OrderKind::Rewind, Some(known)) => {
                 self.check_committed(order.position)?;
-                // A projection deletes its rows first, so the log must still be there when the hold moves back.
-                let retention = &self.ledger.retention;
-                if order.position < retention.floor && retention.archive_end().is_none() {
-                    return Err(Refusal::RewindTrimmed { position: order.position, floor: retention.floor });
+                // A trim may have followed the caller's check. Only the caller can check the stores, which may have the log without a hold.
+                let floor = self.ledger.retention.floor;
+                if order.position < floor && !known.reads_archive {
+                    return Err(Refusal::RewindTrimmed { position: order.position, floor });
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sequencer_wire::mutations::{self, Bug};
 use sequencer_wire::{OrderKind, Position, ReaderCursor, ReaderOrder, ReaderState};
 
 use super::journal::Before;
@@ -84,7 +85,8 @@ impl Ledger {
     /// First position that a reader needs on the members; `None` if it finds in a store whatever is trimmed.
     pub fn held_by_reader(&self, reader: &ReaderEntry) -> Option<Position> {
         let is_archived = reader.reads_archive && self.retention.archive_end().is_some();
-        (!is_archived).then_some(reader.cursor.max(self.retention.floor))
+        let is_released = is_archived || mutations::is_active(Bug::TrimAboveReader);
+        (!is_released).then_some(reader.cursor.max(self.retention.floor))
     }
 
     pub(super) fn apply_cursor(&mut self, group: u32, report: &ReaderCursor<'_>, at: Position, time_ns: u64) {

@@ -85,8 +85,12 @@ fn played(steps: &[(u8, [u16; 3])]) -> LeaderRequests {
     let names: Vec<String> = (0..4).map(|number| format!("name {number}")).collect();
     let mut desk = LeaderRequests::new();
     for (index, (kind, numbers)) in steps.iter().enumerate() {
-        let request = request(*kind, *numbers, &names, &desk);
-        desk.ask(request);
+        if *kind >= 216 {
+            crate::readers::play(&mut desk, *numbers);
+        } else {
+            let request = request(*kind, *numbers, &names, &desk);
+            desk.ask(request);
+        }
         // A learner that became a voter would have to acknowledge before anything is committed.
         if index % 3 == 0 {
             desk.commit();
@@ -194,6 +198,7 @@ fn the_requests_made_here_bring_frames_of_every_kind() {
     use sequencer_wire::FrameKind;
 
     let mut seen = BTreeSet::new();
+    let mut has_reader = false;
     let mut mixed = 1_u64;
     let mut next = || {
         mixed = mixed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -203,10 +208,13 @@ fn the_requests_made_here_bring_frames_of_every_kind() {
         let steps: Vec<_> = (0..150).map(|_| (next() as u8, [next(), next(), next()])).collect();
         let desk = played(&steps);
         let frames = Frames::new(&desk.node.stored, Position(0), Term::NONE).flatten();
+        let mut readers = desk.node.core.ledger().readers();
+        has_reader |=
+            readers.any(|(_, it)| it.reported_ns > 0 && it.rewind > Position(0) && !it.skips.is_empty());
         seen.extend(frames.map(|frame| frame.fields.kind));
     }
-    let never = [FrameKind::SequencedQuery, FrameKind::Tick, FrameKind::TrimFloor, FrameKind::ClusterVersion];
+    let never = [FrameKind::SequencedQuery, FrameKind::Tick, FrameKind::TrimFloor];
     let missing: Vec<_> =
         FrameKind::ALL.iter().filter(|kind| !seen.contains(kind) && !never.contains(kind)).collect();
-    assert!(missing.is_empty(), "{missing:?}");
+    assert!(missing.is_empty() && has_reader, "{missing:?}");
 }

@@ -19,6 +19,7 @@ mod membership;
 mod outputs;
 mod passing_over;
 mod random_network;
+mod readers;
 mod reads;
 mod regressions;
 mod replication;

@@ -14,14 +14,14 @@ use sequencer_wire::{
 type Ruling = Result<Outcome, Refusal>;
 
 /// A leader of cluster version 4 with a saved snapshot behind ten messages, and their positions.
-fn finalized() -> (LeaderRequests, Vec<Position>) {
+pub(crate) fn finalized() -> (LeaderRequests, Vec<Position>) {
     let mut desk = LeaderRequests::new();
     desk.get(Request::Finalize(ClusterVersion::STORES)).expect("the only member supports it");
     let places = fill(&mut desk);
     (desk, places)
 }
 
-fn fill(desk: &mut LeaderRequests) -> Vec<Position> {
+pub(crate) fn fill(desk: &mut LeaderRequests) -> Vec<Position> {
     desk.open("a");
     let places = (1..=10).map(|sequence| desk.send(1, 1, sequence)).collect();
     desk.node.core.take_snapshot();
@@ -42,7 +42,7 @@ fn release(desk: &mut LeaderRequests, store: &str) {
     send(desk, Record::StoreReleased(StoreName { store: Text(store) })).expect("a release is never refused");
 }
 
-fn report(desk: &mut LeaderRequests, store: &str, first: Position, end: Position) -> Ruling {
+pub(crate) fn report(desk: &mut LeaderRequests, store: &str, first: Position, end: Position) -> Ruling {
     send(desk, Record::Stored(Stored { first, end, store: Text(store) }))
 }
 
@@ -52,14 +52,14 @@ fn register(desk: &mut LeaderRequests, tick_ns: u64) {
     desk.get(Request::RegisterService { id: 7, service }).expect("the id is free");
 }
 
-fn followed(desk: &LeaderRequests) -> Snapshot {
+pub(crate) fn followed(desk: &LeaderRequests) -> Snapshot {
     let mut state = Snapshot::default();
     state.follow(&desk.node.stored, u64::MAX).expect("the log is whole");
     Snapshot::decode(&state.encode()).expect("it was just encoded")
 }
 
 /// The leader of a cluster that begins with a state.
-fn leader_of(state: &Snapshot) -> LeaderRequests {
+pub(crate) fn leader_of(state: &Snapshot) -> LeaderRequests {
     let Snapshot { end, last_timestamp_ns, terms, ledger } =
         Snapshot::decode(&state.encode()).expect("it is valid");
     let (start, hard_state) = (end.position, HardState { term: end.term, ..HardState::default() });

@@ -6,6 +6,9 @@ use serde_json::{Value, json};
 
 use crate::node::retention;
 
+/// A reader that publishes commands from the outside world begins its data with these bytes.
+const SOURCE: &[u8] = b"source:";
+
 /// Status of all readers.
 pub(crate) fn status(core: &Core) -> Value {
     let status = core.status();
@@ -51,6 +54,7 @@ fn describe(core: &Core, group: u32, reader: &ReaderEntry) -> Value {
         "group": group,
         "cursor": reader.cursor,
         "reads_archive": reader.reads_archive,
+        "is_source": reader.data.starts_with(SOURCE),
         "state": reader.state.name(),
         "problem": &*reader.problem,
         "problem_at": reader.problem_at,
@@ -64,6 +68,7 @@ fn describe(core: &Core, group: u32, reader: &ReaderEntry) -> Value {
         "skips": reader.skips,
         "holder_name": holder.map_or("", |(name, _)| name),
         "instances": role.map_or(0, |role| role.sessions.len()),
+        "vacant_ns": role.map_or(0, |role| role.vacant_until_ns),
         "is_off": ledger.retention().are_gateways_off(),
         "now_ns": core.time_ns(),
     })

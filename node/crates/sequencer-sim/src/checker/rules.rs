@@ -6,6 +6,7 @@
 
 mod conversion;
 mod members;
+mod readers;
 mod retention;
 mod roles;
 mod schemas;
@@ -20,6 +21,7 @@ use sequencer_wire::{Body, Frame, MemberRole, NodeId, Position, Record, SchemaOw
 use super::Verdict;
 use crate::actors::Told;
 use members::Members;
+use readers::Readers;
 use retention::Holds;
 use roles::Roles;
 use schemas::Schemas;
@@ -39,6 +41,7 @@ pub(crate) struct Rules {
     schemas: Schemas,
     members: Members,
     holds: Holds,
+    readers: Readers,
 }
 
 impl Rules {
@@ -93,7 +96,10 @@ impl Rules {
             }
             Body::Schema(schema) => self.schemas.on_schema(frame, &schema),
             Body::Membership(list) => self.members.on_list(frame, &list),
-            Body::TrimFloor(floor) => self.holds.on_floor(frame, floor.floor, &self.services.needs()),
+            Body::TrimFloor(floor) => {
+                self.holds.on_floor(frame, floor.floor, &self.services.needs())?;
+                self.readers.on_floor(frame, floor.floor, self.holds.is_archived())
+            }
             Body::Retention(retention) => {
                 self.holds.on_retention(&retention);
                 Ok(())
@@ -107,6 +113,13 @@ impl Rules {
                 Some(record @ (Record::StoreAdded(_) | Record::Stored(_) | Record::StoreReleased(_))) => {
                     self.holds.on_store(&record);
                     Ok(())
+                }
+                Some(Record::ReaderCursor(report)) => {
+                    let active = self.roles.holder(frame.fields.source_id);
+                    self.readers.on_cursor(frame, &report, active.filter(|_| !self.holds.are_roles_vacant()))
+                }
+                Some(Record::ReaderOrder(order)) => {
+                    self.readers.on_order(frame, &order, self.roles.holder(frame.fields.source_id).is_some())
                 }
                 Some(record) => self.services.on_record(frame, &record),
             },

@@ -36,6 +36,10 @@ impl Holds {
         self.archive_end
     }
 
+    pub(super) fn is_archived(&self) -> bool {
+        self.archived.is_some() || !self.stores.is_empty()
+    }
+
     pub(super) fn is_pinned(&self, id: u64) -> bool {
         self.pins.contains_key(&id)
     }
@@ -110,12 +114,11 @@ impl Holds {
                 ));
             }
         }
-        let is_archived = self.archived.is_some() || !self.stores.is_empty();
         let archive = self.archived.map(|to| ("the archive".to_owned(), to));
         let pins = self.pins.iter().map(|(id, (position, bytes_max))| {
             (format!("pin {id}"), (*position).max(Position(frame.at.0.saturating_sub(*bytes_max))))
         });
-        let services = services.iter().filter(|need| !need.reads_archive || !is_archived);
+        let services = services.iter().filter(|need| !need.reads_archive || !self.is_archived());
         let services = services.map(|need| (format!("service {}", need.service), need.from));
         let mut holds = archive.into_iter().chain(pins).chain(services);
         if let Some((holder, limit)) = holds.find(|(_, limit)| floor > *limit) {

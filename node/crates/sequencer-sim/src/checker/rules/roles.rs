@@ -43,6 +43,12 @@ pub(super) struct Roles {
 }
 
 impl Roles {
+    /// Session that holds the role of a group, and the epoch of that role.
+    pub(super) fn holder(&self, group: u32) -> Option<(u32, u32)> {
+        let group = self.groups.get(&group)?;
+        Some((group.holder?, group.epoch()))
+    }
+
     pub(super) fn on_new_term(&mut self, frame: &Frame<'_>) {
         self.led_ns = frame.fields.timestamp_ns;
     }
