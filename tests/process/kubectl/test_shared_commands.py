@@ -115,6 +115,12 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
         report = stage.run("doctor", "--check", "services", "--check", "disks", "-n", "trading").stdout
         assert command in report
         assert "Set `spec.log.retainBytes`" in report
+
+        cluster.finalize()
+        cluster.admin(cluster.leader()).send("POST", "/v1/readers/report/orders", {"kind": "expect"})
+        assert "`kubectl sequencer reader status report`" in stage.run("reader", "skip", "report", "8").stderr
+        assert "the next one carries it out" in stage.run("reader", "rebuild", "report", "--yes").stdout
+
         cluster.kill(next(node for node in cluster.configs if node != cluster.leader()))
 
         def advice_for_member():

@@ -90,7 +90,13 @@ def test_a_person_finds_a_stopped_reader_and_repairs_rebuilds_and_deletes_it(sta
 
     with stage.reading():
         stage.wait_for_state("reader_stopped")
-        for command, code in (("status", 0), ("doctor", 1), ("reader list", 0), ("reader status journal", 0)):
+        for command, code in (
+            ("status", 0),
+            ("top --once --every 0.1", 0),
+            ("doctor", 1),
+            ("reader list", 0),
+            ("reader status journal", 0),
+        ):
             text = stage.say(*command.split(), code=code)
             assert f"Reader journal has stopped at position {second}: " in text
             assert f"`sequencer reader skip journal {second} {' '.join(stage.access)}`" in text
