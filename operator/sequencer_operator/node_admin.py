@@ -15,7 +15,7 @@ import aiohttp
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.channel import PLAIN, Channel, Way
 from sequencer_operator.node_answers import backup_facts, canary_facts, node_facts
-from sequencer_operator.plan.actions import ChangeMember, MemberChange, ServiceOrder, SwitchVersion
+from sequencer_operator.plan.actions import ChangeMember, LogOrder, MemberChange, ServiceOrder, SwitchVersion
 from sequencer_operator.plan.facts import BackupFacts, NodeFacts
 from sequencer_operator.plan.log_facts import CanaryFacts
 
@@ -187,8 +187,10 @@ class NodeAdmin:
         }
         await self._order("POST", address, f"/v1/services/{switch.service}/promote", token, body)
 
-    async def order_service(self, address: str, token: str, order: ServiceOrder, *, lease: NodeLease) -> None:
-        """Have the leader append a record about the versions of a service.
+    async def order_service(
+        self, address: str, token: str, order: ServiceOrder | LogOrder, *, lease: NodeLease
+    ) -> None:
+        """Have the leader append a record about a service or a reader.
 
         Raises:
             OrderRefusedError: The leader refused or did not answer.

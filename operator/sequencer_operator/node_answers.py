@@ -18,6 +18,7 @@ from sequencer_operator.plan.facts import (
 from sequencer_operator.plan.log_facts import (
     CanaryFacts,
     Halt,
+    LoggedReader,
     LoggedService,
     LoggedSwitch,
     NewerSchema,
@@ -29,6 +30,8 @@ from sequencer_operator.plan.log_facts import (
 
 _RESTORE_STEP_BYTES = 1 << 41
 """A restored log starts at a multiple of this."""
+_BUSY_SILENCE_NS, _IDLE_SILENCE_NS = 10 * 10**9, 180 * 10**9
+"""Ages from which the leader no longer judges a reader by its report: with work or trouble, and without."""
 
 
 def node_facts(status: JsonObject) -> NodeFacts:
@@ -47,6 +50,7 @@ def node_facts(status: JsonObject) -> NodeFacts:
         commit=int((status.get("positions") or {}).get("commit", 0)),
         members={int(one["id"]): one["role"] == "voter" for one in status.get("members", ())},
         services=tuple(logged_service(one) for one in status.get("services", ())),
+        readers=tuple(_logged_reader(one) for one in status.get("readers", ())),
         cluster_version=int(status.get("cluster_version", 1)),
         supported_version=int(status.get("supported_version", 1)),
         checkpoint=None
@@ -71,19 +75,33 @@ def _performance(found: JsonObject | None) -> PerformanceFacts | None:
         return None
     services = found.get("services") or ()
     return PerformanceFacts(
-        verdicts=tuple(
-            Slowness(
-                kind=str(one["kind"]),
-                service=str(one.get("service", "")),
-                replica=None if one.get("replica") is None else int(one["replica"]),
-                handler=str(one.get("handler", "")),
-                text=str(one["text"]),
-                advice=str(one["advice"]),
-            )
-            for one in found.get("verdicts", ())
-        ),
+        verdicts=tuple(map(_slowness, found.get("verdicts", ()))),
+        of_readers=tuple(map(_slowness, found.get("reader_verdicts", ()))),
         keeping_up=frozenset(int(one["id"]) for one in services if one["state"] == "ok"),
         why_unknown={int(one["id"]): str(one.get("why_unknown", "")) for one in services},
+    )
+
+
+def _slowness(found: JsonObject) -> Slowness:
+    return Slowness(
+        kind=str(found["kind"]),
+        service=str(found.get("service") or found.get("reader") or ""),
+        replica=None if found.get("replica") is None else int(found["replica"]),
+        handler=str(found.get("handler", "")),
+        text=str(found["text"]),
+        advice=str(found["advice"]),
+    )
+
+
+def _logged_reader(found: JsonObject) -> LoggedReader:
+    reported_ns = int(found["reported_ns"])
+    limit_ns = _BUSY_SILENCE_NS if found["waiting_ns"] or found["state"] != "running" else _IDLE_SILENCE_NS
+    return LoggedReader(
+        name=str(found["name"]),
+        holder=str(found["holder_name"]),
+        is_source=bool(found["is_source"]),
+        has_run=reported_ns > 0,
+        is_reporting=reported_ns > 0 and int(found["now_ns"]) - reported_ns <= limit_ns,
     )
 
 

@@ -12,7 +12,7 @@ import secrets
 from kubernetes.aio.client import ApiClient
 
 from sequencer_operator.kube import KubeApi, Lease
-from sequencer_operator.plan.names import FINALIZER
+from sequencer_operator.plan.names import FINALIZER, READER_FINALIZER
 from sequencer_operator.process import LEASE_NAME, load_config
 from sequencer_operator.tasks import background
 
@@ -23,7 +23,7 @@ KEPT_S = 15.0
 
 
 async def release_all(wait_s: float, *, namespace: str) -> int:
-    """Remove the finalizer from every cluster that has it; the data stays.
+    """Remove the finalizers from all clusters and readers; data and cursors stay.
 
     Args:
         wait_s: Timeout, in seconds.
@@ -37,7 +37,6 @@ async def release_all(wait_s: float, *, namespace: str) -> int:
         TimeoutError: The work took longer than `wait_s`.
     """
     configuration = await load_config()
-    count = 0
     async with asyncio.timeout(wait_s), ApiClient(configuration) as client:
         api = KubeApi(client)
         identity = f"release-{secrets.token_hex(4)}"
@@ -46,19 +45,22 @@ async def release_all(wait_s: float, *, namespace: str) -> int:
         logger.info("took the Lease; waiting %.0f s until the operator has stopped", stops_s)
         async with background(lease.run()):
             await asyncio.sleep(stops_s)
-            for found in await api.list("SequencerCluster"):
-                metadata = found["metadata"]
-                finalizers = metadata.get("finalizers") or []
-                if FINALIZER not in finalizers:
-                    continue
-                body = {
-                    "metadata": {
-                        "resourceVersion": metadata["resourceVersion"],
-                        "finalizers": [one for one in finalizers if one != FINALIZER],
-                    }
-                }
-                await api.merge("SequencerCluster", metadata["namespace"], metadata["name"], body)
-                count += 1
+            count = await _remove_finalizer(api, "SequencerCluster", FINALIZER)
+            await _remove_finalizer(api, "StateMachineService", READER_FINALIZER)
         # Other operators wait for the duration of the Lease after its last renewal.
         await lease.seize()
     return count
+
+
+async def _remove_finalizer(api: KubeApi, kind: str, finalizer: str) -> int:
+    """Return the number of resources that had it."""
+    found = [
+        one["metadata"]
+        for one in await api.list(kind)
+        if finalizer in (one["metadata"].get("finalizers") or ())
+    ]
+    for metadata in found:
+        others = [one for one in metadata["finalizers"] if one != finalizer]
+        body = {"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": others}}
+        await api.merge(kind, metadata["namespace"], metadata["name"], body)
+    return len(found)

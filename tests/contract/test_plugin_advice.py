@@ -55,12 +55,17 @@ def texts(nodes):
 def advice(service=None):
     """Return the advice for a cluster with a backup, whose service `risk` asks for version 2 while 1 answers."""
     spec = _resources.ClusterSpec(backup=_resources.BackupSpec(["s3://books"]))
+    reader = _resources.Service(
+        _resources.Metadata("report"), _resources.ServiceSpec(kind="Reader", args=["--name", "risk"])
+    )
     risk = _resources.Service(
         _resources.Metadata("risk"),
         _resources.ServiceSpec(version=2),
         _resources.ServiceStatus(active=_resources.ActiveVersion(1)),
     )
-    owner = Ownership(Kubectl("trading"), _resources.Cluster(_resources.Metadata("main"), spec), [risk])
+    owner = Ownership(
+        Kubectl("trading"), _resources.Cluster(_resources.Metadata("main"), spec), [risk, reader]
+    )
     return Advice(owner, CHECKS, is_selected=True, service=service)
 
 

@@ -17,7 +17,7 @@ rules:
     verbs: [get, list, watch]
   # Finalizers.
   - apiGroups: [sequencer.dev]
-    resources: [sequencerclusters]
+    resources: [sequencerclusters, statemachineservices]
     verbs: [patch]
   - apiGroups: [sequencer.dev]
     resources: [sequencerclusters/status, statemachineservices/status]

@@ -1,4 +1,4 @@
-"""`StateMachineService`: replicas of state machines, or of a gateway, that follow the log of a cluster."""
+"""`StateMachineService`: replicas of state machines, of a gateway or of a reader, which follow the log of a cluster."""
 
 from enum import StrEnum
 from typing import Annotated, Literal
@@ -32,6 +32,32 @@ class ServiceKind(StrEnum):
     """Deterministic state machines. All replicas compute every answer, and the first one enters the log."""
     GATEWAY = "Gateway"
     """A gateway to the outside world. One replica is active; warm ones take over when it fails."""
+    READER = "Reader"
+    """A reader, which turns messages into effects such as rows of a database. One replica is active, as of a gateway.
+    Deleting the resource deletes its cursor, and releases its hold on the log."""
+
+
+class Start(StrEnum):
+    """First message that a new service reads."""
+
+    REGISTRATION = "registration"
+    """The first one after its registration, or after its announcement by `startsWith`."""
+    HISTORY = "history"
+    """The first one of the log. The service builds its state from the past, and sends no outputs for it."""
+
+
+_Names = Annotated[
+    list[Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]+$", max_length=40)]], Field(max_length=64)
+]
+
+
+class StartsWith(Model):
+    """Services and readers that are deployed together, and must miss none of each other's messages."""
+
+    services: _Names = []
+    """Names of the services of kind `Machine`."""
+    readers: _Names = []
+    """Names of the readers."""
 
 
 class StateType(StrEnum):
@@ -194,14 +220,19 @@ class StateMachineServiceSpec(Model):
         json_schema_extra=rules(
             rule(
                 "self.kind == 'Machine' || size(self.entrypoints) == 1",
-                "kind Gateway requires exactly one entrypoint",
+                "kind Gateway requires exactly one entrypoint, and so does kind Reader",
             ),
             rule(
                 "self.kind == 'Machine' || !has(self.clientSchemas) || size(self.clientSchemas) == 0",
                 "clientSchemas require kind Machine",
             ),
             rule("self.kind == 'Gateway' || !has(self.network)", "network requires kind Gateway"),
-            rule("self.kind == 'Gateway' || !has(self.config)", "config requires kind Gateway"),
+            rule("self.kind != 'Machine' || !has(self.config)", "config requires kind Gateway or Reader"),
+            rule("self.kind == 'Machine' || self.start != 'history'", "start history requires kind Machine"),
+            rule(
+                "self.kind != 'Reader' || self.state.type != 'Claim' || self.replicas <= 1",
+                "a reader with state.type Claim requires replicas 1, since each replica would have its own database",
+            ),
             rule(
                 "self.agree <= self.replicas || self.replicas == 0",
                 "agree must not exceed replicas",
@@ -239,7 +270,7 @@ class StateMachineServiceSpec(Model):
         ],
         Field(min_length=1, max_length=16),
     ]
-    """Classes to run, as module:Class. Each input passes the state machines in this order. A gateway has one class."""
+    """Classes to run, as module:Class. Inputs pass the state machines in this order. Other kinds have one class."""
     version: Annotated[
         int,
         Field(
@@ -253,6 +284,13 @@ class StateMachineServiceSpec(Model):
     """Conditions for the promotion of a new version."""
     replicas: Annotated[int, Field(ge=0, le=64)] = 2
     """Number of replicas."""
+    start: Annotated[
+        Start, Field(json_schema_extra=immutable("start is immutable: the first registration decides it"))
+    ] = Start.REGISTRATION
+    """First message that the service reads, if the log does not know it yet."""
+    starts_with: StartsWith | None = None
+    """Names that the operator announces, with this one, before it creates the first pod. Each new name then reads the
+    log from that position, and holds it until it runs or is deleted. Needs cluster version 4."""
     agree: Annotated[
         int,
         Field(
@@ -267,10 +305,10 @@ class StateMachineServiceSpec(Model):
     client_schemas: Annotated[list[Annotated[int, Field(ge=1, le=65535)]], Field(max_length=256)] = []
     """Schema ids of client messages. The service registers them in the log."""
     publish: SchemaIds | None = None
-    """Ids of the schemas that the service may send; all by default. With TLS, the leader refuses others. Replicas
-    check their code against the list when they start. During a canary, list those of both versions."""
+    """Ids of the schemas that the service may send; by default all, and none for a reader. With TLS, the leader refuses
+    others. Replicas check their code against the list when they start. During a canary, list those of both versions."""
     args: Annotated[list[Annotated[str, Field(max_length=1024)]], Field(max_length=64)] = []
-    """Extra arguments for `sequencer service` or `sequencer gateway`."""
+    """Extra arguments for `sequencer service run`, `sequencer gateway` or `sequencer reader run`."""
     env: Annotated[
         list[EnvironmentVariable],
         Field(
@@ -293,7 +331,7 @@ class StateMachineServiceSpec(Model):
     pod: Pod = Pod()
     """Settings of the pods of all versions, and of drills. A change replaces the replicas one by one."""
     config: Annotated[str, Field(min_length=1, max_length=131072)] | None = None
-    """TOML configuration for the gateway class."""
+    """TOML configuration for the class of a gateway or reader. For a reader, `${NAME}` stands for a variable."""
     network: ServiceNetwork | None = None
     """Kubernetes service that routes to the active gateway; without this field the operator creates none."""
     resources: Resources = Resources()
@@ -303,7 +341,7 @@ class StateMachineServiceSpec(Model):
     state: Annotated[
         State, Field(json_schema_extra=immutable("state is immutable: create a new service"))
     ] = State()
-    """Storage of each replica's snapshots."""
+    """Storage of each replica's snapshots, or of the files of a reader, such as an SQLite database."""
     termination_grace_seconds: Annotated[int, Field(ge=5, le=600)] = 30
     """Seconds that a stopping replica has to save a snapshot."""
     restart: Annotated[str, Field(max_length=64)] = ""
@@ -311,7 +349,7 @@ class StateMachineServiceSpec(Model):
     paused: bool = False
     """While true, the operator updates the status and changes nothing else."""
     deletion_policy: DeletionPolicy = DeletionPolicy.RETAIN
-    """What happens to persistent volumes when the resource is deleted."""
+    """What happens to persistent volumes, and to the offsets of a source, when the resource is deleted."""
 
 
 class ActiveVersion(Model):
@@ -400,15 +438,17 @@ class StateMachineServiceStatus(Model):
     replicas: int = 0
     """Number of pods."""
     ready_replicas: int = 0
-    """Number of ready pods. A gateway is ready when it is active or warm."""
+    """Number of ready pods. A gateway or reader is ready when it is active or warm."""
     ready: str = ""
     """Ready replicas, such as 2/2."""
     selector: str = ""
     """Label selector of the pods, for autoscalers."""
     active_gateway: str = ""
     """Pod of the active gateway."""
+    active_reader: str | None = None
+    """Pod of the active instance of a reader."""
     active: ActiveVersion | None = None
-    """Version that answers, according to the log; empty for a gateway."""
+    """Version that answers, according to the log; empty for a gateway or reader."""
     canary: CanaryStatus | None = None
     """Version that the resource asks for; empty if that is the active one."""
     rollback: RollbackStatus | None = None
@@ -418,7 +458,7 @@ class StateMachineServiceStatus(Model):
     references: list[ReferenceState] | None = None
     """Secrets and ConfigMaps that the replicas read."""
     performance: PerformanceStatus | None = None
-    """Verdicts on the service; see the condition `KeepingUp`. Empty for a gateway."""
+    """Verdicts on the service or reader; see the condition `KeepingUp`. Empty for a gateway."""
     conditions: Annotated[
         list[Condition],
         Field(
@@ -430,7 +470,7 @@ class StateMachineServiceStatus(Model):
 
 
 class StateMachineService(Model):
-    """Replicas of state machines, or of a gateway, that follow the log of a cluster."""
+    """Replicas of state machines, of a gateway or of a reader, which follow the log of a cluster."""
 
     model_config = ConfigDict(
         json_schema_extra=rules(

@@ -20,6 +20,7 @@ from sequencer_operator.plan.actions import (
     DeleteObject,
     DeletePod,
     FinalizeVersion,
+    LogOrder,
     PatchObject,
     Reason,
     ReleaseStore,
@@ -29,7 +30,6 @@ from sequencer_operator.plan.actions import (
     TransferLeadership,
 )
 from sequencer_operator.plan.facts import Owner
-from sequencer_operator.plan.names import FINALIZER
 from sequencer_operator.plan.refusal import Refusal
 
 logger = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ class Applier:
         Args:
             resource_version: Version of the observed resource. Its finalizers are changed only if it still has this
                 version.
-            orders: Sends commands to members of the cluster; None for a service, which has no members.
+            orders: Sends commands to members of the cluster; None without a leader.
 
         Raises:
             NotHolderError: The Lease was lost, and another operator may be active.
@@ -82,7 +82,7 @@ class Applier:
             case PatchObject():
                 await self._api.merge(action.kind, owner.namespace, action.name, action.body)
             case SetFinalizer():
-                await self._set_finalizer(owner, resource_version, is_present=action.is_present)
+                await self._set_finalizer(owner, resource_version, action)
             case TransferLeadership():
                 await _given(orders).transfer(leader=action.leader, to=action.to)
             case ChangeMember():
@@ -97,14 +97,14 @@ class Applier:
                 await _given(orders).finalize(leader=action.leader, version=action.version)
             case SwitchVersion():
                 await _given(orders).switch_version(action)
-            case ServiceOrder():
+            case ServiceOrder() | LogOrder():
                 await _given(orders).order_service(action)
             case _:
                 assert_never(action)
 
-    async def _set_finalizer(self, owner: Owner, resource_version: str, *, is_present: bool) -> None:
-        others = [one for one in owner.finalizers if one != FINALIZER]
-        finalizers = [*others, FINALIZER] if is_present else others
+    async def _set_finalizer(self, owner: Owner, resource_version: str, action: SetFinalizer) -> None:
+        others = [one for one in owner.finalizers if one != action.name]
+        finalizers = [*others, action.name] if action.is_present else others
         body = {"metadata": {"resourceVersion": resource_version, "finalizers": finalizers}}
         await self._api.merge(owner.kind, owner.namespace, owner.name, body)
 
@@ -144,6 +144,8 @@ def describe(action: Action) -> str:
         case ServiceOrder():
             version = f" version {action.body['version']}" if "version" in action.body else ""
             return f"ServiceOrder {action.route}{version} ({action.reason})"
+        case LogOrder():
+            return f"LogOrder {action.path} {action.body} ({action.reason})"
         case SetFinalizer():
             return f"SetFinalizer {action.is_present} ({action.reason})"
         case _:
@@ -191,6 +193,7 @@ def _object_of(owner: Owner, action: Action) -> tuple[str, str]:
             | CloseCluster()
             | SwitchVersion()
             | ServiceOrder()
+            | LogOrder()
         ):
             return owner.kind, owner.name
         case _:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from sequencer_operator.node_admin import NodeAdmin, NodeLease, OrderRefusedError
-from sequencer_operator.plan.actions import ChangeMember, ReleaseStore, ServiceOrder, SwitchVersion
+from sequencer_operator.plan.actions import ChangeMember, LogOrder, ReleaseStore, ServiceOrder, SwitchVersion
 
 logger = logging.getLogger(__name__)
 
@@ -155,8 +155,8 @@ class Orders:
             action.leader, lambda lease: self._admin.switch_version(address, self._token, action, lease=lease)
         )
 
-    async def order_service(self, action: ServiceOrder) -> None:
-        """Switch to a version of a service, withdraw one, or record an image.
+    async def order_service(self, action: ServiceOrder | LogOrder) -> None:
+        """Have the leader append a record about a service or a reader.
 
         Raises:
             OrderRefusedError: As for `transfer`.

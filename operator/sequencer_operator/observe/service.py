@@ -37,6 +37,7 @@ from sequencer_operator.plan.permissions import (
     OPERATOR,
     logged_name,
     pod_tls,
+    reader_name,
     service_identity,
     service_permissions,
 )
@@ -90,6 +91,7 @@ async def observe_service(
     facts = replace(
         read_service(found, objects=objects, now=now, identity=identity, refused=refused),
         has_cluster=cluster is not None,
+        is_cluster_deleted=found_cluster is not None and "deletionTimestamp" in found_cluster["metadata"],
         backup=None if cluster is None else cluster.spec.backup,
         user_id=IMAGE_USER if cluster is None else cluster.spec.pod.user_id,
         outdated_at=None if found_cluster is None else _outdated_at(found_cluster, identity),
@@ -110,6 +112,8 @@ async def observe_service(
             *(_with_roles(admin, one, addresses) for one in (facts.pods, facts.canary_pods))
         )
         facts = replace(facts, pods=pods, canary_pods=extra)
+    elif spec.kind is ServiceKind.READER:
+        facts = _with_holder(facts)
     own = service_identity(name)
     if cluster is not None and identity is not None and (tls := pod_tls(cluster.spec.tls, identity)):
         known = (
@@ -118,8 +122,10 @@ async def observe_service(
             else cluster.status.tls.identities.get(own)
         )
         facts = replace(facts, tls=tls, awaits_permissions=known != digest(service_permissions(name, spec)))
-    is_machine = spec.kind is ServiceKind.MACHINE
-    if cluster is None or identity is None or (not is_machine and facts.backup is None):
+    needs_leader = spec.kind is not ServiceKind.GATEWAY or (
+        spec.starts_with is not None and facts.set is None
+    )
+    if cluster is None or identity is None or (not needs_leader and facts.backup is None):
         return ObservedService(facts, "", {}, admin)
     certificate = await api.read("Secret", namespace, tls_name(spec.cluster_ref, OPERATOR))
     channel = Channel(
@@ -129,9 +135,9 @@ async def observe_service(
         identity,
         tls_secret(certificate) if certificate else None,
     )
-    if facts.backup is not None:
+    if facts.backup is not None and spec.kind is not ServiceKind.READER:
         facts = await _with_uploads(admin.to(channel, own), facts, addresses)
-    if not is_machine:
+    if not needs_leader:
         return ObservedService(facts, "", {}, admin)
     token, endpoints = admin_token(secret), admin_endpoints(cluster, identity)
     client = admin.to(channel, MEMBERS)
@@ -166,6 +172,18 @@ async def _ask_leader(
 ) -> ServiceFacts:
     """Add what the leader knows about the service. If it does not answer fully, the facts have no leader."""
     facts = replace(facts, performance=leader.performance)
+    if facts.spec.kind is not ServiceKind.MACHINE:
+        name = reader_name(facts.owner.name, facts.spec) if facts.spec.kind is ServiceKind.READER else None
+        return _with_holder(
+            replace(
+                facts,
+                leader=leader.id,
+                cluster_version=leader.cluster_version,
+                is_log_closed=leader.is_replaced,
+                are_gateways_off=leader.are_gateways_off,
+                reader=next((one for one in leader.readers if one.name == name), None),
+            )
+        )
     wanted = logged_name(facts.owner.name, facts.spec)
     log = next((one for one in leader.services if wanted in {one.name, one.id}), None)
     if log is None or leader.cluster_version < VERSION_WITH_TRANSFERS:
@@ -178,6 +196,13 @@ async def _ask_leader(
     path = verdict_path(facts)
     verdict = None if path is None else await admin.read_path(address, token, path)
     return facts if verdict is None else with_verdict(facts, verdict)
+
+
+def _with_holder(facts: ServiceFacts) -> ServiceFacts:
+    """Mark the pod of a reader's active instance. Without a leader, none can work."""
+    instance = None if facts.reader is None else facts.reader.holder.partition("/")[2]
+    pods = tuple(replace(pod, is_active=pod.name.rpartition("-")[2] == instance) for pod in facts.pods)
+    return replace(facts, pods=pods)
 
 
 async def _with_reports(admin: NodeAdmin, facts: ServiceFacts, addresses: dict[str, str]) -> ServiceFacts:

@@ -5,6 +5,7 @@ from enum import StrEnum
 from typing import Literal
 
 from sequencer_operator.api.common import JsonObject
+from sequencer_operator.plan.names import FINALIZER
 
 
 class Reason(StrEnum):
@@ -193,9 +194,21 @@ class ServiceOrder:
 
 
 @dataclass(frozen=True, kw_only=True)
-class SetFinalizer:
-    """Add or remove the finalizer, which keeps the resource until its data is deleted."""
+class LogOrder:
+    """Have the leader announce services and readers, or delete a reader. It answers after the commit."""
 
+    leader: int
+    path: str
+    """Path of the request on the admin endpoint."""
+    body: JsonObject
+    reason: Reason
+
+
+@dataclass(frozen=True, kw_only=True)
+class SetFinalizer:
+    """Add or remove a finalizer, which keeps a cluster until its data is deleted, or a reader until its hold is."""
+
+    name: str = FINALIZER
     is_present: bool
     reason: Reason
 
@@ -215,5 +228,6 @@ Action = (
     | CloseCluster
     | SwitchVersion
     | ServiceOrder
+    | LogOrder
     | SetFinalizer
 )

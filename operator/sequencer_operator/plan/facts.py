@@ -12,7 +12,13 @@ from sequencer_operator.api.pods import IMAGE_USER
 from sequencer_operator.api.security import TlsState
 from sequencer_operator.api.service import StateMachineServiceSpec, StateMachineServiceStatus
 from sequencer_operator.certificates import KeyPair
-from sequencer_operator.plan.log_facts import CanaryFacts, LoggedService, PerformanceFacts, VerdictFacts
+from sequencer_operator.plan.log_facts import (
+    CanaryFacts,
+    LoggedReader,
+    LoggedService,
+    PerformanceFacts,
+    VerdictFacts,
+)
 from sequencer_operator.plan.references import Content, Reference
 from sequencer_operator.plan.refusal import Writes
 
@@ -131,7 +137,7 @@ class PodFacts:
     trouble: str = ""
     """Reason why its containers do not run, as a clause such as `ImagePullBackOff: no such image`; otherwise empty."""
     is_active: bool | None = None
-    """Whether it is the active gateway; None if it does not say so, as gateways of the first release."""
+    """Whether it is the active gateway or reader; None if it does not say so, as gateways of the first release."""
     waits_for: str = ""
     """What a new version of a gateway still needs before it may get the role, in its own words; otherwise empty."""
     port_trouble: str = ""
@@ -222,6 +228,7 @@ class NodeFacts:
     stores: tuple[str, ...] = ()
     """Names of the stores that have a hold of their own; empty below cluster version 4."""
     services: tuple[LoggedService, ...] = ()
+    readers: tuple[LoggedReader, ...] = ()
     members: dict[int, bool] = field(default_factory=dict)
     """Members of the cluster that this node knows; the value says whether they vote."""
     cluster_version: int = 1
@@ -440,8 +447,14 @@ class ServiceFacts:
     """Identity of the cluster whose log the service reads; None if there is no such cluster."""
     has_cluster: bool = False
     """Whether the resource of that cluster exists, even if its identity is not recorded."""
+    is_cluster_deleted: bool = False
+    """Whether that resource is being deleted."""
     cluster_version: int = 1
     """Version of that cluster, according to its leader."""
+    is_log_closed: bool = False
+    """Whether that cluster was replaced or closed."""
+    are_gateways_off: bool = False
+    """Whether that cluster is a copy or a drill, in which no gateway or reader becomes active."""
     is_cluster_restarting: bool = False
     """Whether its members are restarted one after another, for example with another image."""
     tls: PodTls = ""
@@ -484,7 +497,9 @@ class ServiceFacts:
     others: tuple[OtherVersion, ...] = ()
     """Other versions that still have a StatefulSet."""
     log: LoggedService | None = None
-    """The service according to the leader; None for a gateway, without a leader, and before its registration."""
+    """The service according to the leader; None for other kinds, without a leader, and before its registration."""
+    reader: LoggedReader | None = None
+    """The same for a reader."""
     leader: int | None = None
     reports: tuple[CanaryFacts | None, ...] = ()
     """Reports of pods that have the code of previous versions, in their order; None if a pod does not answer."""

@@ -6,6 +6,8 @@ from typing import Final, Literal
 
 VERSION_WITH_TRANSFERS: Final = 3
 """Cluster version from which the state crosses a switch as data, and the log names images."""
+VERSION_WITH_READERS: Final = 4
+"""Cluster version from which the log has readers, and announcements of services and readers."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -107,6 +109,21 @@ class LoggedService:
 
 
 @dataclass(frozen=True, kw_only=True)
+class LoggedReader:
+    """A reader according to the log."""
+
+    name: str
+    holder: str = ""
+    """Session of the active instance; empty for none."""
+    has_run: bool = False
+    """False while it is only announced."""
+    is_source: bool = False
+    """It publishes commands from the outside, and its cursor has the offsets there."""
+    is_reporting: bool = False
+    """Its newest report is recent enough for the leader to judge it."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class NewerSchema:
     """Output of a new version in a higher schema version, which other services may not know."""
 
@@ -178,7 +195,7 @@ class Slowness:
 
     kind: str
     service: str = ""
-    """Name of the service in the log; empty for a disk or the clock."""
+    """Name of the service or reader in the log; empty for a disk or the clock."""
     replica: int | None = None
     handler: str = ""
     text: str
@@ -191,6 +208,8 @@ class PerformanceFacts:
 
     verdicts: tuple[Slowness, ...] = ()
     """Most serious first."""
+    of_readers: tuple[Slowness, ...] = ()
+    """At most one for each reader."""
     keeping_up: frozenset[int] = frozenset()
     """Ids of the services that were judged, and have no verdict."""
     why_unknown: dict[int, str] = field(default_factory=dict)

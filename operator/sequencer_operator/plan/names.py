@@ -31,6 +31,7 @@ RETURN_OPTIONS_ANNOTATION = f"{PREFIX}/return-options"
 REPLACE_ANNOTATION = f"{PREFIX}/replace"
 CONFIRM_DELETE_ANNOTATION = f"{PREFIX}/confirm-delete"
 FINALIZER = f"{PREFIX}/delete-data"
+READER_FINALIZER = f"{PREFIX}/release-reader"
 MANAGED_BY = {"app.kubernetes.io/managed-by": "sequencer-operator"}
 
 

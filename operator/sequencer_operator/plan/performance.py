@@ -16,6 +16,7 @@ from sequencer_operator.api.service import ServiceKind, StateMachineServiceStatu
 from sequencer_operator.plan.conditions import DISKS_AND_CLOCK, KEEPING_UP, MESSAGE_MAX, Claim, write_time
 from sequencer_operator.plan.facts import ClusterFacts, Identity, ServiceFacts
 from sequencer_operator.plan.log_facts import Slowness
+from sequencer_operator.plan.permissions import reader_name
 
 REFRESH_S: Final = 60.0
 _COMMAND = re.compile(r"`sequencer (?!bench|dev|lint)([^`]+)`")
@@ -30,12 +31,14 @@ class Judgement(NamedTuple):
 
 
 def judge_pace(facts: ServiceFacts) -> Judgement | None:
-    """Say whether a service keeps up with its inputs; None for a gateway, of which the nodes have no samples."""
-    if facts.spec.kind is not ServiceKind.MACHINE:
+    """Say whether a service or reader keeps up with its inputs; None for a gateway, which the nodes do not judge."""
+    if facts.spec.kind is ServiceKind.GATEWAY:
         return None
     log, found = facts.log, facts.performance
     if facts.leader is None:
         claim = Claim(KEEPING_UP, None, "NoLeader", "No leader answers the operator.")
+    elif facts.spec.kind is ServiceKind.READER:
+        return _judge_reader(facts)
     elif log is None:
         claim = Claim(KEEPING_UP, None, "NoSamples", "The log has no registration of the service yet.")
     elif found is None:
@@ -51,6 +54,35 @@ def judge_pace(facts: ServiceFacts) -> Judgement | None:
         why = found.why_unknown.get(log.id) or "The leader has no samples of the service yet."
         claim = Claim(KEEPING_UP, None, "NoSamples", why)
     return _steady(claim, "ok" if claim.holds else "unknown", facts.status, facts.now)
+
+
+def reader_verdicts(facts: ServiceFacts) -> list[Slowness]:
+    """Return the leader's verdicts on a reader."""
+    name, found = reader_name(facts.owner.name, facts.spec), facts.performance
+    verdicts = [one for one in (found.of_readers if found else ()) if one.service == name]
+    if facts.reader is None and (facts.are_gateways_off or facts.is_log_closed):
+        # The log learns of a reader only from its active instance.
+        text = f"Reader {name} does not run in a restored copy, or in a cluster that was replaced."
+        advice = "If no other cluster acts on the same targets, run `sequencer backup activate`."
+        return [Slowness(kind="reader_off", service=name, text=text, advice=advice)]
+    return verdicts
+
+
+def slow_claim(name: str, verdicts: Sequence[Slowness], facts: ServiceFacts) -> Claim:
+    """Return a false condition of a reader, with the texts of its verdicts."""
+    return _slow(name, [(one, None) for one in verdicts], facts.spec.cluster_ref, facts.owner.namespace)[0]
+
+
+def _judge_reader(facts: ServiceFacts) -> Judgement:
+    reader = facts.reader
+    if verdicts := reader_verdicts(facts):
+        claim, summary = slow_claim(KEEPING_UP, verdicts, facts), verdicts[0].kind[:SUMMARY_MAX]
+    elif reader is not None and reader.holder and reader.is_reporting and facts.performance is not None:
+        claim, summary = Claim(KEEPING_UP, True, "Ok", "The reader keeps up with the log."), "ok"
+    else:
+        text = "The log has no recent report of an active instance."
+        claim, summary = Claim(KEEPING_UP, None, "NoSamples", text), "unknown"
+    return _steady(claim, summary, facts.status, facts.now)
 
 
 def judge_disks_and_clock(facts: ClusterFacts, identity: Identity, leader: int | None) -> Judgement:

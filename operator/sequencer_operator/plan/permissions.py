@@ -64,6 +64,10 @@ def service_permissions(name: str, spec: StateMachineServiceSpec) -> JsonObject:
     """Return the permissions of the replicas of a service. Only the resource decides them, never the image."""
     # Schema 0 carries messages of the runtime, such as refusals of bad input.
     common = {"read": "all", "publish": "all" if spec.publish is None else sorted({0, *spec.publish})}
+    if spec.kind is ServiceKind.READER:
+        reader = reader_name(name, spec)
+        own = {"groups": [reader], "sessions": f"{reader}/"}
+        return own | ({"read": "all"} if spec.publish is None else common)
     if spec.kind is ServiceKind.GATEWAY:
         group = _option(spec.args, "--group") or name
         return common | {"ask": "all", "groups": [group], "sessions": f"{group}/"}
@@ -76,6 +80,11 @@ def logged_name(name: str, spec: StateMachineServiceSpec) -> str | int:
     number = _option(spec.args, "--service-id") or _option(spec.args, "--service")
     is_id = number.isdecimal() and 0 < int(number) < 2**32
     return int(number) if is_id else _option(spec.args, "--name") or name
+
+
+def reader_name(name: str, spec: StateMachineServiceSpec) -> str:
+    """Return the name of a resource's reader in the log."""
+    return _option(spec.args, "--name") or name
 
 
 def all_permissions(

@@ -11,7 +11,7 @@ from typing import Any
 from sequencer_operator.api.cluster import SequencerClusterSpec
 from sequencer_operator.api.common import JsonObject
 from sequencer_operator.api.security import TlsMode
-from sequencer_operator.api.service import StateMachineServiceSpec
+from sequencer_operator.api.service import ServiceKind, StateMachineServiceSpec
 
 Fields = Mapping[str, Any]
 """Field names. The value True selects the whole field, a mapping selects fields inside it."""
@@ -76,6 +76,9 @@ _NOT_OF_REPLICAS: Fields = {
     "cluster_ref": True,
     "kind": True,
     "state": True,
+    "start": True,
+    # Only the operator uses this field.
+    "starts_with": True,
     # Only the replicas of a new version receive these fields; see `versions`.
     "canary": True,
     # These fields configure the Kubernetes Service, and not the pods.
@@ -99,7 +102,8 @@ def member_fields(spec: SequencerClusterSpec) -> JsonObject:
 
 def replica_fields(spec: StateMachineServiceSpec) -> JsonObject:
     """Return the fields that the pod of a replica depends on."""
-    return _depended_on(spec, _REPLICA_FIELDS, _NOT_OF_REPLICAS)
+    found = _depended_on(spec, _REPLICA_FIELDS, _NOT_OF_REPLICAS)
+    return found | {"replicas": 0} if spec.kind is ServiceKind.READER else found
 
 
 def _depended_on(

@@ -56,6 +56,11 @@
 - {what: schemas of a gateway, kind: StateMachineService, spec: {kind: Gateway, clientSchemas: [7]}, says: clientSchemas require kind Machine}
 - {what: a port of a state machine, kind: StateMachineService, spec: {network: {port: 8080}}, says: network requires kind Gateway}
 - {what: configuration of a state machine, kind: StateMachineService, spec: {config: "port = 1"}, says: config requires kind Gateway}
+- {what: a reader of two classes, kind: StateMachineService, spec: {kind: Reader, entrypoints: ["a:A", "b:B"]}, says: and so does kind Reader}
+- {what: two databases of one reader, kind: StateMachineService, spec: {kind: Reader, state: {type: Claim, size: 1Gi}}, says: a reader with state.type Claim requires replicas 1}
+- {what: the history for a reader, kind: StateMachineService, spec: {kind: Reader, start: history}, says: start history requires kind Machine}
+- {what: the history for a service that has begun, kind: StateMachineService, spec: {}, then: {start: history}, says: start is immutable}
+- {what: a name that no reader can have, kind: StateMachineService, spec: {startsWith: {readers: [a/b]}}, says: should match}
 - {what: a NodePort inside the cluster, kind: StateMachineService, spec: {kind: Gateway, network: {port: 8080, nodePort: 30080}}, says: requires network.type NodePort}
 - {what: a traffic policy inside the cluster, kind: StateMachineService, spec: {kind: Gateway, network: {port: 8080, externalTrafficPolicy: Local}}, says: network.externalTrafficPolicy requires type}
 - {what: source ranges of a gateway's node port, kind: StateMachineService, spec: {kind: Gateway, network: {port: 8080, type: NodePort, sourceRanges: [10.0.0.0/8]}}, says: network.sourceRanges requires type LoadBalancer}

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from life.kubernetes import Objects
+from life.operator.application import Application
 from life.operator.members import CRASHING, MISSING, Process
 from sequencer_operator.observe.cluster import admin_token
 from sequencer_operator.plan.names import CLUSTER_LABEL, MEMBER_LABEL, PART_LABEL, credentials_name
@@ -38,6 +39,7 @@ class Ground(Objects):
 
     Attributes:
         clusters: Ground truth of each cluster, by name.
+        application: Objects and processes of services and readers.
         places: Kubernetes node with the data, by cluster and member. A volume is on none.
     """
 
@@ -46,6 +48,7 @@ class Ground(Objects):
         self.setting, self.story, self.time_s = setting, story, 0
         story.now_s = lambda: self.time_s
         self.machines, self.clusters, self.places = {}, {}, {}
+        self.application = Application(self)
         self._added, self._deleted_at, self._runs = 0, {}, {}
         for _ in range(setting.machines):
             self.add_machine()
@@ -176,6 +179,7 @@ class Ground(Objects):
         for pod in self.all("Pod"):
             if pod["spec"].get("nodeName") in self.machines:
                 self._watch(pod, waiting.get(pod["metadata"]["name"]))
+        self.application.tick()
         return is_busy
 
     def _collect(self):

@@ -107,6 +107,14 @@ class History:
         if ids := sorted(members.roster.keys() - (members.well if what == "unwell" else set())):
             self._patch(resource, metadata={"annotations": {REPLACE_ANNOTATION: str(self._dice.choice(ids))}})
 
+    def application(self, what):
+        """`deploy` a service and a reader together, `upgrade` the reader or give it a `bad` image, or `retire` it."""
+        getattr(self.ground.application, what)()
+
+    def finalize(self):
+        """Ask for the finalization without the usual delay."""
+        self._patch(self.ground.stored[KIND, "main"], spec={"upgrade": {"finalizeAfterSeconds": 0}})
+
     # Faults.
 
     def delete(self, what):
@@ -265,20 +273,21 @@ class History:
         self._false.clear()
 
     def _is_anything_open(self):
-        return any(
+        return self.ground.application.is_deleting or any(
             open_requests(self.ground, one) or "operation" in one.get("status", {})
             for one in self.ground.all(KIND)
         )
 
     def _tick(self, seconds):
         """Run Kubernetes, a round of the operator, and the drains. Return whether anything has changed."""
-        ground, writes = self.ground, self.ground.writes
+        ground = self.ground
+        writes = ground.writes + ground.application.writes
         is_busy = ground.tick(seconds)
         has_looked = not self._is_away and self._round()
         for pod in (one for machine in self._draining for one in ground.pods(on=machine)):
             if "deletionTimestamp" not in pod["metadata"] and ground.may_evict(pod):
                 self._evict(pod, has_looked)
-        return is_busy or ground.writes != writes
+        return is_busy or ground.writes + ground.application.writes != writes
 
     def _evict(self, pod, has_looked):
         name = pod["metadata"]["name"]
@@ -309,6 +318,7 @@ class History:
             self.counts["operators killed"] += 1
             self._restart_operator()
             return False
+        ground.application.check_status()
         found = {}
         for name in names:
             resource = ground.stored[KIND, name]
@@ -354,6 +364,7 @@ class History:
             if not any(map(self._follow_advice, waiting)):
                 break
         require(not waiting, "every request ends", f"still missing: {waiting}")
+        ground.application.check_end()
 
     def _follow_advice(self, name):
         """Do what the conditions of a cluster ask for; return whether they ask for anything."""

@@ -67,6 +67,8 @@ class Members:
         disks: Data that exists, also on Kubernetes nodes that are down.
         sealed: Members whose permission to create data the operator has withdrawn.
         well: Members that follow the leader, and have caught up.
+        readers: Readers in the log, by name.
+        services: Names of the services that were announced.
     """
 
     name: str
@@ -81,6 +83,8 @@ class Members:
     acknowledged: int = 0
     highest_id: int = 0
     version: int = 1
+    readers: dict = field(default_factory=dict)
+    services: set = field(default_factory=set)
 
     @property
     def voters(self):
@@ -172,7 +176,8 @@ class Members:
             commit=process.disk.position,
             members=dict(process.disk.roster),
             cluster_version=self.version,
-            supported_version=2,
+            supported_version=4,
+            readers=tuple(self.readers.values()),
             checkpoint=process.checkpoint,
         )
 

@@ -9,12 +9,12 @@ from life.operator.steps import plan
 
 __all__ = ["MUTATIONS", "SEEDS", "hunt", "planted"]
 
-_CLUSTER = "sequencer_operator.plan.cluster"
+_PLAN = "sequencer_operator.plan"
 
 
-def _mutation(hint, needs, *edits):
+def _mutation(hint, needs, *edits, of="cluster"):
     return mutations.Mutation(
-        hint, needs, tuple(mutations.Edit(f"{_CLUSTER}.{one}", *more) for one, *more in edits)
+        hint, needs, tuple(mutations.Edit(f"{_PLAN}.{of}.{one}", *more) for one, *more in edits)
     )
 
 
@@ -56,6 +56,12 @@ MUTATIONS = {
         3, "upgrade|restart", ("health:Health.is_safe_without", "", "return bool(self.successors(member))")
     ),
     "budget-allows-two-drains": _mutation(1, "renew|drain", ("budget:_pods_to_keep", "", "return 1")),
+    "pods-start-before-the-announcement": _mutation(
+        2, "deploy", ("announcement:awaits_announcement", "", "return False"), of="service"
+    ),
+    "reader-is-deleted-while-a-pod-runs": _mutation(
+        6, "retire", ("readers:plan_release", "if facts.pods and not is_overdue", "if False"), of="service"
+    ),
 }
 
 planted = partial(mutations.planted, mutations=MUTATIONS)

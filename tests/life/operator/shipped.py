@@ -6,9 +6,11 @@ import types
 from functools import partialmethod
 
 from life.kubernetes import NAMESPACE, Unwatched
+from life.operator.application import SERVICE
 from life.story import require
 from sequencer_operator.kube import Conflict
 from sequencer_operator.node_admin import NodeLease, OrderRefusedError
+from sequencer_operator.plan.names import SERVICE_LABEL
 from sequencer_operator.resource_loop import Reconciler
 
 KIND = "SequencerCluster"
@@ -44,14 +46,18 @@ class Operator:
             is_held=True, identity="operator", epoch=1, namespace="sequencer-system"
         )
         self._reconciler = Reconciler(self, self, lease, Unwatched(), now=ground.now)
+        # Every tick has a round for each resource, so no loop must start.
+        self._reconciler.wake = self._reconciler.wake_all = Unwatched()
 
     async def run(self, names):
-        """Run one round for each of these clusters, concurrently, as their loops do."""
-        await asyncio.gather(*map(self._round, names))
+        """Run one round for each of these clusters, concurrently, as their loops do; then for the application."""
+        await asyncio.gather(*(self._round(KIND, name) for name in names))
+        for one in self._ground.application.all(SERVICE):
+            await self._round(SERVICE, one["metadata"]["name"])
 
-    async def _round(self, name):
+    async def _round(self, kind, name):
         try:
-            await self._reconciler.look((KIND, NAMESPACE, name))
+            await self._reconciler.look((kind, NAMESPACE, name))
         except _KilledError:
             pass
         except (Conflict, OrderRefusedError) as error:
@@ -70,29 +76,37 @@ class Operator:
 
     # The API server.
 
+    def _store(self, kind, name):
+        application = self._ground.application
+        return application if (kind, name) in application.stored else self._ground
+
     async def read(self, kind, _namespace, name, **_):  # noqa: D102
-        found = self._ground.stored.get((kind, name))
+        found = self._store(kind, name).stored.get((kind, name))
         return found and found | {"metadata": dict(found["metadata"])}
 
     async def list(self, kind, _namespace="", *, labels="", **_):  # noqa: D102
         wanted = dict(one.split("=") for one in labels.split(",") if one).items()
-        return [one for one in self._ground.all(kind) if wanted <= one["metadata"].get("labels", {}).items()]
+        found = (*self._ground.all(kind), *self._ground.application.all(kind))
+        return [one for one in found if wanted <= one["metadata"].get("labels", {}).items()]
 
     async def _put(self, method, manifest, **_):
         if manifest["kind"] == "Event":
             return True
         with self._writing(f"{method} {manifest['kind']} {manifest['metadata']['name']}"):
-            return await getattr(self._ground, method)(manifest)
+            is_of_application = SERVICE_LABEL in manifest["metadata"].get("labels", {})
+            return await getattr(self._ground.application if is_of_application else self._ground, method)(
+                manifest
+            )
 
     create, apply = partialmethod(_put, "create"), partialmethod(_put, "apply")
 
     async def merge(self, kind, namespace, name, body, *, part=""):  # noqa: D102
         with self._writing("" if part else f"patch {kind} {name}"):
-            return await self._ground.merge(kind, namespace, name, body)
+            return await self._store(kind, name).merge(kind, namespace, name, body)
 
     async def delete(self, kind, namespace, name, *, uid=""):  # noqa: D102
         with self._writing(f"delete {kind} {name}"):
-            return await self._ground.delete(kind, namespace, name, uid=uid)
+            return await self._store(kind, name).delete(kind, namespace, name, uid=uid)
 
     # Admin endpoints.
 
@@ -134,6 +148,10 @@ class Operator:
     async def finalize(self, address, token, version, **_):  # noqa: D102
         with self._order(address, token, f"finalize version {version}") as members:
             members.version = version
+
+    async def order_service(self, address, token, order, **_):  # noqa: D102
+        with self._order(address, token, f"{order.path} {order.body}"):
+            self._ground.application.obey(order)
 
     async def change_member(self, address, token, change, **_):  # noqa: D102
         with self._order(address, token, f"{change.change} member {change.member}") as members:

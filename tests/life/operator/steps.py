@@ -129,4 +129,17 @@ def plan(seed):
         words += ["lose_disk:most", "wait"]
     elif seed % 10 == 0:
         words += ["heal", "settle", dice.choice(("readdress", "readdress:all")), "settle"]
-    return setting, [parse(word, dice.getrandbits(32)) for word in words]
+    steps = [parse(word, dice.getrandbits(32)) for word in words]
+    if seed % 4 == 2:
+        _mix_in_application(dice, steps)
+    return setting, steps
+
+
+def _mix_in_application(dice, steps):
+    """Add the life of an application at any places, in its order. It may begin before the cluster has formed."""
+    change = dice.choice((["application:upgrade", "wait"], ["application:bad", "wait"], []))
+    end = dice.choice((["application:retire"], ["operator:killed", "application:retire", "wait:one"], []))
+    words = [*dice.sample(("finalize", "application:deploy"), 2), "settle", *change, *end]
+    places = sorted(dice.choice((0, dice.randint(0, len(steps)))) for _ in words)
+    for place, word in reversed(list(zip(places, words, strict=True))):
+        steps.insert(place, parse(word, dice.getrandbits(32)))

@@ -38,6 +38,7 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
         performance={"summary": "ok", "observedAt": "2026-05-31T14:30:00Z"},
     )
     stage.add_service("websocket", {"kind": "Gateway"})
+    stage.add_service("report", {"kind": "Reader"}, activeReader="report-1", performance={"summary": "ok"})
     stage.add_service("other", {"clusterRef": "another"})
     for number, is_ready in (("0", False), ("1", True)):
         labels = {"follows": "main", "service": "websocket", "part": "replica"}
@@ -49,6 +50,7 @@ def test_it_shows_a_healthy_cluster_on_one_screen(stage: PluginStage) -> None:
     assert ["2", "kube-2", "Follower", "healthy"] in cells
     assert ["risk", "Ready", "1,", "run", "by", "3", "2/2", "ok"] in cells
     assert ["websocket", "Ready", "2/2", "websocket-1"] in cells
+    assert ["report", "Ready", "2/2", "report-1", "ok"] in cells
     stage.set("statemachineservices", "websocket", status={"activeGateway": "websocket-0"})
     assert any(line.endswith("websocket-0") for line in stage.lines("status"))
     assert any(line.startswith("Backup: newest snapshot ") and line.endswith("s3://books") for line in lines)

@@ -1,4 +1,7 @@
-"""The files of a user's image: a bank that reads a data file, and that takes its fee from an installed package."""
+"""The files of a user's image: a bank that reads a data file, and that takes its fee from an installed package.
+
+A second service counts its payments, and a reader writes the counts into SQLite.
+"""
 
 from pathlib import Path
 
@@ -57,6 +60,46 @@ class Bank(StateMachine, name="bank"):
     def adds_up(self) -> bool:
         return self.balance + self.paid == OPENING
 """
+_OFFICE = """
+from bank import Paid
+from msgspec import Struct
+from sequencer.connectors.sql import Projection, Table
+from sequencer.reader import Delivery
+from sequencer.reader import handles as reads
+from sequencer.state_machine import Context, StateMachine, handles, message
+
+
+@message(schema=103)
+class Counted(Struct, frozen=True):
+    payments: int
+    balance: int
+
+
+class Audit(StateMachine, name="audit"):
+    payments: int
+
+    def __init__(self) -> None:
+        self.payments = 0
+
+    @handles(Paid)
+    def count(self, paid: Paid, ctx: Context) -> None:
+        self.payments += 1
+        ctx.emit(Counted(self.payments, paid.balance))
+
+
+class Report(Projection):
+    tables = (Table("counted", {"payments": int, "balance": int}, key="payments"),)
+    start = "now"
+
+    @reads(Counted)
+    def insert(self, counted: Counted, delivery: Delivery) -> None:
+        if counted.balance < 0:
+            raise ValueError("an overdraft")
+        self.execute("INSERT INTO counted VALUES ($1, $2)", counted.payments, counted.balance)
+"""
+AUDIT = {"clusterRef": "main", "entrypoints": ["office:Audit"]}
+REPORT = {"clusterRef": "main", "kind": "Reader", "entrypoints": ["office:Report"]}
+TOGETHER = {"startsWith": {"services": ["bank", "audit"], "readers": ["report"]}}
 SPEC = {"clusterRef": "main", "entrypoints": ["bank:Bank"], "clientSchemas": [101]}
 EXPECTED = [{"message": "Paid", "field": "balance", "reason": "another fee"}]
 
@@ -81,6 +124,7 @@ def write_bank(folder: Path, *, surcharge: int = 0, fee: int = 0, is_faulty: boo
     release.mkdir(parents=True)
     (release / "METADATA").write_text(f"Metadata-Version: 2.1\nName: bank-fees\nVersion: 1.{fee}\n", "ascii")
     (folder / "bank_fees.py").write_text(f"FEE = {fee}\n", "ascii")
+    (folder / "office.py").write_text(_OFFICE, "ascii")
     (folder / "accounts.json").write_text(f'{{"opening": {OPENING}}}', "ascii")
     (folder / "bank.py").write_text(
         _BANK.format(surcharge=surcharge, is_faulty=is_faulty, poison=POISON), "ascii"

@@ -36,10 +36,11 @@ SERVICES = "statemachineservices"
 
 
 class ReplicaStage:
-    """The service `bank` in a cluster of one node."""
+    """The service `bank`, and any others, in a cluster of one node."""
 
     def __init__(self, folder: Path, server: str, kube: FakeKubernetes, dev: DevCluster) -> None:
         self.folder, self.kube, self.plugin = folder, kube, PluginStage(folder, server, kube)
+        self.dev = dev
         self.images: dict[str, Path] = {}
         self._local = read_local_cluster(dev.directory)
         self._processes: dict[str, tuple[subprocess.Popen[bytes], int]] = {}
@@ -73,6 +74,12 @@ class ReplicaStage:
         }
         found = self.kube.objects.get((SERVICES, "trading", "bank"), {})
         self.kube.put(SERVICES, {"metadata": {"name": "bank", "namespace": "trading"}, **found, "spec": spec})
+
+    def put(self, name: str, spec: dict[str, Any]) -> None:
+        """Apply the manifest of any service or reader, with the image `bank:1`."""
+        found = self.kube.objects.get((SERVICES, "trading", name), {})
+        spec = {"image": "bank:1", **spec}
+        self.kube.put(SERVICES, {"metadata": {"name": name, "namespace": "trading"}, **found, "spec": spec})
 
     def delete(self) -> None:
         """Delete the resource with all its objects."""
@@ -145,8 +152,9 @@ class ReplicaStage:
     async def operate(self, reconciler: Reconciler, session: aiohttp.ClientSession) -> None:
         """Run rounds of the operator and of the kubelet."""
         while True:
-            with contextlib.suppress(Conflict, OrderRefusedError):
-                await reconciler.look(("StateMachineService", "trading", "bank"))
+            for one in self.kube.all(SERVICES):
+                with contextlib.suppress(Conflict, OrderRefusedError):
+                    await reconciler.look(("StateMachineService", "trading", one["metadata"]["name"]))
             await self._run_pods(session)
             await asyncio.sleep(0.1)
 
@@ -183,6 +191,7 @@ class ReplicaStage:
         (port,) = free_ports(1)
         values = {
             "--replica": name.rpartition("-")[2],
+            "--instance": name.rpartition("-")[2],
             "--state": str(self.folder / uid / "state"),
             "--connect": self._local.nodes[0].address,
             "--cluster": str(self._local.cluster),
@@ -196,8 +205,13 @@ class ReplicaStage:
             image = digests[init["image"].partition("@")[2]]
             subprocess.run([sys.executable, "-c", script, copy, *names], cwd=image, check=True)
             words = [word.replace(f"={target} ", f"={copy} ") for word in words]
-        for flag, value in values.items():
-            words[words.index(flag) + 1] = value
+        for volume in (one for one in pod["spec"]["volumes"] if one["name"] == "config"):
+            ((key, text),) = self.kube.get("configmaps", volume["configMap"]["name"])["data"].items()
+            assert words[words.index("--config") + 1].endswith(f"/{key}")
+            (config := self.folder / f"{uid}.toml").write_text(text, encoding="utf-8")
+            values["--config"] = str(config)
+        for flag in values.keys() & words:
+            words[words.index(flag) + 1] = values[flag]
         for flag in ("--identity", "--secret-file"):
             del words[words.index(flag) : words.index(flag) + 2]
         variables = {one["name"]: one["value"] for one in container["env"] if "value" in one}
@@ -242,5 +256,5 @@ def play(folder: Path, story: Callable[[ReplicaStage], Awaitable[None]]) -> None
 
     with running(folder / "cluster", "--nodes", "1") as dev:
         dev.wait_until_all_agree()
-        wait_for(lambda: dev.statuses()[1].cluster_version >= 3 or None, "the finalization")
+        wait_for(lambda: dev.statuses()[1].cluster_version >= 4 or None, "the finalization")
         asyncio.run(run(dev))

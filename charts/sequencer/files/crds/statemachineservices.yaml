@@ -23,7 +23,7 @@ spec:
     storage: true
     schema:
       openAPIV3Schema:
-        description: Replicas of state machines, or of a gateway, that follow the log of a cluster.
+        description: Replicas of state machines, of a gateway or of a reader, which follow the log of a cluster.
         properties:
           apiVersion:
             type: string
@@ -50,6 +50,7 @@ spec:
                 enum:
                 - Machine
                 - Gateway
+                - Reader
                 type: string
                 default: Machine
                 x-kubernetes-validations:
@@ -86,8 +87,8 @@ spec:
                 maxItems: 16
                 type: array
               entrypoints:
-                description: Classes to run, as module:Class. Each input passes the state machines in this order. A gateway
-                  has one class.
+                description: Classes to run, as module:Class. Inputs pass the state machines in this order. Other kinds have
+                  one class.
                 items:
                   maxLength: 253
                   pattern: ^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_]*$
@@ -251,6 +252,39 @@ spec:
                 maximum: 64
                 minimum: 0
                 type: integer
+              start:
+                description: First message that the service reads, if the log does not know it yet.
+                enum:
+                - registration
+                - history
+                type: string
+                default: registration
+                x-kubernetes-validations:
+                - message: 'start is immutable: the first registration decides it'
+                  rule: self == oldSelf
+              startsWith:
+                description: Names that the operator announces, with this one, before it creates the first pod. Each new name
+                  then reads the log from that position, and holds it until it runs or is deleted. Needs cluster version 4.
+                properties:
+                  services:
+                    default: []
+                    description: Names of the services of kind `Machine`.
+                    items:
+                      maxLength: 40
+                      pattern: ^[A-Za-z0-9._-]+$
+                      type: string
+                    maxItems: 64
+                    type: array
+                  readers:
+                    default: []
+                    description: Names of the readers.
+                    items:
+                      maxLength: 40
+                      pattern: ^[A-Za-z0-9._-]+$
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
               agree:
                 default: 1
                 description: Number of replicas that must send an equal output before it enters the log.
@@ -283,11 +317,12 @@ spec:
                   type: integer
                 maxItems: 256
                 type: array
-                description: Ids of the schemas that the service may send; all by default. With TLS, the leader refuses others.
-                  Replicas check their code against the list when they start. During a canary, list those of both versions.
+                description: Ids of the schemas that the service may send; by default all, and none for a reader. With TLS,
+                  the leader refuses others. Replicas check their code against the list when they start. During a canary,
+                  list those of both versions.
               args:
                 default: []
-                description: Extra arguments for `sequencer service` or `sequencer gateway`.
+                description: Extra arguments for `sequencer service run`, `sequencer gateway` or `sequencer reader run`.
                 items:
                   maxLength: 1024
                   type: string
@@ -533,7 +568,8 @@ spec:
                 maxLength: 131072
                 minLength: 1
                 type: string
-                description: TOML configuration for the gateway class.
+                description: TOML configuration for the class of a gateway or reader. For a reader, `${NAME}` stands for a
+                  variable.
               network:
                 description: Kubernetes service that routes to the active gateway; without this field the operator creates
                   none.
@@ -658,7 +694,7 @@ spec:
                   nodeSelector: {}
                   tolerations: []
               state:
-                description: Storage of each replica's snapshots.
+                description: Storage of each replica's snapshots, or of the files of a reader, such as an SQLite database.
                 properties:
                   type:
                     description: Storage type.
@@ -703,7 +739,7 @@ spec:
                 description: While true, the operator updates the status and changes nothing else.
                 type: boolean
               deletionPolicy:
-                description: What happens to persistent volumes when the resource is deleted.
+                description: What happens to persistent volumes, and to the offsets of a source, when the resource is deleted.
                 enum:
                 - Retain
                 - Delete
@@ -715,14 +751,18 @@ spec:
             - entrypoints
             type: object
             x-kubernetes-validations:
-            - message: kind Gateway requires exactly one entrypoint
+            - message: kind Gateway requires exactly one entrypoint, and so does kind Reader
               rule: self.kind == 'Machine' || size(self.entrypoints) == 1
             - message: clientSchemas require kind Machine
               rule: self.kind == 'Machine' || !has(self.clientSchemas) || size(self.clientSchemas) == 0
             - message: network requires kind Gateway
               rule: self.kind == 'Gateway' || !has(self.network)
-            - message: config requires kind Gateway
-              rule: self.kind == 'Gateway' || !has(self.config)
+            - message: config requires kind Gateway or Reader
+              rule: self.kind != 'Machine' || !has(self.config)
+            - message: start history requires kind Machine
+              rule: self.kind == 'Machine' || self.start != 'history'
+            - message: a reader with state.type Claim requires replicas 1, since each replica would have its own database
+              rule: self.kind != 'Reader' || self.state.type != 'Claim' || self.replicas <= 1
             - message: agree must not exceed replicas
               rule: self.agree <= self.replicas || self.replicas == 0
             - message: network.nodePort requires network.type NodePort
@@ -747,7 +787,7 @@ spec:
                 description: Number of pods.
                 type: integer
               readyReplicas:
-                description: Number of ready pods. A gateway is ready when it is active or warm.
+                description: Number of ready pods. A gateway or reader is ready when it is active or warm.
                 type: integer
               ready:
                 description: Ready replicas, such as 2/2.
@@ -758,8 +798,11 @@ spec:
               activeGateway:
                 description: Pod of the active gateway.
                 type: string
+              activeReader:
+                type: string
+                description: Pod of the active instance of a reader.
               active:
-                description: Version that answers, according to the log; empty for a gateway.
+                description: Version that answers, according to the log; empty for a gateway or reader.
                 properties:
                   version:
                     description: Version whose code answers.
@@ -921,7 +964,7 @@ spec:
                 type: array
                 description: Secrets and ConfigMaps that the replicas read.
               performance:
-                description: Verdicts on the service; see the condition `KeepingUp`. Empty for a gateway.
+                description: Verdicts on the service or reader; see the condition `KeepingUp`. Empty for a gateway.
                 properties:
                   summary:
                     description: '`ok`, `unknown`, or each verdict with its handler, replica or member, such as `lagging(Auctions.bid)`.'

@@ -129,7 +129,7 @@ def _of_service(service: Service) -> Iterator[Condition]:
     elif _is_on_trial(service, canary):
         found.pop("Canary", None)
     if (ready := found.get("Ready")) is not None:
-        if ready.reason == "Stopped":
+        if ready.reason in {"Stopped", "ReaderStopped", "ReaderOff"}:
             found.pop("KeepingUp", None)
         answers = found.pop("Available", None) is None
         is_in_step = _is_recent(ready.last_transition_time) or "Canary" in found
@@ -212,6 +212,11 @@ def _for_service(service: Service, condition: Condition) -> str:
             return f"kubectl describe sms {name}"
         case "Canary", _:
             return f"kubectl sequencer canary {name}"
+        case _, reason if reason.startswith("Reader"):
+            # The commands in these messages skip a message, or turn on effects. So a person must read the cause first.
+            return f"kubectl sequencer reader status {name} --cluster {service.spec.cluster_ref}"
+        case "Ready", ("NotFinalized" | "NoLeader"):
+            return _quoted(condition)
         case "KeepingUp", _:
             return f"kubectl sequencer top --cluster {service.spec.cluster_ref}"
         case "BackupVerified", _:

@@ -1,4 +1,4 @@
-"""Overview of one cluster with its services, gateways and backups, computed from the resources and pods."""
+"""Overview of one cluster with its services, gateways, readers and backups, computed from the resources and pods."""
 
 from collections.abc import Sequence
 
@@ -23,7 +23,7 @@ from sequencer.kubernetes._resources import (
 
 
 class ServicePart(Part, frozen=True):
-    """A service, or a gateway with the pod of the active one."""
+    """A service, or a gateway or reader with the pod of the active one."""
 
     name: str
     phase: str
@@ -62,6 +62,7 @@ class Overview(Part, frozen=True):
     versions: Versions
     services: list[ServicePart]
     gateways: list[ServicePart]
+    readers: list[ServicePart]
     backup: BackupPart | None
     attention: list[Attention]
     outdated: str = ""
@@ -126,6 +127,7 @@ def _make_overview(
         versions=status.versions,
         services=[_part(one, None) for one in own if one.spec.kind == "Machine"],
         gateways=[_part(one, _active_pod(one, pods)) for one in own if one.spec.kind == "Gateway"],
+        readers=[_part(one, one.status.active_reader) for one in own if one.spec.kind == "Reader"],
         backup=backup,
         attention=attention,
         outdated=outdated,

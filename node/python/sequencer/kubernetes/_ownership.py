@@ -98,6 +98,19 @@ class Ownership:
         gateways = (one for one in self.services if one.spec.kind == "Gateway")
         return next((one for one in gateways if (_option(one, "--group") or one.name) == group), None)
 
+    def reader(self, name: str) -> Service | None:
+        """Return the resource of a reader; None if it has none."""
+        readers = (one for one in self.services if one.spec.kind == "Reader")
+        return next((one for one in readers if (_option(one, "--name") or one.name) == name), None)
+
+    def check_reader_deletion(self, reader: Service | None) -> None:
+        """Check that no pod would create a deleted reader again, with a new cursor."""
+        if reader is not None:
+            raise FailedError(
+                f"The operator runs the reader {reader.name}. Delete its resource, with "
+                f"{self._command(f'delete sms {reader.name}')}."
+            )
+
     def check_replica(self, service: Service | None) -> None:
         """Check that a replica or gateway on this host would not take the place of one in a pod."""
         if service is not None:

@@ -246,7 +246,7 @@ class ServiceSpec(Part, frozen=True):
     """Desired state of a service."""
 
     cluster_ref: str = ""
-    kind: Literal["Machine", "Gateway"] = "Machine"
+    kind: Literal["Machine", "Gateway", "Reader"] = "Machine"
     version: int = 1
     replicas: int = 2
     paused: bool = False
@@ -268,6 +268,7 @@ class ServiceStatus(Part, frozen=True):
     phase: str = "Pending"
     ready: str = ""
     active_gateway: str = ""
+    active_reader: str | None = None
     active: ActiveVersion | None = None
     canary: Canary | None = None
     rollback: Rollback | None = None

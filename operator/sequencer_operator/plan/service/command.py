@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from sequencer_operator.api.service import ServiceKind, StateMachineServiceSpec
+from sequencer_operator.api.service import ServiceKind, Start, StateMachineServiceSpec
 from sequencer_operator.plan.facts import ServiceFacts
 from sequencer_operator.plan.node_config import wildcard
 from sequencer_operator.plan.service.lanes import version_arguments
@@ -10,10 +10,16 @@ from sequencer_operator.plan.service.lanes import version_arguments
 METRICS_PORT: Final = 9464
 STATE_PATH: Final = "/var/lib/sequencer"
 SECRET_PATH: Final = "/etc/sequencer-secret"  # noqa: S105  # a directory
-CONFIG_PATH: Final = "/etc/sequencer-gateway"
-CONFIG_KEY: Final = "gateway.toml"
 ELECTIONS_PER_TIMEOUT: Final = 4
 """Minimum timeout of a gateway, in election timeouts. With less, an election could end the role of the gateway."""
+_READER_TIMEOUT_S: Final = 3.0
+"""No client waits for a reader, and each takeover repeats effects or connects to a database again."""
+
+
+def config_file(spec: StateMachineServiceSpec) -> tuple[str, str]:
+    """Return the directory and the name of the file with `spec.config`."""
+    word = "reader" if spec.kind is ServiceKind.READER else "gateway"
+    return f"/etc/sequencer-{word}", f"{word}.toml"
 
 
 def role_of(spec: StateMachineServiceSpec) -> str:
@@ -22,8 +28,9 @@ def role_of(spec: StateMachineServiceSpec) -> str:
 
 
 def takeover_timeout_s(facts: ServiceFacts) -> float:
-    """Return the time without heartbeats after which another gateway takes over: the minimum of the cluster."""
-    return ELECTIONS_PER_TIMEOUT * facts.election_timeout_ms / 1000
+    """Return the time without heartbeats after which another instance takes over; for gateways, the lowest one."""
+    least_s = ELECTIONS_PER_TIMEOUT * facts.election_timeout_ms / 1000
+    return max(least_s, _READER_TIMEOUT_S) if facts.spec.kind is ServiceKind.READER else least_s
 
 
 def arguments(facts: ServiceFacts) -> list[str]:
@@ -32,9 +39,10 @@ def arguments(facts: ServiceFacts) -> list[str]:
     is_ipv6 = facts.identity is not None and facts.identity.is_ipv6
     # Kubernetes substitutes addresses without brackets. Addresses in the record of members have brackets.
     host = "[$(SEQUENCER_HOST)]" if is_ipv6 else "$(SEQUENCER_HOST)"
-    of_kind = _machine(facts) if spec.kind is ServiceKind.MACHINE else _gateway(facts)
+    of_kind = {ServiceKind.MACHINE: _machine, ServiceKind.GATEWAY: _gateway, ServiceKind.READER: _reader}
     return [
-        *("sequencer", *of_kind),
+        *("sequencer", *of_kind[spec.kind](facts)),
+        *(() if spec.config is None else ("--config", "/".join(config_file(spec)))),
         *("--state", f"{STATE_PATH}/state"),
         *("--connect", "$(SEQUENCER_ADDRESSES)"),
         *("--cluster", "$(SEQUENCER_CLUSTER)"),
@@ -57,18 +65,26 @@ def _machine(facts: ServiceFacts) -> list[str]:
         *("--agree", str(spec.agree)),
         *("--bad-input", spec.bad_input.value.lower()),
     ]
+    if spec.start is Start.HISTORY:
+        line += ["--start", "history"]
     for schema in spec.client_schemas:
         line += ["--client-schema", str(schema)]
     return line + version_arguments(facts)
 
 
 def _gateway(facts: ServiceFacts) -> list[str]:
-    line = [
+    return [
         *("gateway", *facts.spec.entrypoints),
         *("--group", facts.owner.name),
         *("--name", "$(SEQUENCER_REPLICA)"),
         *("--timeout", f"{takeover_timeout_s(facts):g}"),
     ]
-    if facts.spec.config is not None:
-        line += ["--config", f"{CONFIG_PATH}/{CONFIG_KEY}"]
-    return line
+
+
+def _reader(facts: ServiceFacts) -> list[str]:
+    return [
+        *("reader", "run", *facts.spec.entrypoints),
+        *("--name", facts.owner.name),
+        *("--instance", "$(SEQUENCER_REPLICA)"),
+        *("--takeover-after", f"{takeover_timeout_s(facts):g}"),
+    ]

@@ -20,7 +20,7 @@ from sequencer_operator.plan.pod_parts import amounts, locked_down
 
 CODE_PATH: Final = "/previous"
 _SHARED: Final = {
-    *("cluster_ref", "kind", "agree", "state", "config", "network", "pod"),
+    *("cluster_ref", "kind", "agree", "state", "config", "network", "pod", "start", "starts_with"),
     *("replicas", "resources", "restart", "canary", "paused", "deletion_policy"),
 }
 """Fields of the spec that apply to all versions. The others belong to the version that the resource names."""

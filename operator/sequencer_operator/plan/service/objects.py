@@ -12,7 +12,7 @@ from sequencer_operator.plan.names import (
     owned,
     service_labels,
 )
-from sequencer_operator.plan.service.command import CONFIG_KEY, METRICS_PORT
+from sequencer_operator.plan.service.command import METRICS_PORT, config_file
 from sequencer_operator.plan.service.drills import drill_job
 from sequencer_operator.plan.service.rollout import is_well
 
@@ -54,7 +54,7 @@ def gateway_config_name(owner: Owner, config: str) -> str:
 
 
 def gateway_config(facts: ServiceFacts) -> JsonObject | None:
-    """Build the immutable ConfigMap with a gateway's configuration; a change creates a new one."""
+    """Build the immutable ConfigMap with `spec.config`; a change creates a new one."""
     if facts.spec.config is None:
         return None
     metadata = _metadata(facts, gateway_config_name(facts.owner, facts.spec.config))
@@ -63,7 +63,7 @@ def gateway_config(facts: ServiceFacts) -> JsonObject | None:
         "kind": "ConfigMap",
         "metadata": {**metadata, "labels": {**metadata["labels"], PART_LABEL: "config"}},
         "immutable": True,
-        "data": {CONFIG_KEY: facts.spec.config},
+        "data": {config_file(facts.spec)[1]: facts.spec.config},
     }
 
 

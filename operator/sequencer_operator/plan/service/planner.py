@@ -2,13 +2,14 @@
 
 1. No object is created before the identity of the cluster is recorded, and its members know the permissions.
 2. The objects of the service are created or updated, among them a StatefulSet for each version that `switches` wants.
+   The first one follows the `announcement`.
 3. Pods are replaced in the order of `service_rollout`. A new image of a gateway must first pass in `gateway_canary`.
 4. Objects that are no longer used are deleted.
 5. The leader gets the requests of `switches`.
 6. Replicas whose volume is gone get a new one; see `volumes`.
 
 A deletion needs no actions: Kubernetes deletes the objects by their owner references, and the claims by the retention
-policy of the StatefulSet.
+policy of the StatefulSet. Only `readers` have something to release in the log.
 """
 
 from dataclasses import replace
@@ -32,6 +33,11 @@ from sequencer_operator.plan.performance import judge_pace
 from sequencer_operator.plan.references import reference_claims
 from sequencer_operator.plan.refusal import applied_claim
 from sequencer_operator.plan.retries import plan_retries
+from sequencer_operator.plan.service.announcement import (
+    announcement_outage,
+    awaits_announcement,
+    plan_announcement,
+)
 from sequencer_operator.plan.service.canary import canary_claims, judge_active, judge_canary
 from sequencer_operator.plan.service.drills import drill_claims
 from sequencer_operator.plan.service.gateway_canary import (
@@ -42,6 +48,7 @@ from sequencer_operator.plan.service.gateway_canary import (
 from sequencer_operator.plan.service.halts import describe_halt, find_stop, service_command
 from sequencer_operator.plan.service.inputs import judge_inputs
 from sequencer_operator.plan.service.objects import gateway_config, service_objects
+from sequencer_operator.plan.service.readers import plan_finalizer, plan_release, reader_outage
 from sequencer_operator.plan.service.replica_advice import replica_advice
 from sequencer_operator.plan.service.rollback import judge_rollback
 from sequencer_operator.plan.service.rollout import (
@@ -61,14 +68,14 @@ Phase = Literal["Pending", "Starting", "Ready", "Degraded", "Updating", "Paused"
 
 def plan_service(facts: ServiceFacts) -> list[Action]:
     """Choose the next safe actions; empty if the service matches its resource, or no change is allowed now."""
-    if (
-        facts.owner.deleted_at is not None
-        or facts.spec.paused
-        or facts.identity is None
-        or facts.awaits_permissions
-    ):
+    if facts.owner.deleted_at is not None:
+        return plan_release(facts)
+    if facts.spec.paused or facts.identity is None:
         return []
-    actions: list[Action] = []
+    actions = plan_finalizer(facts)
+    if facts.awaits_permissions or awaits_announcement(facts):
+        return actions
+    actions += plan_announcement(facts)
     for manifest in service_objects(facts):
         found = facts.objects.get((manifest["kind"], manifest["metadata"]["name"]))
         # The API server normalizes a pod template, so only its hash can be compared.
@@ -153,7 +160,7 @@ def _is_wanted(facts: ServiceFacts, wanted: JsonObject) -> bool:
 def _unused(facts: ServiceFacts, config: JsonObject | None) -> list[Action]:
     """Delete configurations that no pod uses any more, and Kubernetes services that the resource no longer requests."""
     template = service_template_hash(facts)
-    if facts.spec.kind is ServiceKind.GATEWAY and any(pod.template != template for pod in facts.pods):
+    if facts.spec.kind is not ServiceKind.MACHINE and any(pod.template != template for pod in facts.pods):
         return []
     used = set() if config is None else {("ConfigMap", config["metadata"]["name"])}
     used |= {(one["kind"], one["metadata"]["name"]) for one in service_objects(facts)}
@@ -172,7 +179,7 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     canary, active, rollback = judge_canary(facts), judge_active(facts), judge_rollback(facts)
     claims, outage = (
         canary_claims(facts) + gateway_canary_claims(facts) + _upload_claims(facts),
-        _outage(facts),
+        announcement_outage(facts) or reader_outage(facts) or _outage(facts),
     )
     inputs, pace = judge_inputs(facts, serving(facts)), judge_pace(facts)
     claims += [] if pace is None else [pace.claim]
@@ -181,13 +188,14 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
     current = [pod for pod in facts.pods if not is_outdated(facts, pod, template)]
     ready = [pod for pod in facts.pods if is_well(facts, pod)]
     is_updated = len(current) == len(facts.pods) == facts.spec.replicas
-    # Of several started gateways, one must be active.
+    # Of several started gateways or readers, one must be active.
     acting = [pod for pod in (*facts.pods, *facts.canary_pods) if is_well(facts, pod) and pod.acts]
     is_answering = bool(acting) or facts.spec.replicas == 0
     if ready and not outage:
         outage = _silence(facts)
     is_ready = is_updated and len(ready) == facts.spec.replicas and is_answering and not outage
     of_pods = _claims(facts, ready, is_ready=is_ready, is_updated=is_updated, is_answering=is_answering)
+    active_pod = next((pod.name for pod in acting), "")
     return StateMachineServiceStatus(
         observed_generation=facts.owner.generation,
         phase=_phase(facts, is_ready=is_ready, is_updated=is_updated, has_run=bool(ready or outage)),
@@ -195,9 +203,8 @@ def judge_service(facts: ServiceFacts) -> StateMachineServiceStatus:
         ready_replicas=len(ready),
         ready=f"{len(ready)}/{facts.spec.replicas}",
         selector=f"{SERVICE_LABEL}={facts.owner.name}",
-        active_gateway=next((pod.name for pod in acting), "")
-        if facts.spec.kind is ServiceKind.GATEWAY
-        else "",
+        active_gateway=active_pod if facts.spec.kind is ServiceKind.GATEWAY else "",
+        active_reader=active_pod or None if facts.spec.kind is ServiceKind.READER else None,
         active=active,
         canary=canary,
         rollback=rollback,
@@ -235,7 +242,12 @@ def _outage(facts: ServiceFacts) -> dict[str, Claim]:
 def _silence(facts: ServiceFacts) -> dict[str, Claim]:
     """Return the conditions that are false although pods are ready, because no leader confirms that they answer."""
     log, ref = facts.log, facts.spec.cluster_ref
-    if facts.spec.kind is not ServiceKind.MACHINE or (log is not None and not log.is_down):
+    is_confirmed = {
+        ServiceKind.MACHINE: log is not None and not log.is_down,
+        ServiceKind.GATEWAY: True,
+        ServiceKind.READER: facts.leader is not None,
+    }
+    if is_confirmed[facts.spec.kind]:
         return {}
     if facts.leader is None:
         text = f"No leader of SequencerCluster {ref} answers the operator: see `kubectl describe seq {ref}`."

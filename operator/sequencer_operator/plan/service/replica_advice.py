@@ -23,10 +23,16 @@ _STEPS: Final[dict[tuple[str, ...], Advice]] = {
         "Check spec.entrypoints. The image must have the code in its working directory or in PYTHONPATH, and not in "
         "/var/lib/sequencer or below a path in spec.mounts, which volumes hide.",
     ),
-    ("cannot be imported: ModuleNotFoundError",): Advice(
+    ("cannot be imported: ModuleNotFoundError", ", the extra `"): Advice(
         "PackageMissing", "Add the package to requirements.txt, and set spec.image to a new build."
     ),
-    (" is not a state machine", " is not a gateway", " is no StateMachine", " is no Gateway"): Advice(
+    (
+        " is not a state machine",
+        " is not a gateway",
+        " is not a reader",
+        " is no StateMachine",
+        " is no Gateway",
+    ): Advice(
         "WrongKind", "Correct spec.entrypoints, or create the resource again with the other spec.kind."
     ),
     (", so claim ",): Advice(
@@ -34,7 +40,9 @@ _STEPS: Final[dict[tuple[str, ...], Advice]] = {
         "With spec.placement.replaceLost of the cluster, the operator gives this replica a new volume. Otherwise "
         "delete that claim, and then the pod.",
     ),
-    ("--config", "/gateway.toml"): Advice("WrongConfig", "The configuration of a gateway is spec.config."),
+    ("--config", "/gateway.toml", "/reader.toml"): Advice(
+        "WrongConfig", "The configuration of a gateway or reader is spec.config."
+    ),
     ("--recompute",): Advice(
         "ReplicasNotReady",
         "Here, --recompute is spec.canary.recompute, and --store is spec.backup of the cluster.",

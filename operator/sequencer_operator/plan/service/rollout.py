@@ -5,8 +5,8 @@
 2. Then one pod is replaced at a time. Unhealthy replicas go first: they serve no clients, and the new template may
    repair them.
 3. A healthy replica is replaced only if all others have been healthy for `STEADY_S`. State machine replicas go in
-   descending order. Warm gateways go before the active one, which hands over as it stops. So clients are redirected
-   once, and not once for each replica.
+   descending order. Warm gateways and readers go before the active one, which hands over as it stops. So the role
+   moves once, and not once for each replica.
 4. No running pod is replaced while an object that its version needs is missing; see `references`.
 
 Invariant: a replacement never stops the last replica that answers, if `replicas` is above 1. Kubernetes' own

@@ -27,11 +27,11 @@ from sequencer_operator.plan.names import (
 from sequencer_operator.plan.permissions import service_identity
 from sequencer_operator.plan.pod_parts import amounts, locked_down, unprivileged_pod, with_certificate
 from sequencer_operator.plan.service.command import (
-    CONFIG_PATH,
     METRICS_PORT,
     SECRET_PATH,
     STATE_PATH,
     arguments,
+    config_file,
     role_of,
     takeover_timeout_s,
 )
@@ -219,13 +219,15 @@ def _container(facts: ServiceFacts) -> JsonObject:
         {"name": "state", "mountPath": STATE_PATH},
         {"name": "scratch", "mountPath": "/tmp"},  # noqa: S108  # a volume of the pod's own
     ]
-    if spec.state.type is StateType.CLAIM and (restored := _restored_cluster(facts)):
-        # The volume may have snapshots of the ancestor, from behind the point of the restore.
+    has_snapshots = spec.state.type is StateType.CLAIM and spec.kind is not ServiceKind.READER
+    if has_snapshots and (restored := _restored_cluster(facts)):
+        # The volume may have snapshots of the ancestor, from behind the point of the restore. A reader compares its
+        # checkpoint with the restore itself, and must not hide that its database is ahead.
         mounts[1]["subPath"] = restored
     if copied_versions(facts):
         mounts.append({"name": "previous", "mountPath": CODE_PATH, "readOnly": True})
     if spec.config is not None:
-        mounts.append({"name": "config", "mountPath": CONFIG_PATH, "readOnly": True})
+        mounts.append({"name": "config", "mountPath": config_file(spec)[0], "readOnly": True})
 
     if facts.data_path:
         mounts.append({"name": "members", "mountPath": MEMBERS_PATH, "readOnly": True})
@@ -258,7 +260,7 @@ def _container(facts: ServiceFacts) -> JsonObject:
             {"name": "SEQUENCER_CHECK_CODE", "value": "1"},
             *(
                 []
-                if spec.kind is ServiceKind.MACHINE
+                if spec.kind is not ServiceKind.GATEWAY
                 else [{"name": "SEQUENCER_LINGER_S", "value": f"{LINGER_S:g}"}]
             ),
             *(_members(facts) if facts.data_path else []),
@@ -309,6 +311,6 @@ def _probes(kind: ServiceKind) -> JsonObject:
         # Clients are routed to ready gateways. Without a relay, only the active one is ready, so gateways are probed
         # often, and a single failure counts.
         "readinessProbe": probe(ready, periodSeconds=5, timeoutSeconds=2)
-        if kind is ServiceKind.MACHINE
+        if kind is not ServiceKind.GATEWAY
         else probe(ready, periodSeconds=1, timeoutSeconds=2, failureThreshold=1),
     }

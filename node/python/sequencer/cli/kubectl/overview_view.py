@@ -114,6 +114,21 @@ def _parts(found: Overview) -> Iterator[RenderableType]:
                 for one in found.gateways
             ],
         )
+    if found.readers:
+        yield make_line("")
+        yield make_table(
+            ("reader", "phase", "replicas", "active", "verdict"),
+            [
+                (
+                    one.name,
+                    _phase(one.phase, paused=one.paused),
+                    one.ready,
+                    one.active_pod or "none",
+                    one.verdict,
+                )
+                for one in found.readers
+            ],
+        )
     yield make_line("")
     yield from _attention(found)
 

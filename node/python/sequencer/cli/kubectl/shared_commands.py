@@ -62,6 +62,8 @@ CHECKS: dict[str, Callable[[Ownership, Values], None]] = {
     "backup archiver": lambda owner, _: owner.check_archive_change(),
     "backup release-hold": lambda owner, _: owner.check_archive_change(),
     "gateway": lambda owner, given: owner.check_replica(owner.gateway(given["group"])),
+    "reader run": lambda owner, given: owner.check_replica(owner.reader(given["name"])),
+    "reader delete": lambda owner, given: owner.check_reader_deletion(owner.reader(given["name"])),
     "service run": lambda owner, given: owner.check_replica(_service(owner, given)),
     "service canary start": lambda owner, given: owner.check_replica(_service(owner, given)),
     "service canary promote": lambda owner, given: owner.check_switch(_service(owner, given), "approve"),
@@ -158,7 +160,7 @@ def _on_kubernetes(command: Callable[..., None], path: str) -> Callable[..., Non
         if path in CHECKS:
             CHECKS[path](owner, values)
         _adjust(path, values, stored=selected if is_stored else owner.cluster.status.cluster_id or None)
-        if path == "gateway" and values["takeover_after"] == own["takeover_after"].default:
+        if path in {"gateway", "reader run"} and values["takeover_after"] == own["takeover_after"].default:
             least_s = _ELECTIONS_PER_TAKEOVER * owner.cluster.spec.consensus.election_timeout_ms / 1000
             values["takeover_after"] = max(values["takeover_after"], least_s)
         if path not in {"subscribe", "query", "trace"} and not path.startswith("log "):

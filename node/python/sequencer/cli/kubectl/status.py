@@ -31,7 +31,7 @@ def status(
     ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show a cluster on one screen: members, services, gateways, backups, and what needs attention.
+    """Show a cluster on one screen: members, services, gateways, readers, backups, and what needs attention.
 
     Example: kubectl sequencer status main --watch
     """

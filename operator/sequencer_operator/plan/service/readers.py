@@ -1,0 +1,88 @@
+"""What only readers need: their conditions, and the release of their hold on the log when the resource is deleted.
+
+The pods of a reader are those of a gateway: one is active, and is replaced last. A finalizer keeps a deleted resource:
+
+1. Its pods end. An instance that still ran would store its cursor again.
+2. The leader deletes the reader, with its cursor and its hold.
+3. The finalizer is removed, in the same round: the answer of the leader proves the commit, and its status does not.
+
+Invariant: the cursor stays if the cluster is deleted too, if the resource is paused, or if its pods are orphaned. The
+same manifests then continue where they were. After `DELETION_MAX` the resource goes whatever is missing; the leader
+then reports a reader without an instance.
+
+Invariant: the offsets of a source are deleted only with the policy `Delete`. Without them, the same manifest would
+publish all commands a second time.
+"""
+
+from datetime import timedelta
+from typing import Final
+
+from sequencer_operator.api.common import DeletionPolicy
+from sequencer_operator.api.service import ServiceKind
+from sequencer_operator.plan.actions import Action, LogOrder, PatchObject, Reason, SetFinalizer
+from sequencer_operator.plan.conditions import Claim
+from sequencer_operator.plan.facts import ServiceFacts
+from sequencer_operator.plan.log_facts import VERSION_WITH_READERS
+from sequencer_operator.plan.names import READER_FINALIZER
+from sequencer_operator.plan.performance import reader_verdicts, slow_claim
+from sequencer_operator.plan.permissions import reader_name
+from sequencer_operator.plan.service.announcement import finalization_advice
+
+DELETION_MAX: Final = timedelta(minutes=5)
+_OUTAGES: Final = {"reader_stopped", "reader_off"}
+"""Verdicts under which a reader does no work, although its pods are ready."""
+
+
+def plan_finalizer(facts: ServiceFacts) -> list[Action]:
+    """Add the finalizer to a reader, before the log can know it."""
+    if facts.spec.kind is not ServiceKind.READER or READER_FINALIZER in facts.owner.finalizers:
+        return []
+    return [SetFinalizer(name=READER_FINALIZER, is_present=True, reason=Reason.MISSING)]
+
+
+def plan_release(facts: ServiceFacts) -> list[Action]:
+    """Choose the next step for a resource that is being deleted."""
+    deleted_at, held = facts.owner.deleted_at, facts.set
+    if deleted_at is None or READER_FINALIZER not in facts.owner.finalizers:
+        return []
+    done = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.DELETED)
+    if facts.identity is None or facts.is_cluster_deleted or facts.spec.paused or _is_orphaned(facts):
+        return [done]
+    if held is not None and held.replicas:
+        # Without their StatefulSet, the pods would no longer be among the facts.
+        body = {"spec": {"replicas": 0}}
+        return [PatchObject(kind="StatefulSet", name=held.name, body=body, reason=Reason.DELETED)]
+    is_overdue = facts.now - deleted_at >= DELETION_MAX
+    if facts.leader is None or (facts.reader is not None and facts.reader.holder):
+        abandoned = SetFinalizer(name=READER_FINALIZER, is_present=False, reason=Reason.ABANDONED)
+        return [abandoned] if is_overdue else []
+    if facts.pods and not is_overdue:
+        return []
+    is_source = facts.spec.publish is not None or (facts.reader is not None and facts.reader.is_source)
+    keeps_offsets = is_source and facts.spec.deletion_policy is not DeletionPolicy.DELETE
+    if keeps_offsets or facts.cluster_version < VERSION_WITH_READERS or facts.is_log_closed:
+        return [done]
+    path = f"/v1/readers/{reader_name(facts.owner.name, facts.spec)}/orders"
+    return [LogOrder(leader=facts.leader, path=path, body={"kind": "delete"}, reason=Reason.DELETED), done]
+
+
+def _is_orphaned(facts: ServiceFacts) -> bool:
+    """Return whether the user keeps the pods, with `--cascade=orphan`."""
+    found = facts.objects.get(("StatefulSet", facts.owner.name))
+    owners = () if found is None else found["metadata"].get("ownerReferences") or ()
+    is_disowned = found is not None and all(one["uid"] != facts.owner.uid for one in owners)
+    return is_disowned or "orphan" in facts.owner.finalizers
+
+
+def reader_outage(facts: ServiceFacts) -> dict[str, Claim]:
+    """Return the conditions of a reader that the log makes false, by type."""
+    if facts.spec.kind is not ServiceKind.READER or facts.leader is None or not facts.spec.replicas:
+        return {}
+    verdicts = [one for one in reader_verdicts(facts) if one.kind in _OUTAGES]
+    if facts.cluster_version < VERSION_WITH_READERS:
+        found = Claim("Ready", False, "NotFinalized", f"Readers need {finalization_advice(facts)}")
+    elif verdicts:
+        found = slow_claim("Ready", verdicts, facts)
+    else:
+        return {}
+    return {name: found._replace(type=name) for name in ("Ready", "Available")}

@@ -1,0 +1,216 @@
+"""Readers and announcements: tables of facts, and the actions and conditions that follow.
+
+The planner and the conversion of a node's status are real. Kubernetes is modelled with plain values.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from sequencer_operator.api.cluster import Backup
+from sequencer_operator.api.cluster_status import RestoreState
+from sequencer_operator.node_answers import node_facts
+from sequencer_operator.plan import judge_service, plan_service
+from sequencer_operator.plan.actions import ApplyObject, DeletePod, LogOrder, PatchObject, SetFinalizer
+from sequencer_operator.plan.log_facts import LoggedReader, PerformanceFacts, Slowness
+from sequencer_operator.plan.names import READER_FINALIZER
+from sequencer_operator.plan.permissions import service_permissions
+from sequencer_operator.plan.service.objects import gateway_config
+from sequencer_operator.plan.service.stateful_set import service_set, service_template_hash
+from support.operator import versions
+
+READER = versions.OLD | {"kind": "Reader"}
+TOGETHER = {"startsWith": {"services": ["risk"], "readers": ["report"]}}
+WORKING = LoggedReader(name="till", holder="till/1", has_run=True, is_reporting=True)
+
+
+def new(spec, **more):
+    return versions.facts_of(spec, **{"leader": 2, "cluster_version": 4} | more)
+
+
+def running(**spec):
+    """Return a reader whose second pod is active."""
+    facts = new(READER | spec, reader=WORKING, performance=PerformanceFacts())
+    built = service_set(facts)
+    pods = tuple(replace(pod, is_active=pod.name == "till-1") for pod in versions.pods_of(built))
+    owner = replace(facts.owner, finalizers=(READER_FINALIZER,))
+    return replace(
+        facts, owner=owner, set=versions.set_of(built), pods=pods, objects={("StatefulSet", "till"): built}
+    )
+
+
+def steps(facts):
+    """Return the actions that concern pods, the log or the finalizer."""
+    found = []
+    for one in plan_service(facts):
+        match one:
+            case LogOrder():
+                found.append(one.body)
+            case SetFinalizer():
+                found.append("finalizer" if one.is_present else "gone")
+            case DeletePod():
+                found.append(one.name)
+            case PatchObject():
+                found.append(one.body["spec"])
+            case ApplyObject() if one.manifest["kind"] == "StatefulSet":
+                found.append("pods")
+    return found
+
+
+def container(facts):
+    return service_set(facts)["spec"]["template"]["spec"]["containers"][0]
+
+
+def test_a_reader_gets_its_configuration_its_stores_and_its_volume():
+    spec = READER | {"config": "a = 1", "replicas": 1, "state": {"type": "Claim", "size": "1Gi"}}
+    facts = new(spec, backup=Backup(stores=["s3://one"]), election_timeout_ms=1000)
+    restored = replace(facts.identity, restore=RestoreState.model_construct())
+    found = container(replace(facts, identity=restored))
+    line, mounts = " ".join(found["command"]), {one["name"]: one for one in found["volumeMounts"]}
+    assert line.startswith("sequencer reader run bank:Till --name till --instance $(SEQUENCER_REPLICA) ")
+    (key,) = gateway_config(facts)["data"]
+    assert (
+        f"--takeover-after 4 --config {mounts['config']['mountPath']}/{key} --state /var/lib/sequencer/"
+        in line
+    )
+    assert mounts["state"] == {"name": "state", "mountPath": "/var/lib/sequencer"}, "also after a restore"
+    assert {"name": "SEQUENCER_STORE", "value": "s3://one"} in found["env"]
+
+
+@pytest.mark.parametrize(("spec", "more"), [({}, {}), ({"publish": [7]}, {"publish": [0, 7]})])
+def test_a_reader_may_only_read_and_take_its_role_unless_it_is_a_source(spec, more):
+    found = service_permissions("till", new(READER | spec).spec)
+    assert found == {"read": "all", "groups": ["till"], "sessions": "till/", **more}
+
+
+def test_the_active_instance_is_replaced_last_and_not_for_an_image_that_does_not_start():
+    facts = running()
+    assert (steps(facts), judge_service(facts).phase, judge_service(facts).active_reader) == (
+        [],
+        "Ready",
+        "till-1",
+    )
+    assert service_template_hash(running(replicas=3, **TOGETHER)) == facts.set.template
+    warm, active = facts.pods
+    facts = running(image="bank:2")
+    assert steps(replace(facts, pods=(warm, active))) == ["till-0"]
+    assert (
+        steps(replace(facts, pods=(replace(facts.pods[0], has_started=False, is_ready=False), active))) == []
+    )
+    assert steps(replace(facts, pods=(facts.pods[0], active))) == ["till-1"]
+
+
+def judged(kind):
+    verdict = Slowness(
+        kind=kind, service="till", text="It is so.", advice="Run `sequencer reader retry till`."
+    )
+    return {"performance": PerformanceFacts(of_readers=(replace(verdict, service="other"), verdict))}
+
+
+@pytest.mark.parametrize(
+    ("found", "summary", "keeping_up", "ready"),
+    [
+        ({}, "ok", "Ok", "ReplicasReady"),
+        (judged("reader_lagging"), "reader_lagging", "ReaderLagging", "ReplicasReady"),
+        (judged("reader_stopped"), "reader_stopped", "ReaderStopped", "ReaderStopped"),
+        (judged("reader_off"), "reader_off", "ReaderOff", "ReaderOff"),
+        (judged("reader_absent") | {"pods": ()}, "reader_absent", "ReaderAbsent", "Updating"),
+        ({"reader": None, "are_gateways_off": True}, "reader_off", "ReaderOff", "ReaderOff"),
+        ({"reader": replace(WORKING, is_reporting=False)}, "unknown", "NoSamples", "ReplicasReady"),
+        ({"reader": None, "cluster_version": 2}, "unknown", "NoSamples", "NotFinalized"),
+        ({"reader": None, "leader": None}, "unknown", "NoLeader", "NotAnswering"),
+    ],
+)
+def test_the_status_says_why_a_reader_does_not_work(found, summary, keeping_up, ready):
+    facts = replace(running(), **found)
+    reasons = [versions.condition(facts, name).reason for name in ("KeepingUp", "Ready")]
+    assert [judge_service(facts).performance.summary, *reasons] == [summary, keeping_up, ready]
+    assert "`sequencer " not in versions.condition(facts, "KeepingUp").message
+
+
+@pytest.mark.parametrize(
+    ("age_s", "waiting_ns", "is_reporting"), [(60, 0, True), (200, 0, False), (5, 1, True), (60, 1, False)]
+)
+def test_an_old_report_proves_nothing(age_s, waiting_ns, is_reporting):
+    reader = {"name": "till", "holder_name": "till/1", "state": "running", "is_source": False}
+    reader |= {"waiting_ns": waiting_ns, "reported_ns": 1, "now_ns": age_s * 10**9}
+    status = dict.fromkeys(("node", "data", "role", "term", "leader", "is_voter", "is_caught_up"), 1)
+    assert node_facts(status | {"readers": [reader]}).readers == (
+        replace(WORKING, is_reporting=is_reporting),
+    )
+
+
+def deleted(*, age_s=0, finalizers=(), **spec):
+    """Return a deleted reader whose pods have ended."""
+    facts = running(**spec)
+    deleted_at = facts.now - timedelta(seconds=age_s)
+    owner = replace(facts.owner, deleted_at=deleted_at, finalizers=(READER_FINALIZER, *finalizers))
+    stopped = replace(facts.set, replicas=0)
+    return replace(facts, owner=owner, set=stopped, pods=(), reader=replace(WORKING, holder=""))
+
+
+DELETE = {"kind": "delete"}
+LIVING = {"set": running().set, "pods": running().pods, "reader": WORKING}
+SOURCE = replace(WORKING, holder="", is_source=True)
+DELETIONS = {
+    "its pods run": (replace(deleted(), **LIVING), [{"replicas": 0}]),
+    "its pods are ending": (replace(deleted(), pods=running().pods), []),
+    "a session has not expired": (replace(deleted(), reader=WORKING), []),
+    "its pods have ended": (deleted(), [DELETE, "gone"]),
+    "the leader does not list it": (replace(deleted(), reader=None), [DELETE, "gone"]),
+    "no leader": (replace(deleted(), leader=None), []),
+    "no leader for long": (replace(deleted(age_s=300), leader=None), ["gone"]),
+    "an instance runs elsewhere": (replace(deleted(age_s=300), reader=WORKING), ["gone"]),
+    "no operator for long": (replace(deleted(age_s=9000), **LIVING), [{"replicas": 0}]),
+    "a pod of a dead node": (replace(deleted(age_s=300), pods=running().pods), [DELETE, "gone"]),
+    "the cluster is being deleted": (replace(deleted(), is_cluster_deleted=True), ["gone"]),
+    "the cluster is gone": (replace(deleted(), identity=None), ["gone"]),
+    "the cluster is closed": (replace(deleted(), is_log_closed=True), ["gone"]),
+    "the cluster has no readers": (replace(deleted(), cluster_version=2), ["gone"]),
+    "it is paused": (replace(deleted(paused=True), **LIVING), ["gone"]),
+    "its pods are orphaned": (replace(deleted(finalizers=["orphan"]), **LIVING), ["gone"]),
+    "it may publish": (deleted(publish=[7]), ["gone"]),
+    "it has offsets": (replace(deleted(), reader=SOURCE), ["gone"]),
+    "its offsets shall go": (replace(deleted(deletionPolicy="Delete"), reader=SOURCE), [DELETE, "gone"]),
+}
+
+
+@pytest.mark.parametrize(("facts", "expected"), DELETIONS.values(), ids=DELETIONS)
+def test_a_deleted_reader_releases_its_hold(facts, expected):
+    assert steps(facts) == expected
+
+
+def test_a_deleted_reader_without_the_finalizer_is_left_to_kubernetes():
+    facts = deleted()
+    assert plan_service(replace(facts, owner=replace(facts.owner, finalizers=()))) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "first", "names"),
+    [
+        ("Machine", [], {"services": ["risk", "till"], "readers": ["report"]}),
+        ("Gateway", [], {"services": ["risk"], "readers": ["report"]}),
+        ("Reader", ["finalizer"], {"services": ["risk"], "readers": ["report", "till"]}),
+    ],
+)
+def test_no_pod_is_created_before_the_announcement(kind, first, names):
+    spec = versions.OLD | {"kind": kind}
+    assert steps(new(spec)) == [*first, "pods"]
+    assert steps(new(spec | TOGETHER)) == [*first, names, "pods"]
+    for missing, reason in (({"leader": None}, "NoLeader"), ({"cluster_version": 1}, "NotFinalized")):
+        facts = new(spec | TOGETHER, **missing)
+        assert steps(facts) == first
+        assert (judge_service(facts).phase, versions.condition(facts, "Ready").reason) == ("Pending", reason)
+
+
+def test_what_has_run_announces_no_name_again():
+    assert steps(running(**TOGETHER)) == []
+    assert steps(replace(running(**TOGETHER), set=None, pods=())) == ["pods"]
+    assert steps(new(versions.OLD | TOGETHER, log=versions.LOG)) == ["pods"]
+    only_announced = new(READER | TOGETHER, reader=LoggedReader(name="till"))
+    assert len(steps(only_announced)) == 3, "that announcement may not be committed"
+
+
+def test_only_a_service_that_asks_for_the_history_gets_the_flag():
+    assert "--start" not in container(new(versions.OLD))["command"]
+    assert "--start history" in " ".join(container(new(versions.OLD | {"start": "history"}))["command"])
