@@ -205,6 +205,6 @@ def test_texts_of_other_processes_stay_text(monkeypatch, capsys, tmp_path):
     tree["performance"]["services"][0]["replicas"][0]["handlers"][0]["name"] = odd
     tree["performance"]["services"][1] = figures(9, "quiet", "unknown", why_unknown=odd)
     (event,) = VerdictWatch().changes(cluster(tree))
-    EventPrinter(tmp_path, [], Output.TEXT).print(event)
+    EventPrinter(tmp_path, Output.TEXT, is_listed=False).print(event)
     for text in (capsys.readouterr().out, status(monkeypatch, capsys, tree), top(capsys, tree)[1]):
         assert "[bold]" in text and "\x1b" not in text and "\nKeeping up: all." not in text

@@ -1,9 +1,9 @@
 """Mistakes in a node's files and addresses, also invisible and huge ones, are refused with a sentence."""
 
 import pytest
+from sequencer._project import read_types
 from sequencer.admin._connection import read_secret
 from sequencer.admin.endpoint import AdminClient, read_token
-from sequencer.cli.typed_messages import _project_types
 from sequencer.errors import ConfigError, FailedError
 from sequencer.node.access import parse_rules
 from sequencer.node.config_file import parse_config, read_config
@@ -71,4 +71,4 @@ def test_a_project_file_that_is_nested_too_deeply_is_refused(tmp_path, monkeypat
     (tmp_path / "pyproject.toml").write_text("a = " + "[" * 5000 + "]" * 5000, encoding="utf-8")
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ConfigError, match="nested more than 100 levels"):
-        _project_types()
+        read_types()
