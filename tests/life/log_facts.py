@@ -33,12 +33,14 @@ class LogFacts:
         held_at: Position of the newest message that sets a timer.
         pending: Position of the switch that waits for its decision.
         divergences: Positions of the reports that a replica differs from the log.
+        reads_from, answers_from: First position of the service's inputs, and of those that it answers.
     """
 
     def __init__(self, first, read_frames, tell):
         self._first, self._read_frames, self._tell = first, read_frames, tell
         self._frames, self._skips, self._epochs, self._take_overs = [], {}, {}, {}
         self._books, self._unanswered = None, {}
+        self.reads_from = self.answers_from = 0
         self.started, self.outputs, self.decisions, self.divergences = [], [], [], []
         self.starts, self.returns, self._states = {}, set(), {}
         self.end, self.records, self.requested, self.pending = 0, 0, -1, None
@@ -99,7 +101,8 @@ class LogFacts:
                     oracle.Switch(start, rescue, release, self._states.get(epoch, "continued"), taken_from)
                 )
                 before = epoch
-            self._books = oracle.fold(self._first, self._frames, switches, self._skips)
+            frames = [one for one in self._frames if one.at >= self.reads_from]
+            self._books = oracle.fold(self._first, frames, switches, self._skips, self.answers_from)
         return self._books
 
     def _note(self, frame):

@@ -139,6 +139,24 @@ MUTATIONS = {
             "=max(kernel.position, one.at_least + 8),",
         ),
     ),
+    "announced-service-begins-at-its-registration": _mutation(
+        3,
+        "",
+        (
+            f"{_SERVICE}._follower:Follower._follow_start",
+            "",
+            "start = start and start._replace(first=start.at)",
+        ),
+    ),
+    "history-is-left-out": _mutation(
+        8,
+        "",
+        (
+            f"{_SERVICE}._follower:Follower._follow_start",
+            "",
+            "start = start._replace(first=start.first or start.at) if start else None",
+        ),
+    ),
     # The service stops, and stays down.
     "pending-timer-is-dropped-silently": _mutation(
         5,

@@ -7,6 +7,7 @@
 4. A version that recomputes begins with the state that its own rules give for all earlier frames. A rewind past it
    returns to the state that the version before would have without it.
 5. If a version with a state of its own takes over, it answers all inputs behind the last one that the log had answered.
+6. The caller passes the frames from the start of the service on. Those before `answers_from` have no outputs.
 """
 
 from dataclasses import dataclass, field
@@ -126,7 +127,7 @@ class Books:
         return self.release.rules.halts and frame.schema == DEPOSIT and frame.fields["cents"] == POISON
 
 
-def fold(first, frames, switches, skips):
+def fold(first, frames, switches, skips, answers_from=0):
     """Return the books behind all frames. `skips` has the position of the first skip of each input."""
     # For each epoch, the release and the switches from which its state descends.
     books, switches, origins = Books(first), list(switches), [(first, [])]
@@ -156,4 +157,5 @@ def fold(first, frames, switches, skips):
             books.handle(frame)
         if before != (len(books.outputs), len(books.changes)):
             books.statements.append((frame.at, books.statement()))
+    books.outputs = [one for one in books.outputs if one[0] >= answers_from]
     return books

@@ -5,6 +5,7 @@ import shlex
 from collections import Counter
 from functools import partial
 
+from life.announcement import announce
 from life.by_hand import ByHand
 from life.customer import Customer
 from life.log_facts import LogFacts
@@ -48,6 +49,8 @@ class Player:
         Raises:
             Violation: A property is broken.
         """
+        if self.ground.setting.start:
+            announce(self)
         self.story.tell("start version 1", depth=0)
         self.site.deploy(self.releases[0])
         require(self._answers(), "advice works", "the first version does not answer")

@@ -22,6 +22,7 @@ class Setting(NamedTuple):
         frames_per_event: Sizes of the parts in which replicas get the log; each start picks one.
         has_small_limits: Whether the bank's small state counts as large: it crosses in the store, or in several parts.
         is_replayed: Whether the history ends with a replay of all epochs.
+        start: `announced` or `history` if the service has had messages before its first replica runs.
     """
 
     seed: int
@@ -33,6 +34,7 @@ class Setting(NamedTuple):
     frames_per_event: tuple = (None,)
     has_small_limits: bool = False
     is_replayed: bool = False
+    start: str = ""
 
 
 class Step(NamedTuple):
@@ -237,6 +239,7 @@ def plan(seed):
         frames_per_event=dice.choice(((None,), (1,), (None, 1, 2, 5))),
         has_small_limits=dice.random() < 0.3,
         is_replayed=dice.random() < 0.25,
+        start={4: "announced", 9: "history"}.get(seed % 9 + 1, ""),
     )
     episodes = dice.sample(EPISODES, 3)
     ambushes = dice.sample(FAULTS, 3) + dice.sample(SURPRISES, 3)

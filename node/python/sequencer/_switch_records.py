@@ -17,6 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from sequencer import _native
+from sequencer._starts import ServiceStart
 from sequencer.types import FrameKind, Position
 
 SWITCH_CLUSTER_VERSION: Final = 3
@@ -363,7 +364,8 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
 
     Attributes:
         end: End of the log that the other fields describe; a frame begins there.
-        registered_at: Position of the service's registration.
+        registered_at: First position that the state depends on: the registration, unless `start` says otherwise.
+        start: None if the service begins at its registration.
         epochs: The epoch whose outputs are admitted, and those that `promote` and `rollback` frames have announced.
         pending: Position of the `switch` record that waits for its decision; 0 for none.
         schemas: All schemas of the cluster.
@@ -376,6 +378,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     epochs: tuple[OpenEpoch, ...]
     pending: Position
     schemas: tuple[SchemaRow, ...]
+    start: ServiceStart | None = None
 
 
 def find_base_request() -> bytes:

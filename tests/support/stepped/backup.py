@@ -1,13 +1,17 @@
 """The whole archiver on a stepped cluster."""
 
 import dataclasses
+from uuid import UUID
 
+import msgspec
 from sequencer.admin import Admin
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
-from sequencer.backup import LogArchive, store_name
+from sequencer.backup import LogArchive, restore_cluster, store_name
+from sequencer.node.native import init_restored_node
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 from support.stepped.cluster import SteppedCluster
+from support.stepped.requester import Requester
 
 
 class Backup:
@@ -24,11 +28,24 @@ class Backup:
     def start(self, *stores, report_bytes=1, delay_s=0.2, **options):
         """Start an archiver, and return its copies."""
         self.program = self.cluster.program()
-        connection = dataclasses.replace(self.cluster.connection, stores=tuple(map(self.url, stores)))
+        connection = self.connection(*stores)
         settings = ArchiverSettings(report_bytes=report_bytes, delay_s=delay_s, **options)
         self.process = ArchiverProcess(connection, settings, environment=self.program.environment)
         self.program.run(self.process.turn)
         return self.process.archivers
+
+    def connection(self, *stores):
+        """Return the connection to the cluster, with these stores."""
+        return dataclasses.replace(self.cluster.connection, stores=tuple(map(self.url, stores)))
+
+    def restore(self):
+        """Replace the node by one that is restored from the store `regular`."""
+        cluster, uuid, directory = self.cluster, UUID(int=3), self.directory / "node"
+        restored = restore_cluster([ObjectStore(self.url("regular"))], cluster=str(uuid))
+        config = msgspec.structs.replace(cluster.config, cluster=uuid)
+        init_restored_node(msgspec.structs.replace(config, directory=str(directory)), restored.snapshot)
+        cluster.put_disk({one.name: one.read_bytes() for one in (directory / "log").iterdir()}, config)
+        cluster.requester = Requester(cluster.connect(), "after the restore")
 
     def url(self, store):
         """Return the URL of a store."""

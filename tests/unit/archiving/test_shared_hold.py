@@ -4,16 +4,13 @@ Only an archiver with a store for which it stands may move or release it. The wh
 """
 
 import shutil
-from uuid import UUID, uuid4
+from uuid import uuid4
 
-import msgspec
 import pytest
 from sequencer.backup import restore_cluster
 from sequencer.errors import SequencerError
-from sequencer.node.native import init_restored_node
 from sequencer.object_store import ObjectStore
 from support.stepped.backup import Backup
-from support.stepped.requester import Requester
 
 ADVICE = "the nodes keep the log for earlier stores"
 
@@ -21,15 +18,6 @@ ADVICE = "the nodes keep the log for earlier stores"
 def start_of_restore(backup, store):
     stores, source = [ObjectStore(backup.url(store))], backup.uuid
     return restore_cluster(stores, cluster=str(uuid4()), source=source).origin.start
-
-
-def restore(backup):
-    cluster, uuid, directory = backup.cluster, UUID(int=3), backup.directory / "node"
-    restored = restore_cluster([ObjectStore(backup.url("regular"))], cluster=str(uuid))
-    config = msgspec.structs.replace(cluster.config, cluster=uuid)
-    init_restored_node(msgspec.structs.replace(config, directory=str(directory)), restored.snapshot)
-    cluster.put_disk({one.name: one.read_bytes() for one in (directory / "log").iterdir()}, config)
-    cluster.requester = Requester(cluster.connect(), "after the restore")
 
 
 @pytest.fixture(params=["version 3", "finalized", "restored"])
@@ -42,7 +30,7 @@ def backup(request, tmp_path):
     if request.param == "finalized":
         backup.post("/v1/finalize")
     if request.param == "restored":
-        restore(backup)
+        backup.restore()
     return backup
 
 
@@ -106,6 +94,6 @@ def test_restores_from_released_stores_repeat_no_start(tmp_path, is_restored):
         backup.cluster.run_until(lambda: archiver.is_restorable)  # noqa: B023  # it is called at once
         backup.program.kill()
         if is_restored and before is None:
-            restore(backup)
+            backup.restore()
     starts = [start_of_restore(backup, store) for store in reversed(stores) for _ in range(2)]
     assert len(set(starts)) == 6

@@ -4,8 +4,10 @@ from pathlib import Path
 
 import pytest
 from sequencer._bodies import OwnerKind, read_schema, schema_body, service_body
+from sequencer.backup import ArchivedLog
 from sequencer.errors import RejectedError
 from sequencer.service._divergence import NOWHERE
+from sequencer.service._history_request import HistoryRequest
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.state_machine import Diverged, Divergence, Progress
 from sequencer.types import FrameKind, Position
@@ -20,7 +22,8 @@ class Replica(Bank):
         self.client = self.cluster.connect(role)
         self.client.open_outputs(SERVICE)
         settings = self.settings(2, version=3, client_schemas=(17,), role=role)
-        self.requests = LeaderRequests(self.client, settings, handled={17: 2}, schemas={})
+        history = HistoryRequest(self.client, settings, ArchivedLog([]))
+        self.requests = LeaderRequests(self.client, settings, history=history, handled={17: 2}, schemas={})
         self.hear()
 
     def hear(self, now_s=0.0):

@@ -71,5 +71,5 @@ def test_a_replica_that_has_registered_its_service_does_not_restart_behind_the_r
         assert bank.balances() == [10]
         bank.cluster.trim(floor)
         bank.skip(poison)
-        with pytest.raises(SubscriptionEndedError, match="after the registration"):
+        with pytest.raises(SubscriptionEndedError, match="after the start"):
             bank.run(host)

@@ -32,6 +32,7 @@ mod readers;
 mod records;
 mod retention;
 mod sessions;
+mod starts;
 mod stores;
 mod switches;
 

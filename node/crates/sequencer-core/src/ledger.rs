@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use sequencer_wire::{
     Body, BodyError, CloseReason, ClusterVersion, Frame, FrameFields, FrameKind, Member, Membership, NodeId,
-    Position, RestoreRecord, Retention as Hold, SchemaOwner, SnapshotStep,
+    Position, RestoreRecord, Retention as Hold, SchemaOwner, ServiceStart, SnapshotStep,
 };
 
 mod codec;
@@ -24,6 +24,7 @@ mod retention;
 mod schemas;
 mod services;
 mod sessions;
+mod starts;
 mod stores;
 mod undo;
 mod versions;
@@ -41,6 +42,7 @@ use self::services::{REPORTS_MAX, SKIPS_MAX};
 pub use self::services::{SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
 pub use self::sessions::WINDOW;
 pub(crate) use self::sessions::{Hot, Sessions};
+pub use self::starts::Expected;
 pub use self::stores::{Restore, STORES_MAX, StoreHold};
 pub use self::versions::{
     Base, HISTORY_MAX, ObjectionEntry, PendingSwitch, SwitchEntry, SwitchOutcome, Versions, Withdrawn,
@@ -211,7 +213,10 @@ impl Ledger {
             }
             Body::Service(service) => {
                 self.keep_service(at, source);
-                let first = Switch { epoch: 1, version: service.version, at };
+                self.end_expectation(source, service.name, at);
+                let start =
+                    ServiceStart::of_registration(fields.source_sequence, fields.cause, service.version);
+                let first = Switch { epoch: 1, version: service.version, at: start.map_or(at, |it| it.at) };
                 let state = self.services.entry(source).or_insert_with(|| ServiceState {
                     name: service.name.into(),
                     agree: 1,
@@ -226,9 +231,9 @@ impl Ledger {
                     progress: ServiceProgress::default(),
                     reports: Vec::new(),
                     skips: Vec::new(),
-                    verified: at,
+                    verified: start.map_or(at, |it| it.from),
                     pending: None,
-                    versions: Arc::default(),
+                    versions: Arc::new(Versions { start, ..Versions::default() }),
                 });
                 state.agree = service.agree;
                 state.hold_bytes_max = service.hold_bytes_max;
@@ -341,7 +346,8 @@ impl Ledger {
         let mut restores = std::mem::take(&mut self.retention.restores);
         // Only the newest restore can still get its record.
         restores.iter_mut().for_each(|restore| restore.is_recorded = true);
-        self.retention = Retention { floor: start, archived, restores, ..Retention::default() };
+        let expected = std::mem::take(&mut self.retention.expected);
+        self.retention = Retention { floor: start, archived, restores, expected, ..Retention::default() };
         if is_copy {
             self.retention.turn_gateways_off();
         }

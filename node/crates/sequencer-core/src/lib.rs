@@ -43,6 +43,7 @@ pub use crate::control_frames::{Admitted, Proposal};
 pub use crate::core::Core;
 pub use crate::effect::{Effect, Effects, FrameSource, Outgoing};
 pub use crate::event::{Event, Now};
+pub use crate::ledger::Expected;
 pub use crate::ledger::{
     Base, GROUP_SESSIONS_MAX, Group, HISTORY_MAX, Holder, Ledger, ObjectionEntry, PINS_MAX, PendingSwitch,
     Pin, Restore, Retention, SCHEMA_ID_MAX, STORES_MAX, SWITCHES_MAX, ServiceProgress, ServiceState,

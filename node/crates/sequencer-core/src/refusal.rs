@@ -162,6 +162,14 @@ pub enum Refusal {
         "replica {replica} of service {service} runs a release before 0.3.0, which needs the whole log of its service; restart it with this release"
     )]
     ReplicaOutdated { service: u32, replica: u32 },
+    #[error(
+        "service {service} starts before its registration, so a replica of a release before 0.3.0 would compute another state; run it with this release"
+    )]
+    StartUnsupported { service: u32 },
+    #[error(
+        "a service with history needs the log before position {floor}, which is trimmed; find that part in an object store first"
+    )]
+    HistoryTrimmed { floor: Position },
 
     // Readers, and lookups.
     #[error("the cluster knows no reader with this name (group {group}); `sequencer reader list` shows all")]

@@ -129,11 +129,14 @@ impl CoreState {
         })
     }
 
-    /// Return id, name and position of the registration of each service that is not deleted.
+    /// Return id, name and the first position that the state depends on, for each service that is announced, or registered and not deleted.
     fn services(&self) -> Vec<(u32, String, u64)> {
         self.with(|state| {
             let live = state.ledger.services().filter(|(_, service)| !service.is_deleted());
-            live.map(|(id, service)| (id, service.name.to_string(), service.verified.0)).collect()
+            let expected = state.ledger.retention().expected.iter();
+            live.map(|(id, service)| (id, service.name.to_string(), service.verified.0))
+                .chain(expected.map(|it| (it.id, it.name.to_string(), it.from.0)))
+                .collect()
         })
     }
 

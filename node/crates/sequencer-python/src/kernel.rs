@@ -69,6 +69,7 @@ fn stop<'py>(py: Python<'py>, outcome: Result<(), Halt<PyErr>>) -> PyResult<Opti
         Trouble::Skipped => ("skipped", None),
         Trouble::Continues => ("continues", None),
         Trouble::Recomputes => ("recomputes", None),
+        Trouble::StartsEarlier => ("starts_earlier", None),
     };
     Ok(Some((position, schema.id, schema.version, is_timer, reason, detail)))
 }
@@ -196,6 +197,11 @@ impl Engine {
     fn look_ahead_inputs(&self, inputs: Vec<Bound<'_, PyTuple>>) -> PyResult<bool> {
         let payloads = payloads(&inputs)?;
         Ok(self.engine()?.look_ahead_listed(&heads(&inputs, &payloads, &[])?))
+    }
+
+    /// Name the start of a service that was announced; return False if the state does not descend from there.
+    fn begin_at(&self, start: sequencer_service::python::Start) -> PyResult<bool> {
+        Ok(sequencer_service::python::begin_at(&mut *self.engine()?, start))
     }
 
     fn skips(&self) -> PyResult<Vec<u64>> {

@@ -35,6 +35,7 @@ mod running_ahead;
 mod samples;
 mod service_view;
 mod sockets;
+mod starts;
 mod stepped_node;
 mod timing;
 mod waits;

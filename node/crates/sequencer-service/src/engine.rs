@@ -5,12 +5,13 @@
 
 mod apply;
 mod progress;
+mod starts;
 mod versions;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use sequencer_wire::WireError;
+use sequencer_wire::{ServiceStart, WireError};
 
 use crate::epochs::{Awaited, Epoch, Epochs, NOWHERE, runner_of};
 use crate::failure::{BadInput, BadInputPolicy, BadInputReason};
@@ -142,6 +143,8 @@ pub struct Engine<P: Program> {
     /// Queries answered with a failure, found while the engine looks ahead. A later skip has no effect on them.
     failed_ahead: BTreeSet<u64>,
     meter: Option<Meter>,
+    /// Start of a service that was announced; it matters only until epoch 1 has begun.
+    start: Option<ServiceStart>,
 }
 
 impl<P: Program> Engine<P> {
@@ -173,6 +176,7 @@ impl<P: Program> Engine<P> {
             versions: Versions::default(),
             failed_ahead: BTreeSet::new(),
             meter: None,
+            start: None,
         }
     }
 
@@ -217,7 +221,7 @@ impl<P: Program> Engine<P> {
         self.is_stopped
     }
 
-    /// Returns whether the log up to `position` registers the service.
+    /// Returns whether the service has begun at `position`: at its registration, or where [`Self::begin_at`] says.
     #[must_use]
     pub fn is_registered(&self) -> bool {
         !self.state.epochs.known.is_empty()

@@ -1,6 +1,6 @@
 //! Epochs of a service, their versions and their outputs, according to the log alone.
 //!
-//! 1. The registration begins epoch 1. A promotion begins the next epoch at its own position or at the one it names, whichever is later. A rollback begins
+//! 1. The registration begins epoch 1, unless it names an earlier start. A promotion begins the next epoch at its own position or at the one it names, whichever is later. A rollback begins
 //!    one in the same way, with the version of the previous epoch.
 //! 2. A cancellation removes an epoch that has not begun. The log assigns the numbers, and never uses one twice.
 //! 3. An epoch ends when everything before the start of the next one has been applied. It emits no outputs after that.
@@ -77,6 +77,11 @@ impl Epoch {
             self.records.truncate(self.records.len() - 1);
             self.end_at = None;
         }
+    }
+
+    /// Returns whether a position lies in this epoch or behind it. The history of a service belongs to its first epoch.
+    pub(crate) fn has_begun_at(&self, position: u64) -> bool {
+        self.start <= position || self.number == 1
     }
 
     fn owes_end(&self) -> bool {
@@ -199,7 +204,7 @@ impl Epochs {
 
     /// Returns the newest epoch that has begun at `position` or begins there; `None` before the registration.
     pub(crate) fn epoch_at(&self, position: u64) -> Option<&Epoch> {
-        self.known.iter().rev().find(|epoch| epoch.start <= position)
+        self.known.iter().rev().find(|epoch| epoch.has_begun_at(position))
     }
 
     /// Computes the outputs of another version from now on.

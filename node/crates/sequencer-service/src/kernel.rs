@@ -148,6 +148,9 @@ fn poison(stop: Stop<Fault>, service: u32) -> Poison {
         Trouble::BadInput(reason, detail) => ("decode", format!("{}: {detail}", reason.word())),
         Trouble::Skipped => ("handle", "the log skips the input".to_owned()),
         Trouble::Continues => ("promote", CONTINUES.to_owned()),
+        Trouble::StartsEarlier => {
+            ("start", "the service starts before its registration, but this state does not".to_owned())
+        }
         Trouble::Recomputes => unreachable!("a state machine in Rust runs the code of only one version"),
     };
     let what = if is_timer {

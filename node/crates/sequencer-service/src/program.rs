@@ -19,6 +19,8 @@ pub enum Trouble<F> {
     Continues,
     /// The log says that this version has a state of its own, but the engine continues that of the version before.
     Recomputes,
+    /// The registration says that the service starts at an earlier position, where the engine has not begun.
+    StartsEarlier,
 }
 
 /// Position and reason of a stop.

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
+use sequencer_wire::{Position, ServiceStart};
 
 use crate::{
     ApplyError, BadInputPolicy, BadInputReason, Copying, Divergence, Engine, Handled, Kernel, KernelSettings,
@@ -48,6 +49,9 @@ pub type Answer<'py> = (u16, u16, Bound<'py, PyBytes>);
 pub type Facts = (&'static str, Option<u32>, u64, bool, u64, u64, u64);
 /// Fields of [`Export`](crate::Export).
 pub type Exported<'py> = (Bound<'py, PyBytes>, Facts, bool);
+
+/// Fields of [`ServiceStart`].
+pub type Start = (u64, u64, u64);
 
 /// Id and newest version of each schema.
 pub type Schemas = Vec<(u16, u16)>;
@@ -142,6 +146,11 @@ impl<M: StateMachine> Hosted<M> {
     /// `RuntimeError`: the bytes are not whole frames.
     pub fn look_ahead(&mut self, frames: &[u8], at: u64) -> PyResult<bool> {
         self.kernel.look_ahead(frames, at).map_err(|error| PyRuntimeError::new_err(error.to_string()))
+    }
+
+    /// Tells the kernel where its service starts; see [`Engine::begin_at`].
+    pub fn begin_at(&mut self, start: Start) -> bool {
+        begin_at(&mut self.kernel, start)
     }
 
     /// Returns the known positions of inputs that the log skips.
@@ -330,6 +339,11 @@ fn refused(py: Python<'_>, error: &TransferError) -> PyErr {
 
 fn stop(poison: &Poison) -> Stop {
     (poison.position, poison.schema.id, poison.schema.version, poison.step, poison.to_string())
+}
+
+/// Tells an engine where its service starts; see [`Engine::begin_at`].
+pub fn begin_at<P: Program>(engine: &mut Engine<P>, (from, at, version): Start) -> bool {
+    engine.begin_at(ServiceStart { from: Position(from), at: Position(at), version })
 }
 
 /// Returns the numbers of an engine.

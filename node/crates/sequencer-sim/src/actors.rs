@@ -73,7 +73,7 @@ pub(crate) fn settle(profile: &Profile, rng: &mut SplitMix64) -> Vec<Box<dyn Act
 pub(crate) fn settle_versions(seed: u64) -> Vec<Box<dyn Actor>> {
     let mut actors: Vec<Box<dyn Actor>> = Vec::new();
     if successor::has_versions(seed) {
-        actors.push(Box::new(Switching));
+        actors.push(Box::new(Switching { announces: seed.is_multiple_of(crate::releases::MIXED_EVERY) }));
         actors.extend(Successor::all().map(|replica| Box::new(replica) as Box<dyn Actor>));
     }
     if Converting::is_in(seed) {

@@ -46,6 +46,7 @@ fn hint(bug: Bug) -> Option<u64> {
         Bug::TrimAboveBase => Some(250),
         Bug::TrustFastestStore => Some(115),
         Bug::AdmitReplacedCause => Some(258),
+        Bug::TrimAboveExpected => Some(495),
         _ => None,
     }
 }

@@ -12,7 +12,7 @@ use crate::profile::MS;
 use crate::world::{Action, World};
 
 /// One in so many seeds has two releases.
-const MIXED_EVERY: u64 = 5;
+pub(crate) const MIXED_EVERY: u64 = 5;
 
 /// Release of each node.
 pub(crate) struct Releases {

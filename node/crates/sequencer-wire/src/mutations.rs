@@ -149,6 +149,10 @@ pub enum Bug {
     SnapshotAhead,
     /// A replica that ran ahead continues after its frames were replaced.
     ContinueAfterReplacement,
+    /// An announced service holds no log until it registers.
+    TrimAboveExpected,
+    /// A service keeps the outputs that it computes for its history.
+    AnswerHistory,
 }
 
 impl Bug {
@@ -216,6 +220,8 @@ impl Bug {
         Bug::AnswerAfterExport,
         Bug::TrimAboveBase,
         Bug::TrustFastestStore,
+        Bug::TrimAboveExpected,
+        Bug::AnswerHistory,
         Bug::PassGapOfStore,
         Bug::TrustStaleReader,
         Bug::UndoRewind,
@@ -295,6 +301,8 @@ impl Bug {
             Bug::AnswerAfterExport => "answer-after-export",
             Bug::TrimAboveBase => "trim-above-base",
             Bug::TrustFastestStore => "trust-fastest-store",
+            Bug::TrimAboveExpected => "trim-above-expected",
+            Bug::AnswerHistory => "answer-history",
             Bug::PassGapOfStore => "pass-gap-of-store",
             Bug::TrustStaleReader => "trust-stale-reader",
             Bug::UndoRewind => "undo-rewind",

@@ -7,6 +7,7 @@ mod envelope;
 mod named;
 mod readers;
 mod request;
+mod starts;
 mod stores;
 mod switches;
 
@@ -24,6 +25,7 @@ pub use self::readers::{
     OrderKind, READER_DATA_BYTES_MAX, READER_NAME_BYTES_MAX, ReaderCursor, ReaderOrder, ReaderState, group_id,
 };
 pub use self::request::{Continuation, Lookup, NamedRequest, ServiceName};
+pub use self::starts::{Expectation, ServiceStart};
 pub use self::stores::{RestoreMode, RestoreRecord, StoreName, Stored};
 pub use self::switches::{
     ActiveImage, Converted, ExportPart, ExportPlace, ExportPurpose, ExportWanted, Exported, Objection,
@@ -90,6 +92,10 @@ named! {
         ReaderCursor(body: ReaderCursor<'a>) "reader_cursor" since 4, Carrier::Typed(15);
         /// An administrator announces, directs or deletes a reader.
         ReaderOrder(body: ReaderOrder<'a>) "reader_order" since 4, Carrier::Typed(16);
+        /// Services are about to be deployed. Those that the log does not know start behind this record, and hold the log until they register.
+        ServicesExpected(body: Expectation<'a>) "services_expected" since 4, Carrier::Typed(20);
+        /// An announced service was deleted before it registered, and holds no log.
+        ExpectationWithdrawn "expectation_withdrawn" since 4, Carrier::Typed(21);
         /// A typed record that this release cannot decode. Readers skip it.
         Unknown(body: RecordEnvelope<'a>) "unknown_record" since 2,
             Carrier::Reserved(FrameKind::ClusterVersion, "version 0, with an envelope of any other type");

@@ -1,5 +1,6 @@
 """Administers a cluster: its status, leadership, members, trims and upgrades."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -7,6 +8,7 @@ from urllib.parse import urlencode
 from uuid import UUID, uuid4
 
 from sequencer import _native
+from sequencer._starts import announcements
 from sequencer.admin._cluster_status import ClusterStatus
 from sequencer.admin._connection import Connection
 from sequencer.admin._nodes import STATUS_TIMEOUT_S, Nodes
@@ -19,6 +21,7 @@ from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import FailedError, RefusedError, UnavailableError
 from sequencer.node.reader_health import ReaderHealth
 from sequencer.node.status import MemberRole, NodeStatus
+from sequencer.types import FrameKind
 from sequencer.types import service_id as derived_id
 
 if TYPE_CHECKING:
@@ -336,6 +339,22 @@ class Admin:
     def remove_member(self, member: int, *, take_lease: bool = False) -> Change:
         """Remove a member. Its id can never be used again. Refused for the leader."""
         return self.change("DELETE", f"/v1/members/{member}", take_lease=take_lease)
+
+    def expect(self, services: Sequence[str] = (), readers: Sequence[str] = ()) -> Change:
+        """Announce services and readers before they are deployed, so that none of them misses a message of another.
+
+        A name that the log does not know starts here, and holds the log until it runs or is deleted. Other names stay
+        as they are, so the call may be repeated. It needs credentials with the role `operator`.
+
+        Raises:
+            ConfigError: A name is invalid, or there is none.
+            RejectedError: The cluster refuses; `kind` is `not_finalized` below cluster version 4.
+        """
+        sent = [
+            self.log.send(FrameKind.CLUSTER_VERSION, body, source_id=source).outcome
+            for source, body in announcements(services, readers)
+        ]
+        return Change(outcome="admitted" if "admitted" in sent else "already_admitted")
 
     def trim(self, floor: int, *, take_lease: bool = False) -> Change:
         """Delete the log before a position, on all nodes. Refused while a service, reader or archive needs it."""

@@ -355,7 +355,7 @@ class Service:
         """Release the service's retention hold, so that the log can be trimmed.
 
         Stop all replicas first: one that still runs restores the hold at its next progress report. After a trim,
-        only snapshots can restore the state.
+        only snapshots can restore the state. For a service that is only announced, this withdraws the announcement.
         """
         body = deletion_body(name=self.name)
         return self._log.send(FrameKind.SERVICE_REGISTRATION, body, hints=_DELETE_HINTS)

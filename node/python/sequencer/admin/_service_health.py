@@ -180,6 +180,14 @@ def _find_trouble(
                 f"with one batch of inputs: {silent}. The verdict in `sequencer status` says which."
             )
         case = "Unless it names a handler, start one" if silent else "Start one"
+        if (
+            (start := service.start)
+            and start.has_history
+            and not active
+            and not (service.applied >= start.position or service.k)
+        ):
+            why = f"no replica has finished its history, which ends at position {start.position}."
+            case = "If none runs, start one"
         return _Trouble("down", why, {case: _run(service, runner, free)})
     return _Trouble("up", "", {})
 

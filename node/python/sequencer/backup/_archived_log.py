@@ -35,6 +35,10 @@ class ArchivedLog:
         self._upto = Position(0)
         self.is_open = False
 
+    def has(self, position: Position, upto: Position) -> bool:
+        """Return whether a store lists the log between two positions. This does not disturb a `read`."""
+        return ArchivedLog(self._archives).open(position, upto)
+
     def open(self, position: Position, upto: Position, after: Anchor | None = None) -> bool:
         """Begin at a position; return False if no store has the log from there up to `upto`.
 

@@ -122,6 +122,11 @@ def headlines(cluster: ClusterStatus) -> list[str]:
     if leader is not None and leader.retention.holder is not None:
         lines.append(describe_holder(leader.retention.holder))
     lines += [
+        f"Service {one.name} is announced at position {one.position}, and has not registered. Start it, or release its "
+        f"log with `sequencer service delete {one.name}`."
+        for one in (leader.expected if leader else ())
+    ]
+    lines += [
         f"Node {found.node} may have lost acknowledged bytes (term {found.claim.term}, position "
         f"{found.claim.position}). It cannot lead until it has checked this with its peers."
         for found in statuses

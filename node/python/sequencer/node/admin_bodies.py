@@ -95,6 +95,14 @@ class Trim(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     lease: Lease | None = None
 
 
+class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Announce services and readers before they are deployed. Names that the log knows stay as they are."""
+
+    services: Annotated[tuple[str, ...], Meta(description="Names of the services.")] = ()
+    readers: Annotated[tuple[str, ...], Meta(description="Names of the readers.")] = ()
+    lease: Lease | None = None
+
+
 class StoreRelease(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """End the hold of a store. The nodes may then trim log that the store lacks."""
 

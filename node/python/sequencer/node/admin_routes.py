@@ -12,12 +12,14 @@ import msgspec
 from msgspec import Meta
 
 from sequencer._reader_records import READER_NAME_BYTES_MAX, encode_order, reader_group
-from sequencer.errors import UnavailableError
+from sequencer._starts import announcements
+from sequencer.errors import ConfigError, UnavailableError
 from sequencer.node import logs, metrics
 from sequencer.node.admin_bodies import (
     CheckpointTake,
     ClaimGiveUp,
     Close,
+    Expect,
     Finalize,
     Lease,
     LeaseTake,
@@ -37,6 +39,7 @@ from sequencer.node.admin_surface import (
     NOT_YET,
     REFUSALS,
     Answer,
+    RefusedError,
     Route,
     ServiceId,
     Surface,
@@ -155,6 +158,21 @@ def take_checkpoint(surface: Surface, data: CheckpointTake) -> Done:
     return _command(surface, "checkpoint", data)
 
 
+def expect_deployment(surface: Surface, data: Expect) -> Done:
+    """Give a start to each name that the log does not know; returns when that is committed."""
+    try:
+        records = announcements(data.services, data.readers)
+    except ConfigError as error:
+        raise RefusedError(Refusal(kind="malformed", message=str(error), is_retryable=False)) from error
+    # One operation of the lease covers one record. The others may be repeated without harm.
+    leases = [msgspec.to_builtins(data.lease), *[None] * (len(records) - 1)]
+    done = [
+        run_command(surface, {"do": "service_record", "id": source, "body": body.hex(), "lease": lease})
+        for (source, body), lease in zip(records, leases, strict=True)
+    ]
+    return next((one for one in done if one.outcome == "admitted"), done[0])
+
+
 def delete_service(surface: Surface, service_id: ServiceId, lease: Lease | None) -> Done:
     """Release the service's hold on the log; returns when the change is committed.
 
@@ -264,6 +282,9 @@ ROUTES: Final = (
     change_route("POST", "/v1/finalize", "Finalize an upgrade.", finalize_upgrade),
     change_route(
         "POST", "/v1/checkpoint", "Compute the digests of all members at one position.", take_checkpoint
+    ),
+    change_route(
+        "POST", "/v1/expect", "Announce services and readers before they are deployed.", expect_deployment
     ),
     change_route(
         "DELETE", "/v1/services/{service_id}", "Release a deleted service's hold on the log.", delete_service

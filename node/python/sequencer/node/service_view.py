@@ -92,7 +92,7 @@ class ServiceView(ServiceStatus, frozen=True, kw_only=True):
     cluster_version: Annotated[int, Meta(description="Finalized version of the cluster.")] = 1
     time_ns: Annotated[int, Meta(description="Present log time, in ns since 1970.")] = 0
     commit: Annotated[int, Meta(description="End of the log that the view describes.")] = 0
-    registered_at: Annotated[int, Meta(description="Position of the service's registration.")] = 0
+    registered_at: Annotated[int, Meta(description="First position that its state depends on.")] = 0
     restored_at: Annotated[
         int | None,
         Meta(description="Start of this cluster's log, if it was restored with this service; else null."),

@@ -307,6 +307,20 @@ class ServiceBase(Struct, frozen=True, kw_only=True):
     request: Annotated[int, Meta(description="Position of the record that requested the export.")] = 0
 
 
+class EarlyStart(Struct, frozen=True, kw_only=True):
+    """Start of a service that was announced before its registration."""
+
+    position: Annotated[int, Meta(description="The service answers all inputs from this position on.")]
+    has_history: Annotated[bool, Meta(description="Whether it builds its state from the log before.")] = False
+
+
+class ExpectedService(EarlyStart, frozen=True, kw_only=True):
+    """A service that is announced and has not registered. It holds the log."""
+
+    id: int
+    name: str
+
+
 class ServiceStatus(Struct, frozen=True, kw_only=True):
     """One service, according to this node's log up to its end. The last part of the log may not be committed yet."""
 
@@ -384,6 +398,9 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
         ServiceBase | None, Meta(description="Null if the state is computed from the registration.")
     ] = None
     image: Annotated[str, Meta(description="Image of the active version; empty if the log names none.")] = ""
+    start: Annotated[
+        EarlyStart | None, Meta(description="Null if the service begins at its registration.")
+    ] = None
 
     @property
     def is_in_use(self) -> bool:
@@ -490,6 +507,9 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     subscribers: Annotated[int, Meta(description="Connections that subscribe to the log.")] = 0
     services: Annotated[tuple[ServiceStatus, ...], Meta(description="All services, by id.")] = ()
     readers: Annotated[tuple[ReaderStatus, ...], Meta(description="All readers, by role group.")] = ()
+    expected: Annotated[
+        tuple[ExpectedService, ...], Meta(description="Services that are announced and have not registered.")
+    ] = ()
     unattributed_outputs: Annotated[
         int,
         Meta(

@@ -70,6 +70,14 @@ def _why_unknown(window: Window, verdicts: list[PerformanceVerdict]) -> str:
     look = window.now
     if look.is_switching:
         return f"{look.name} is changing its version."
+    samples = [one.sample for one in look.arrivals.values()]
+    if (
+        samples
+        and all(one.history_end for one in samples)
+        and all(one.kind != VerdictKind.STUCK for one in verdicts)
+    ):
+        done, end = max((one.position, one.history_end) for one in samples)
+        return f"{look.name} builds its state from history, and has reached position {done} of {end}."
     unheard = ", ".join(str(one) for one in look.connected if one not in look.arrivals)
     is_behind = any(one.is_critical or one.kind == VerdictKind.GROWING_BACKLOG for one in verdicts)
     is_enough = len(window.fresh) >= look.agree

@@ -4,6 +4,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
+from sequencer._starts import ServiceStart
+from sequencer.errors import ConfigError
 from sequencer.replay._chains import Chain
 from sequencer.replay._epochs import Epoch
 from sequencer.replay._native_replay import AnyKernel, NativeReplayKernel
@@ -37,6 +41,7 @@ class Code:
         name: Name of the service in messages.
         version: Version that the caller replays.
         machines: State machines by version, including that one. One in Rust is the only version.
+        start: Start of the service, if the replay needs one that lies before the registration.
     """
 
     service: int
@@ -45,6 +50,7 @@ class Code:
     machines: Mapping[int, Machines]
     bad_input: BadInputPolicy
     guard: bool
+    start: ServiceStart | None = None
 
     def classes(self, version: int) -> list[type[StateMachine]]:
         """Return the state machines of a version, if the replay has them, and they are in Python."""
@@ -56,7 +62,12 @@ class Code:
             return Origin()
         if native_of(self.machines[self.version]) is None:
             body, is_continued = unpack(snapshot)
-            return Origin(body.position, body.epochs, body.epoch_index, is_continued)
+            # A snapshot may lie in the history of the service, which belongs to its first epoch.
+            epochs = [
+                replace(it, start=min(it.start, body.position)) if it.number == 1 else it
+                for it in body.epochs
+            ]
+            return Origin(body.position, epochs, body.epoch_index, is_continued)
         kernel = self.kernel(Chain(self.version), snapshot)
         epoch = SavedEpoch(kernel.epoch, kernel.epoch_version, kernel.position, 0, [], None, 0, False)
         return Origin(kernel.position, [epoch] if kernel.epoch else [])
@@ -70,11 +81,17 @@ class Code:
             has_shadow: Whether it keeps the outputs that it computes in the epochs of other versions.
         """
         if (native := native_of(self.machines[chain.version])) is None:
-            return self._python_kernel(chain, snapshot, skips, ShadowKernel if has_shadow else Kernel)
-        options = self._options(chain.version, is_native=True)
-        kernel = NativeReplayKernel([native], skips=skips, snapshot=snapshot, **options)
-        if has_shadow:
-            kernel.keep_outputs_of(None)
+            kernel: AnyKernel = self._python_kernel(
+                chain, snapshot, skips, ShadowKernel if has_shadow else Kernel
+            )
+        else:
+            options = self._options(chain.version, is_native=True)
+            kernel = NativeReplayKernel([native], skips=skips, snapshot=snapshot, **options)
+            if has_shadow:
+                kernel.keep_outputs_of(None)
+        if self.start is not None and not kernel.begin_at(self.start):
+            text = f"The snapshot lacks the log from {self.start.first} on, where {self.name} starts. Omit --state."
+            raise ConfigError(text, path="state")
         return kernel
 
     def _python_kernel(

@@ -13,6 +13,7 @@ from sequencer._bodies import (
     recomputes_state,
 )
 from sequencer._native import Frame, decode_body
+from sequencer._starts import ServiceStart
 from sequencer._switch_records import (
     Converted,
     Exported,
@@ -148,7 +149,9 @@ class Epochs:
         if kind == FrameKind.SERVICE_REGISTRATION:
             # Only the first registration begins an epoch, and a survey that begins later may see a repeated one.
             if not self.all and frame.epoch <= 1 and (body := decode_body(kind, frame.payload)) is not None:
-                self.all.append(Epoch(1, LogVersion.read(body["version"]), frame.at, Entry.OWN))
+                early = ServiceStart.of(frame.payload, sequence=frame.source_sequence, cause=frame.cause)
+                start = frame.at if early is None else early.first
+                self.all.append(Epoch(1, LogVersion.read(body["version"]), start, Entry.OWN))
         elif kind == FrameKind.PROMOTE:
             described, self._switch = self._switch, None
             if continues_state(frame.payload, sequence=frame.source_sequence):

@@ -1,8 +1,11 @@
 """Replays recorded logs through the state machines of a service. `_run` contains the steps of one replay."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from types import MappingProxyType
 
+from sequencer._native import Frame
+from sequencer._starts import ServiceStart
 from sequencer.errors import ConfigError
 from sequencer.replay._audit import Audit
 from sequencer.replay._chains import Chain
@@ -118,6 +121,12 @@ class Replayer:
             until=until,
             on_progress=lambda position: on_progress("survey", position),
         )
+        if begin == 0 and until is not None and not survey.of(FrameKind.SERVICE_REGISTRATION):
+            # A service that was announced has inputs before its registration.
+            later = log.survey(code.service, begin=survey.end).of(FrameKind.SERVICE_REGISTRATION)
+            if (start := _start_of(later)) is not None and start.first < survey.end:
+                survey.frames.append(later[0])
+        code = replace(code, start=_start_of(survey.of(FrameKind.SERVICE_REGISTRATION)))
         if begin == 0 and snapshot is None and not survey.of(FrameKind.SERVICE_REGISTRATION):
             names = ", ".join(f"{name} ({number})" for number, name in survey.names.items()) or "none"
             raise ConfigError(
@@ -150,3 +159,9 @@ class Replayer:
         if audit.kernel is not None:
             on_end(audit.kernel)
         return report
+
+
+def _start_of(registrations: Sequence[Frame]) -> ServiceStart | None:
+    """Return the start that the first registration names, if the service was announced."""
+    first = next(iter(registrations), None)
+    return first and ServiceStart.of(first.payload, sequence=first.source_sequence, cause=first.cause)

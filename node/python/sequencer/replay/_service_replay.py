@@ -150,6 +150,13 @@ def _choose_service(
         # The replay starts from an export of that service, or says that the start of the log is missing.
         return service_id(expected), expected
     names = log.services(until=until, on_progress=lambda position: watch("services", position))
+    if (
+        until is not None
+        and expected not in names.values()
+        and expected in (later := log.services()).values()
+    ):
+        # A service that was announced has inputs before its registration.
+        names = later
     found = [item for item in names.items() if len(names) == 1 or item[1] == expected]
     if len(found) == 1:
         return found[0]

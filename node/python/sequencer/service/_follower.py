@@ -14,8 +14,10 @@ from typing import Final, NamedTuple, TypeAlias
 from sequencer import _native
 from sequencer._anchors import OTHER_HISTORY
 from sequencer._bodies import NO_SERVICE, OwnerKind, SchemaOwner
+from sequencer._starts import ServiceStart
 from sequencer._switch_records import Base
 from sequencer.errors import SubscriptionEndedError
+from sequencer.hosting.service_frames import frames_of_service
 from sequencer.service._check_extent import CheckExtent
 from sequencer.service._divergence import taken_over_error
 from sequencer.service._epoch_takeover import EpochTakeover, Restart
@@ -33,7 +35,7 @@ from sequencer.service._starting_point import StartingPoint
 from sequencer.service._stops import StopResolver
 from sequencer.service._whereabouts import Located, WhereaboutsQuestion
 from sequencer.state_machine import HandoverError, Kernel, MisuseError, StoppedError
-from sequencer.state_machine.inputs import AT, KIND, PAYLOAD, SOURCE_ID
+from sequencer.state_machine.inputs import AT, CAUSE, KIND, PAYLOAD, SEQUENCE, SOURCE_ID
 from sequencer.types import FrameKind, Position
 
 _LOG = logging.getLogger(__name__)
@@ -74,6 +76,7 @@ class Follower:
         ahead: The log behind an active kernel that stands still; None for any other.
         read_to: Position up to which the records of the log have had their effect, or a standby has read.
         inputs: Number of inputs applied so far.
+        history_end: Position before which the log is the history of the service; 0 without history.
     """
 
     def __init__(
@@ -95,7 +98,7 @@ class Follower:
         self._timing = timing
         self._listener = listener
         self._question = WhereaboutsQuestion(native, settings.service)
-        self._has_started = self._has_warned = False
+        self._has_started = self._has_warned = self._knows_start = False
         self._trimmed_to: Position | None = None
         self._retraced: StoppedError | None = None
         self._front: _Front | None = None
@@ -111,6 +114,7 @@ class Follower:
         self.ahead: ReadAhead | None = None
         self.read_to = Position(0)
         self.inputs = 0
+        self.history_end = Position(0)
 
     @property
     def mode(self) -> Mode:
@@ -240,6 +244,8 @@ class Follower:
         start.plan(found)
         for row in () if found is None else found.schemas:
             self._requests.schemas[row.id] = SchemaOwner(row.version, OwnerKind(row.owner_kind), row.owner)
+        if found is not None:
+            is_loaded &= self._follow_start(found.start)
         origin = start.origin
         # Changed code may have to begin its check at the base.
         is_valid = origin is None or (
@@ -255,6 +261,25 @@ class Follower:
             self._snapshots.check_again()
             self.restart()
         _LOG.info("following the log", extra={"facts": {"position": self._reader.position}})
+
+    def _follow_start(self, start: ServiceStart | None) -> bool:
+        """Take the start of the service from the log; return False if the kernel has missed it."""
+        logged = "history" if start is not None and start.has_history else "registration"
+        if logged != self._settings.start and not self._knows_start:
+            text = "the log says that this service has started with `--start %s`, so this replica ignores `--start %s`"
+            _LOG.warning(text, logged, self._settings.start)
+        self._knows_start = True
+        self.history_end = start.at if start is not None and start.has_history else Position(0)
+        return start is None or self._snapshots.begin_at(start)
+
+    def _meets_start(self, frames: bytes, at: Position) -> bool:
+        """Look for the registration of the service; return whether the replica must read the log again."""
+        kind = FrameKind.SERVICE_REGISTRATION
+        for one in frames_of_service(frames, at, service=self._settings.service, kind=kind)[:1]:
+            return not self._follow_start(
+                ServiceStart.of(one[PAYLOAD], sequence=one[SEQUENCE], cause=one[CAUSE])
+            )
+        return False
 
     def fall_back(self, why: str) -> None:
         """Do without the code of previous versions, and ask the leader where to begin."""
@@ -446,7 +471,9 @@ class Follower:
         """
         if not frames:
             return
-        if self.stage is Stage.APPLYING and self.kernel.stopped is None:
+        if not self._knows_start and self._meets_start(frames, at):
+            self.restart()
+        elif self.stage is Stage.APPLYING and self.kernel.stopped is None:
             self._apply(frames, at)
         elif not self.stage.has_state:
             self._pass(frames, at)

@@ -32,6 +32,7 @@ from sequencer.service._canary import Canary
 from sequencer.service._code_acceptance import has_passed
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
+from sequencer.service._history_request import HistoryRequest
 from sequencer.service._identity import Identity
 from sequencer.service._leader_requests import LeaderRequests
 from sequencer.service._log_reader import LogReader
@@ -127,10 +128,13 @@ class Host(ReplicaView):
         native = self._native = connect(settings) if connect else connect_replica(settings, environment)
         self._connection_errors = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
-        self.requests = LeaderRequests(native, settings, handled=self.reads, schemas=keeper.schemas)
         self.records = RecordSender(native, settings)
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores]
+        )
+        history = HistoryRequest(native, settings, archived)
+        self.requests = LeaderRequests(
+            native, settings, history=history, handled=self.reads, schemas=keeper.schemas
         )
         read_at = environment.transport.nearest(settings.read_at, settings.addresses)
         self.reader = LogReader(native, settings, self.requests, archived, read_at=read_at)

@@ -31,6 +31,7 @@ from sequencer._bodies import (
 from sequencer._native import Client as NativeClient
 from sequencer.errors import RejectedError, SequencerError
 from sequencer.service._divergence import NOWHERE
+from sequencer.service._history_request import HistoryRequest
 from sequencer.service._settings import ServiceSettings
 from sequencer.state_machine import Divergence, Progress
 from sequencer.types import FrameKind, Position
@@ -54,6 +55,7 @@ class LeaderRequests:
     """Pending requests to the leader. Times are in seconds of a monotonic clock.
 
     Args:
+        history: Request that must be settled before the service is registered.
         handled: Versions of the handled schemas, by schema id.
 
     Attributes:
@@ -68,11 +70,13 @@ class LeaderRequests:
         native: NativeClient,
         settings: ServiceSettings,
         *,
+        history: HistoryRequest,
         handled: Mapping[int, int],
         schemas: dict[int, SchemaOwner],
     ) -> None:
         self._native = native
         self._settings = settings
+        self._history = history
         self.handled = handled
         self._asked: dict[int, tuple[_Request, int]] = {}
         self._progress: dict[int, Position] = {}
@@ -120,6 +124,9 @@ class LeaderRequests:
             Whether nothing is missing.
         """
         settings, is_known = self._settings, is_registered
+        if not is_registered and not self._history.is_settled:
+            self._history.ask(now_s)
+            return False
         if not is_registered:
             body = service_body(
                 name=settings.name,
@@ -203,6 +210,7 @@ class LeaderRequests:
 
     def on_lost(self, tag: int, now_s: float) -> None:
         """Repeat a request whose answer was lost, which is idempotent."""
+        self._history.on_answer(tag, None, now_s)
         self._progress.pop(tag, None)
         if (key := self._asked.pop(tag, None)) is not None:
             self._not_before_s[key] = now_s
@@ -213,7 +221,9 @@ class LeaderRequests:
 
         Raises:
             RejectedError: The service or a schema cannot be registered.
+            SubscriptionEndedError: The service shall start with history, and a part of it is missing.
         """
+        self._history.on_answer(tag, answer, now_s)
         applied, key = self._progress.pop(tag, None), self._asked.pop(tag, None)
         if applied is None and key is None:
             return

@@ -18,7 +18,7 @@ def lost_beginning_error(
         f"into {settings.state}, or give the service a new name."
     )
     return SubscriptionEndedError(
-        f"The log begins at {start}, after the registration of {settings.name!r} at {registered_at}, so "
+        f"The log begins at {start}, after the start of {settings.name!r} at {registered_at}, so "
         f"the state can no longer be computed from it. {advice}",
         reason="trimmed",
         position=start,

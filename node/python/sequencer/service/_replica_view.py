@@ -36,6 +36,11 @@ class ReplicaView:
         return self._follower.mode
 
     @property
+    def history_end(self) -> Position:
+        """Position before which the log is the history of the service; 0 without history."""
+        return self._follower.history_end
+
+    @property
     def is_standby(self) -> bool:
         """Whether the replica has no state."""
         return not self._follower.stage.has_state

@@ -101,6 +101,7 @@ class Sampler:
             probes_s=self._probes_s,
             memory_bytes=self._process.memory_bytes(),
             memory_limit_bytes=self._process.memory_limit_bytes,
+            history_end=end if position < (end := self._replica.history_end) else 0,
             entries=_largest(kernel) if isinstance(kernel, Kernel) else {},
         )
         self._still = self._still + 1 if sample.progress == self._progress else 0

@@ -69,6 +69,11 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Treatment of messages that cannot be decoded; must be the same on every replica."""
     agree: int = 1
     """Number of replicas that must send an equal output before it is admitted; used when the service is registered."""
+    start: str = "registration"
+    """`history` builds the state of a new service from the whole log, without outputs for the past.
+
+    Used when the service is registered. Later replicas follow the log.
+    """
     hold_bytes: int = 1024 * MIB
     """Whether the log is retained for the service: 0 means no, any other value means yes.
 
@@ -135,6 +140,8 @@ class ServiceSettings(msgspec.Struct, frozen=True, kw_only=True):
                 raise ConfigError(f"{field} is {found}, but must be {least} to {most}.", path=field)
         if self.idle not in {"wait", "yield", "spin"}:
             raise ConfigError(f"idle is {self.idle!r}, but must be wait, yield or spin.", path="idle")
+        if self.start not in {"registration", "history"}:
+            raise ConfigError(f"start is {self.start!r}, but must be registration or history.", path="start")
         if self.role not in {"client", "operator"}:
             raise ConfigError(f"role is {self.role!r}, but must be client or operator.", path="role")
 

@@ -12,6 +12,7 @@ from typing import NamedTuple, TypedDict
 
 from sequencer._anchors import Anchor
 from sequencer._bodies import OwnerKind, SchemaOwner
+from sequencer._starts import ServiceStart
 from sequencer._switch_records import Base
 from sequencer.errors import CorruptionError, RejectedError, UnavailableError, UnsupportedError
 from sequencer.hosting.saved_state import SavedState
@@ -61,6 +62,9 @@ class SnapshotLoader:
 
     Args:
         previous: State machines of previous versions, by version, whose state this one continues.
+
+    Attributes:
+        start: Start of the service, once it is known to lie before the registration.
     """
 
     def __init__(
@@ -70,6 +74,7 @@ class SnapshotLoader:
         self._machines = machines
         self._previous = previous
         self._saved = saved
+        self.start: ServiceStart | None = None
         self._checked_to: Position | None = None
         """Position of the newest snapshot, if the first start used an older one to check the code."""
 
@@ -219,7 +224,18 @@ class SnapshotLoader:
         return continued
 
     def kernel(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
-        """Create a kernel from the bytes of a snapshot, or a blank one."""
+        """Create a kernel from the bytes of a snapshot, or a blank one.
+
+        Raises:
+            RejectedError: The snapshot lacks the inputs that the service has had before its registration.
+        """
+        kernel = self._create(snapshot, skips)
+        if self.start is not None and not kernel.begin_at(self.start):
+            text = f"Its state lacks the log from {self.start.first} on, where the service starts."
+            raise RejectedError(text, kind="starts_earlier")
+        return kernel
+
+    def _create(self, snapshot: bytes | None, skips: frozenset[int]) -> Kernel | NativeKernel:
         options = self._options(skips)
         if (native := native_of(self._machines)) is not None:
             return NativeKernel([native], snapshot=snapshot, **options)

@@ -19,6 +19,7 @@ import msgspec
 
 from sequencer._anchors import Anchor, anchor_before
 from sequencer._bodies import SchemaOwner
+from sequencer._starts import ServiceStart
 from sequencer._switch_records import Base
 from sequencer.environment import SYSTEM, Environment
 from sequencer.hosting.saved_state import SavedState, StateOwner
@@ -188,6 +189,11 @@ class ReplicaSnapshots:
         if loaded.is_fetched:
             self._secure(loaded.kernel.epoch)
         return loaded.kernel
+
+    def begin_at(self, start: ServiceStart) -> bool:
+        """Let all kernels begin before the registration; return False if the present one is useless for that."""
+        self._loader.start = start
+        return self._kernel.begin_at(start)
 
     def follow(self, kernel: Kernel | NativeKernel) -> None:
         """Continue with a kernel from an export or a conversion. Snapshots that are being written are not awaited."""

@@ -302,6 +302,13 @@ class Applying(EngineView):
                 position=position,
             )
             raise self.stopped
+        if reason == "starts_earlier":
+            self.stopped = HandoverError(
+                f"service {self.name} starts before its registration at position {at}, but this state does not include "
+                "the log from its start on: begin with empty state, or with a later snapshot",
+                position=position,
+            )
+            raise self.stopped
         if reason == "recomputes":
             self.stopped = HandoverError(
                 f"service {self.name}: version {self.version} was promoted at position {at} with a state of its own, "

@@ -8,6 +8,7 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from sequencer.errors import ConfigError
 from sequencer.state_machine.inputs import (
     Awaited,
     BadInput,
@@ -22,6 +23,7 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer._native import _Gauge
+    from sequencer._starts import ServiceStart
 
 OUTPUT_OVERHEAD_BYTES: Final = 48
 """Overhead of an output beside its payload, in the size limits of batches."""
@@ -53,7 +55,7 @@ class EngineView:
         time_ns: Time of the newest applied frame.
         inputs: Number of inputs applied since the engine was created.
         active: Number of those inputs that are not progress of replicas.
-        is_registered: Whether the log up to `position` registers the service.
+        is_registered: Whether the service has begun at `position`: at its registration, or where `begin_at` says.
         epoch: Epoch at `position`; 0 before the registration.
         is_in_charge: Whether this replica's version is active in that epoch.
         admitted: Epoch and output sequence of the newest output of the service in the log; (0, 0) for none.
@@ -123,6 +125,20 @@ class EngineView:
     def skips(self) -> frozenset[int]:
         """Known positions of inputs that the log skips."""
         return frozenset(self._native.skips())
+
+    def begin_at(self, start: "ServiceStart") -> bool:
+        """Name the start of a service that was announced; return False if this state does not descend from there.
+
+        Raises:
+            ConfigError: This is a state machine in Rust that was built for release 0.2.0.
+        """
+        if not hasattr(self._native, "begin_at"):
+            raise ConfigError(
+                "This service starts before its registration, which a state machine in Rust that was built for release "
+                "0.2.0 cannot do. Rebuild it with the crate sequencer-service of this release.",
+                path="machines",
+            )
+        return bool(self._native.begin_at(tuple(start)))
 
     def pass_over(self, upto: Position) -> None:
         """Continue at a later position, because the log has no frames before it."""

@@ -3,12 +3,13 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
 import msgspec
 
 from sequencer._bodies import service_body
 from sequencer._native import encode_body
+from sequencer._starts import ServiceStart, expectation_body
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.reader import Reader
 from sequencer.state_machine import (
@@ -55,6 +56,7 @@ class MemoryLog(MemoryLeader):
     def __init__(self, *, start_ns: int = START_NS) -> None:
         super().__init__(start_ns)
         self._registered: set[int] = set()
+        self._starts: dict[int, ServiceStart] = {}
         self._unnumbered: dict[int, str] = {}
         """Names by id of the services that were started without an id, or with 1."""
         self._sequences: dict[int, int] = {}
@@ -90,7 +92,12 @@ class MemoryLog(MemoryLeader):
             log.reader(name)
         log._is_deploying = True
         for entry in project.list.chosen_services(services):
-            log.start(*project.machines(entry), name=entry.name, version=entry.version)
+            log.start(
+                *project.machines(entry),
+                name=entry.name,
+                version=entry.version,
+                start="history" if entry.start == "history" else "registration",
+            )
         log._is_deploying = False
         log.advance()
         return log
@@ -139,6 +146,7 @@ class MemoryLog(MemoryLeader):
         replicas: int = 2,
         bad_input: BadInputPolicy = BadInputPolicy.STOP,
         previous: Mapping[int, Sequence[type[StateMachine]]] = MappingProxyType({}),
+        start: Literal["registration", "history"] = "registration",
     ) -> TestedService:
         """Run state machines as a service, in the given order. The service handles the log from here on.
 
@@ -151,6 +159,7 @@ class MemoryLog(MemoryLeader):
             replicas: Number of replicas. Each output comes from one of them, and the others must compute the same.
             bad_input: Policy for messages that cannot be decoded.
             previous: State machines of previous versions, by version, whose state this version continues.
+            start: With `history`, a new service builds its state from all earlier frames, without outputs for them.
 
         Raises:
             MisuseError: The state machines are invalid, or a later version could belong to several services.
@@ -168,6 +177,14 @@ class MemoryLog(MemoryLeader):
             previous=previous,
             name=name,
         )
+        if start not in ("registration", "history"):
+            raise MisuseError(f"start is {start!r}, but must be registration or history", path="start")
+        if start == "history" and service not in self._registered:
+            self._append(
+                FrameKind.CLUSTER_VERSION, expectation_body({added.kernels[0].name: service}, stored_to=0)
+            )
+            self._starts[service] = ServiceStart(Position(0), self.end, version)
+        added.begin_at(self._starts.get(service))
         self._services.append(added)
         if service not in self._registered:
             self._registered.add(service)
@@ -175,7 +192,12 @@ class MemoryLog(MemoryLeader):
                 self._unnumbered[service] = added.kernels[0].name
             body = service_body(name=added.kernels[0].name, version=version, hold_bytes=0, tick_ns=0, agree=1)
             added.apply(self._inputs, self.end)
-            self._append(FrameKind.SERVICE_REGISTRATION, body, source=service)
+            self._append(
+                FrameKind.SERVICE_REGISTRATION,
+                body,
+                source=service,
+                cause=added.start.at if added.start else 0,
+            )
             if not self._is_deploying and any(START in machine._spec.timers for machine in machines):
                 self.advance()
         else:

@@ -6,6 +6,7 @@ The first output enters the log, and all other replicas must compute the same.
 from collections.abc import Mapping, Sequence
 from typing import TypedDict
 
+from sequencer._starts import ServiceStart
 from sequencer.errors import SequencerError
 from sequencer.state_machine import (
     BadInputPolicy,
@@ -98,6 +99,8 @@ class Replicas:
         """Snapshot from which replicas restart; None for their beginning."""
         self._base: bytes | None = None
         """Snapshot of the state that these replicas have continued; None if they began at the start of the log."""
+        self.start: ServiceStart | None = None
+        """Start of the service, if it has history."""
         self.kernels = [self.make_kernel(number) for number in range(count)]
         self._first = 0
 
@@ -121,6 +124,11 @@ class Replicas:
             previous=self.previous,
         )
 
+    def begin_at(self, start: ServiceStart | None) -> None:
+        """Take the start of the service, before the kernels have applied anything."""
+        self.start = start
+        self.kernels = [self._prepared(kernel) for kernel in self.kernels]
+
     def begin_with(self, kernels: Sequence[Kernel]) -> None:
         """Run kernels that have just continued the state of another version."""
         self.kernels = [self._prepared(kernel) for kernel in kernels]
@@ -133,6 +141,8 @@ class Replicas:
 
     def _prepared(self, kernel: Kernel) -> Kernel:
         kernel.name = self.name or self.machines[0]._spec.name.lower()
+        if self.start is not None:
+            kernel.begin_at(self.start)
         kernel.look_for_changes()
         kernel.check_state()
         return kernel

@@ -1,8 +1,8 @@
 //! Admission rules for requests of operators and tools: registrations, reports, and requests with an encoded body.
 
 use sequencer_wire::{
-    Body, CloseReason, Continuation, Divergence, FrameKind, NAME_BYTES_MAX, NamedRequest, Position, Reporter,
-    Schema, SchemaOwner, Service,
+    Body, CloseReason, Continuation, Divergence, FrameKind, NamedRequest, Position, Reporter, Schema,
+    SchemaOwner, Service,
 };
 
 use super::conversion::check_not_pending;
@@ -15,8 +15,6 @@ use crate::refusal::Refusal;
 use crate::reply::Outcome;
 use crate::request::Request;
 
-/// Largest number of services in a cluster: trimming the log checks each of them.
-const SERVICES_MAX: usize = 1024;
 /// Largest number of matching outputs that a service can require.
 const AGREE_MAX: u64 = 9;
 
@@ -103,27 +101,14 @@ impl Core {
     }
 
     fn admit_service(&mut self, id: u32, service: &Service<'_>, now: Now) -> Ruling {
-        check_range("service id", u64::from(id), 1, u64::from(u32::MAX))?;
-        check_range("name bytes", service.name.len() as u64, 1, NAME_BYTES_MAX as u64)?;
-        match self.ledger.services.get(&id) {
-            Some(known) if *known.name != *service.name => return Err(Refusal::ServiceTaken { service: id }),
-            None if self.ledger.services.len() >= SERVICES_MAX => {
-                return Err(Refusal::TooManyServices { limit: SERVICES_MAX });
-            }
-            _ => {}
-        }
+        self.check_service(id, service.name)?;
         match NamedRequest::of_registration(service) {
             Some(NamedRequest::DeleteService(_)) => return self.delete_service(id, now),
             Some(NamedRequest::DeclareArchiveReader(_)) => return self.note_reader(id, now),
             _ => {}
         }
         check_range("agree", u64::from(service.agree), 1, AGREE_MAX)?;
-        self.append_control(
-            &Head::of(FrameKind::ServiceRegistration, id),
-            &Body::Service(*service),
-            false,
-            now,
-        )
+        self.append_control(&self.registration_head(id, service.name), &Body::Service(*service), false, now)
     }
 
     fn admit_skip(&mut self, service: u32, position: Position, now: Now) -> Ruling {

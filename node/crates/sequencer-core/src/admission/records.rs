@@ -38,6 +38,8 @@ impl Core {
             Record::StoreReleased(name) => self.admit_store_release(name, now),
             Record::ReaderCursor(report) => self.admit_cursor(service, &report, now),
             Record::ReaderOrder(order) => self.admit_order(service, &order, now),
+            Record::ServicesExpected(expectation) => self.admit_expectation(&expectation, now),
+            Record::ExpectationWithdrawn => self.withdraw_expectation(service, now),
             Record::Restored(_) => Err(Refusal::ReservedKind { kind: FrameKind::ClusterVersion }),
             _ => unreachable!("an envelope contains only typed records"),
         }

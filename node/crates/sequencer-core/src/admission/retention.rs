@@ -4,6 +4,7 @@
 //!    disks that may be lost together with them. So a marker for a verified snapshot releases nothing. The hold in bytes of the registration releases nothing
 //!    either, except for 0: such a service needs no part of the log.
 //!    Only an export that is in the log or in the stores moves the hold: to the base of the service (`exports`, `conversion`).
+//!    A service that was announced holds the log from its start on, also before it registers (`starts`).
 //! 2. Deleting a service releases its hold. The leader appends the registration again, with a hold of 0 and a [`TickInterval`] that says so.
 //!    Members of every release understand that frame.
 //! 3. A deleted service that reports progress is running again, and holds the log again.
@@ -52,7 +53,7 @@ impl Core {
 
     /// Releases the retention hold of a service.
     pub(super) fn delete_service(&mut self, id: u32, now: Now) -> Ruling {
-        let known = self.known_service(id)?;
+        let Some(known) = self.ledger.service(id) else { return self.withdraw_expectation(id, now) };
         if known.is_deleted() {
             return Ok(Outcome::AlreadyAdmitted { last: known.verified.0 });
         }
@@ -181,6 +182,8 @@ impl Core {
             .services
             .iter()
             .filter_map(|(id, service)| Some((retention.held_by(service)?, Holder::Service(*id))));
+        let expected = retention.expected.iter().filter(|_| !mutations::is_active(Bug::TrimAboveExpected));
+        let services = services.chain(expected.map(|it| (it.from, Holder::Service(it.id))));
         let pins = retention.pins.iter().filter(|_| !mutations::is_active(Bug::TrimAbovePin));
         let pins = pins.map(|pin| (bounded(pin.position, pin.bytes_max, end), Holder::Pin(pin.id)));
         let readers = self

@@ -8,9 +8,10 @@
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
-//! its `versions`. Since version 4, `stores` and `readers` follow the retention.
+//! its `versions`. Since version 4, `stores` and `readers` follow the retention, and `starts` the services.
 
 mod readers;
+mod starts;
 mod stores;
 mod versions;
 
@@ -23,6 +24,7 @@ use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::readers::{put_readers, take_readers};
+use self::starts::{put_starts, take_starts};
 use self::stores::{put_stores, take_stores};
 use self::versions::{put_versions, take_versions};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
@@ -157,6 +159,9 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
             put_versions(writer, service);
         }
     }
+    if ledger.version >= ClusterVersion::STORES {
+        put_starts(writer, ledger);
+    }
     writer.u32(ledger.sessions.next_id);
     writer.varint(ledger.sessions.count() as u64);
     for (hot, cold) in ledger.sessions.iter() {
@@ -202,6 +207,9 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
             take_versions(reader, &mut service)?;
         }
         ledger.services.insert(id, service);
+    }
+    if version >= ClusterVersion::STORES {
+        take_starts(reader, &mut ledger)?;
     }
     ledger.sessions.next_id = reader.u32()?;
     for _ in 0..reader.count(20)? {

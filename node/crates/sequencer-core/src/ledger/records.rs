@@ -39,6 +39,9 @@ impl Ledger {
             Record::ReaderOrder(it) => {
                 return self.apply_order(fields.source_id, &it, at, fields.timestamp_ns);
             }
+            Record::ServicesExpected(_) | Record::ExpectationWithdrawn => {
+                return self.apply_expectation(fields.source_id, &record, at, end);
+            }
             _ => {}
         }
         self.keep_service(at, fields.source_id);

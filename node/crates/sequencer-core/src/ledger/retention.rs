@@ -37,6 +37,8 @@ pub struct Retention {
     pub restores: Vec<Restore>,
     /// Pins, ordered by id.
     pub pins: Vec<Pin>,
+    /// Services that are announced and not registered, oldest first.
+    pub expected: Vec<super::Expected>,
 }
 
 impl Retention {
@@ -120,9 +122,11 @@ impl ServiceState {
     /// hold. A version that computes its own state needs the log from the registration on, until it has exported a base.
     ///
     /// In every log written by a released version, `verified` is the position of the registration: no client ever sent the marker that moves it, and leaders
-    /// refuse that marker while snapshots are stored with the replicas. In the first epoch, `current.at` has that position too.
+    /// refuse that marker while snapshots are stored with the replicas. In the first epoch, `current.at` has that position too, unless the service was announced.
     pub fn held_from(&self) -> Option<Position> {
-        let is_first = self.current.epoch == 1 && !mutations::is_active(Bug::TrustLocalSnapshots);
+        let is_first = self.current.epoch == 1
+            && self.versions.start.is_none()
+            && !mutations::is_active(Bug::TrustLocalSnapshots);
         let registered = if is_first { self.current.at } else { self.verified };
         let base = self.versions.base.filter(|_| self.switches.is_empty() && !self.versions.is_base_outdated);
         let is_released = base.is_some() && mutations::is_active(Bug::TrimAboveBase);

@@ -67,7 +67,7 @@ pub struct ServiceState {
     pub reports: Vec<(u32, u32)>,
     /// Positions of frames that the replicas skip, oldest request first.
     pub skips: Vec<Position>,
-    /// Position of the registration, or of the newest snapshot that a marker in the log reports as verified.
+    /// First position that the state depends on: the registration, or the `from` of an earlier start. Or else that of the newest snapshot that a marker in the log reports as verified.
     pub verified: Position,
     /// The switch that waits for `converted` or `void`. While there is one, `switches` is empty.
     pub pending: Option<PendingSwitch>,

@@ -148,6 +148,8 @@ pub struct Versions {
     pub withdrawn: Vec<Withdrawn>,
     /// Start of this cluster's log, if the cluster was restored with this service.
     pub restored_at: Option<Position>,
+    /// `None` if the service begins at its registration.
+    pub start: Option<sequencer_wire::ServiceStart>,
 }
 
 impl Versions {

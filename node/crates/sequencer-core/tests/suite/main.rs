@@ -25,6 +25,7 @@ mod regressions;
 mod replication;
 mod retention;
 mod sessions;
+mod starts;
 mod storage_failure;
 mod stores;
 mod transfer;

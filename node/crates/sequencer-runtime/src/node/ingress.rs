@@ -23,6 +23,7 @@ use crate::node::permissions::{is_of_readers, is_of_replicas};
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
 use crate::node::samples::Samples;
+use crate::node::starts::check_start;
 use crate::node::{lookup, service_view};
 use crate::replica::Replica;
 
@@ -93,6 +94,8 @@ pub(crate) fn take_in<D: Disk>(
         let asker = Asker::Link { index, generation, tag: head.tag };
         let permitted =
             client.permissions.as_ref().map_or(Ok(()), |may| may.check(&ask, desk.replica.core().ledger()));
+        let permitted =
+            permitted.and_then(|()| check_start(&ask, client.supported, desk.replica.core().ledger()));
         match ask {
             _ if is_moot(&ask, head.tag, &client) => {}
             Ask::Batch(batch) => match take_batch(&batch, permitted, asker, &mut client, &mut desk) {

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use crate::node::ingress::is_find_base;
 use crate::node::lookup;
+use crate::node::starts::is_own_expectation;
 
 /// Ids of schemas or services; `None` for all.
 type Ids = Option<Vec<u32>>;
@@ -173,7 +174,9 @@ impl Permissions {
                     }
                 }
             }
-            Ok(FrameKind::ClusterVersion) if is_of_replicas(command) => self.check_run(command.source_id),
+            Ok(FrameKind::ClusterVersion) if is_of_replicas(command) || is_own_expectation(command) => {
+                self.check_run(command.source_id)
+            }
             _ => need(false, "administer", "frames of kind", command.kind.into()),
         }
     }

@@ -96,9 +96,10 @@ struct Offer {
 
 impl Offer {
     /// Whether the replica runs the active version of the service. An outdated replica has not noticed a `converted` record, so it would answer from the
-    /// state of an earlier epoch of its version.
+    /// state of an earlier epoch of its version. It also lacks the inputs that an announced service has had before its registration.
     fn has_active_version(&self, service: &ServiceState) -> bool {
-        self.serve.version == service.current.version && !(self.is_outdated && service.is_converted())
+        let needs_records = service.is_converted() || service.versions.start.is_some();
+        self.serve.version == service.current.version && !(self.is_outdated && needs_records)
     }
 }
 

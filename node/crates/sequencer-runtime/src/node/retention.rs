@@ -16,8 +16,8 @@ pub(crate) fn status(core: &Core) -> Value {
             Holder::Pin(id) => ("pin", id),
         };
         let name = match holder {
-            Holder::Service(id) => core.ledger().service(id).map(|service| &*service.name),
             Holder::Reader(group) => core.ledger().reader(group).map(|reader| &*reader.name),
+            Holder::Service(id) => super::starts::name_of(core.ledger(), id),
             Holder::Store(_) => holding_store(core),
             _ => None,
         };

@@ -75,6 +75,7 @@ pub(crate) fn status(
         "switch": switch,
         "base": state.versions.base,
         "image": state.versions.image,
+        "start": state.versions.start.map(|it| json!({"position": it.at, "has_history": it.from.0 == 0})),
     });
     if core.admits() {
         queries.add_health(&mut status, id, state, now);
@@ -156,6 +157,7 @@ pub(crate) fn whereabouts(core: &Core, id: u32) -> Option<Value> {
         "registered_at": state.verified,
         "cluster_version": core.ledger().version(),
         "base": base,
+        "start": state.versions.start.map(|it| json!([it.from, it.at, it.version])),
         "epochs": std::iter::once(&state.current).chain(&state.switches).map(epoch).collect::<Value>(),
         "pending": state.pending.map_or(0, |pending| pending.at.0),
         "schemas": core.ledger().schemas().map(schema).collect::<Value>(),

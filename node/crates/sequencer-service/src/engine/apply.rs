@@ -176,6 +176,13 @@ impl<P: Program> Engine<P> {
     /// Handles a frame at or before which something else happens, such as an epoch, a timer or a skip.
     fn come_to(&mut self, head: &Head<'_>) -> Result<(), Trouble<P::Fault>> {
         let at = head.at;
+        if let Some(start) = self.start_due(at) {
+            // As at a registration, no timer runs at this frame.
+            self.state.epochs.begin(1, start.version, start.at.0);
+            self.mark = self.mark_after(at);
+            self.set_alarm(at + 1);
+            return Ok(());
+        }
         if !self.is_registered() {
             // The service ignores frames before its registration.
             if self.is_input(head) {
@@ -200,13 +207,12 @@ impl<P: Program> Engine<P> {
             self.fire(at, head.time_ns)?;
         }
         self.set_alarm(at + 1);
-        if !is_input {
-            Ok(())
-        } else if self.settings.skips.contains(&at) {
-            self.attempt(|engine| engine.dispatch(head, true))
-        } else {
-            self.dispatch(head, false)
+        if is_input && self.settings.skips.contains(&at) {
+            self.attempt(|engine| engine.dispatch(head, true))?;
+        } else if is_input {
+            self.dispatch(head, false)?;
         }
+        self.finish_history(head)
     }
 
     /// Processes the part of an input that concerns the service itself.
@@ -229,6 +235,7 @@ impl<P: Program> Engine<P> {
             | FrameKind::Promote
             | FrameKind::Cancel
             | FrameKind::Rollback => {
+                self.check_registration(head)?;
                 self.check_start(head)?;
                 self.state.note(head);
                 self.begin_epochs(head.at + 1);
@@ -259,12 +266,17 @@ impl<P: Program> Engine<P> {
 
     /// Finds the next position, starting at `from`, at which something happens in addition to the input there.
     pub(super) fn set_alarm(&mut self, from: u64) {
+        if self.history_end(from).is_some() {
+            // Each frame of the history takes the slow path, which drops its outputs.
+            self.alarm = from;
+            return;
+        }
         let skip = self.settings.skips.range(from..).next().copied().unwrap_or(NOWHERE);
         self.alarm = self.state.epochs.next_start().min(self.mark).min(skip).min(self.next_early(from));
     }
 
     /// Runs the timers that are due at a frame.
-    fn fire(&mut self, at: u64, time_ns: u64) -> Result<(), Trouble<P::Fault>> {
+    pub(super) fn fire(&mut self, at: u64, time_ns: u64) -> Result<(), Trouble<P::Fault>> {
         // Timers set by these wait for a later frame.
         let barrier = self.program.next_timer();
         while let Some(timer) = self.program.take_due(time_ns, barrier) {

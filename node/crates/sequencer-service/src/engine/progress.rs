@@ -159,12 +159,14 @@ impl<P: Program> Engine<P> {
     }
 
     /// Makes a digest due if a frame is the first of its period. Snapshots contain time and mark, so all replicas choose the same input.
+    /// A history may span years, so it has digests only by its size.
     #[inline]
     pub(super) fn watch_clock(&mut self, head: &Head<'_>) {
         if head.time_ns > self.time_ns
             && head.time_ns / PERIOD_NS > self.time_ns / PERIOD_NS
             && self.settings.progress_bytes > 0
             && self.is_registered()
+            && self.history_end(head.at).is_none()
         {
             self.mark = self.mark.min(head.at);
             self.alarm = self.alarm.min(head.at);

@@ -92,6 +92,7 @@ impl<P: Program> Engine<P> {
     pub(super) fn wants_program(&mut self, head: &Head<'_>) -> bool {
         let announced = if head.source == self.settings.service { self.state.announced(head) } else { None };
         let begun = announced.filter(|it| it.start <= head.at).map(|it| it.version);
+        let begun = begun.or(self.start_due(head.at).map(|it| it.version));
         self.want(begun.or_else(|| self.version_at(head.at)))
     }
 
@@ -103,7 +104,7 @@ impl<P: Program> Engine<P> {
     /// Returns the version of an early change at or before a position, in the epoch of that position.
     fn early_at(&self, position: u64) -> Option<u64> {
         let (from, version) = self.versions.early.range(..=position).next_back()?;
-        (self.state.epochs.epoch_at(position)?.start <= *from).then_some(*version)
+        self.state.epochs.epoch_at(position)?.has_begun_at(*from).then_some(*version)
     }
 
     /// Returns the version whose program handles the frame at a position.

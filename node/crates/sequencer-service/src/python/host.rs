@@ -72,6 +72,10 @@ macro_rules! host {
                 self.0.outputs(py, limit_bytes)
             }
 
+            fn begin_at(&mut self, start: $crate::python::Start) -> bool {
+                self.0.begin_at(start)
+            }
+
             fn rewind(&mut self) {
                 self.0.rewind();
             }

@@ -1,7 +1,8 @@
 //! Versions of a service that continue the state of each other: replicas with the real engine of `sequencer-service`, and the operator that switches them.
 //!
 //! Each version computes other outputs from the same inputs. A replica has the code of its own version and of all before it. While another version answers, it
-//! observes, and must compute the outputs in the log. Replicas crash, and restart from snapshots or from the registration.
+//! observes, and must compute the outputs in the log. Replicas crash, and restart from snapshots or from the registration. In some seeds the service is announced long
+//! before it registers, with or without history.
 //!
 //! Checked: no replica differs from the log, and at the end the log holds exactly the outputs that [`check_versions`] computes: each one once, from the version
 //! that answers its input.
@@ -10,11 +11,12 @@ use std::collections::BTreeSet;
 
 use sequencer_core::{OutputEnd, Refusal};
 use sequencer_service::{
-    Engine, Epoch, Halt, Head, KernelSettings, NEVER_NS, Outbox, Place, Program, Schema, Timer, Trouble,
+    Engine, Epoch, Halt, Head, KernelSettings, NEVER_NS, Outbox, Place, Program, Schema, ServiceStart, Timer,
+    Trouble,
 };
 use sequencer_storage::SplitMix64;
 use sequencer_wire::bytes::{u16_at, u32_at, u64_at};
-use sequencer_wire::{Body, Frame, FrameKind, Frames, LogVersion, Position};
+use sequencer_wire::{Body, Expectation, Frame, FrameKind, Frames, LogVersion, Position, Record, Text};
 
 use super::{Actor, Asked, Control, Reply, Told, View, client};
 use crate::checker::{Committed, Rules, Verdict};
@@ -142,6 +144,11 @@ impl Successor {
 
     fn follow(&mut self, view: &mut View<'_>) {
         let Some(model) = view.rules.service(SERVICE) else { return };
+        if let Some(at) = model.announced_at
+            && !self.engine.begin_at(ServiceStart { from: model.registered_at, at, version: 1 })
+        {
+            return tell(view, "a state that has missed the start");
+        }
         let from = Position(self.engine.position()).max(model.registered_at);
         let serving: Vec<_> =
             view.readable.iter().flatten().filter(|(start, _)| *start <= from).copied().collect();
@@ -273,12 +280,43 @@ fn tell(view: &mut View<'_>, what: &str) {
 }
 
 /// Registers the service, and switches its versions: to the next one, or back to the code of the previous one.
-pub(crate) struct Switching;
+pub(crate) struct Switching {
+    /// Whether the service is announced first. That needs a seed that finalizes the newest cluster version.
+    pub(crate) announces: bool,
+}
+
+/// Returns the next step of a service that is announced first; `None` if it is time to register.
+fn announce(view: &mut View<'_>) -> Option<Control> {
+    let is_expected = view.rules.is_expected(SERVICE);
+    match view.rng.below(40) {
+        _ if view.is_healed => return None,
+        0 if is_expected => return None,
+        1 if is_expected && view.rng.coin() => return Some(Control::DeleteService { id: SERVICE }),
+        2..30 if is_expected => {
+            let floor = view.rules.floor().0;
+            let room = view.log.end().0.saturating_sub(floor);
+            return Some(Control::Trim { floor: Position(floor + 8 * view.rng.below(room / 8 + 1)) });
+        }
+        _ => {}
+    }
+    // No store has the log, so the leader must refuse history after a trim.
+    let (has_history, ids) = (u16::from(view.rng.below(8) == 0), &SERVICE.to_le_bytes());
+    let expectation = Expectation { stored_to: Position(0), has_history, names: Text("successor"), ids };
+    Some(Control::Record {
+        service: 0,
+        replica: 0,
+        envelope: Record::ServicesExpected(expectation).encode().body,
+    })
+}
 
 impl Actor for Switching {
     fn act(&mut self, view: &mut View<'_>) -> u64 {
         let Some(leader) = view.leader else { return 50 * MS };
         let Some(model) = view.rules.service(SERVICE) else {
+            if let Some(control) = self.announces.then(|| announce(view)).flatten() {
+                view.send(leader, 0, Asked::Control(control));
+                return 50 * MS;
+            }
             let (name, hold_bytes_max) = ("successor".to_owned(), 1 << 40);
             let control = Control::RegisterService {
                 id: SERVICE,
@@ -291,6 +329,13 @@ impl Actor for Switching {
             view.send(leader, 0, Asked::Control(control));
             return 50 * MS;
         };
+        if std::mem::take(&mut self.announces) && model.announced_at.is_some() {
+            view.stats.hit(if model.registered_at.0 == 0 {
+                "services with history"
+            } else {
+                "services announced"
+            });
+        }
         if view.is_healed {
             return 500 * MS;
         }
@@ -328,7 +373,8 @@ type Start = (u32, u64, u64);
 
 /// Computes all outputs from the log, frame by frame, and compares them with those in the log.
 pub(crate) fn check_versions(log: &Committed, rules: &Rules) -> Verdict {
-    let Some(from) = rules.service(SERVICE).map(|model| model.registered_at) else { return Ok(()) };
+    let Some(model) = rules.service(SERVICE) else { return Ok(()) };
+    let (from, answers_from) = (model.registered_at, model.announced_at.unwrap_or_default().0);
     let bytes = log.bytes_between(from, log.end());
     let frames = || Frames::new(bytes, from, log.terms().term_before(from)).map_while(Result::ok);
     let (mut epochs, mut code): (Vec<Start>, _) = (vec![(1, 1, from.0)], Code { version: 1, total: 0 });
@@ -348,6 +394,7 @@ pub(crate) fn check_versions(log: &Committed, rules: &Rules) -> Verdict {
                 .extend(code.handle(frame.payload).into_iter().map(|one| (epoch, frame.at.0, one.to_vec())));
         }
     }
+    expected.retain(|(_, cause, _)| *cause >= answers_from);
     let due = expected.iter().filter(|(_, cause, _)| *cause + IN_FLIGHT_BYTES < log.end().0).count();
     if found.len() < due || found[..] != expected[..found.len().min(expected.len())] {
         let at = found.iter().zip(&expected).position(|(found, expected)| found != expected);

@@ -121,6 +121,13 @@ impl Rules {
                 Some(Record::ReaderOrder(order)) => {
                     self.readers.on_order(frame, &order, self.roles.holder(frame.fields.source_id).is_some())
                 }
+                Some(Record::ServicesExpected(it)) => {
+                    self.services.on_expectation(frame, &it, self.holds.floor())
+                }
+                Some(Record::ExpectationWithdrawn) => {
+                    self.services.on_withdrawal(frame.fields.source_id);
+                    Ok(())
+                }
                 Some(record) => self.services.on_record(frame, &record),
             },
             other => self.services.on_frame(frame, &other),
@@ -207,6 +214,11 @@ impl Rules {
     /// State of a service according to the log; `None` before its registration.
     pub(crate) fn service(&self, id: u32) -> Option<&ServiceModel> {
         self.services.get(id)
+    }
+
+    /// Whether a service is announced, and has not registered.
+    pub(crate) fn is_expected(&self, id: u32) -> bool {
+        self.services.is_expected(id)
     }
 
     /// Owner of a schema; `None` before its registration.

@@ -6,7 +6,7 @@ from typer.core import TyperGroup
 
 from sequencer.cli.exits import EPILOG
 from sequencer.cli.option_groups import Commands
-from sequencer.cli.service import canary, change, history, run, status
+from sequencer.cli.service import canary, change, expect, history, run, status
 
 _RUN = "run"
 _START_HELP = """Run one replica of a new version beside the active one.
@@ -44,6 +44,7 @@ app.command(epilog=EPILOG)(change.force_promote)
 app.command(epilog=EPILOG)(change.rewind)
 app.command(epilog=EPILOG)(change.take_over)
 app.command(epilog=EPILOG)(change.cancel)
+app.command(epilog=EPILOG)(expect.expect)
 app.command(epilog=EPILOG)(change.delete)
 app.old_command("promote", now="sequencer service force-promote", allow_unseen=True)(change.force_promote)
 app.old_command("rollback", now="sequencer service rewind")(change.rewind)

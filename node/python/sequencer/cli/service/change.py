@@ -222,7 +222,8 @@ def delete(name: NameArgument, options: ServiceOptions, output: OutputOption = O
     """Release the log that the cluster keeps for a service, so that it can be trimmed. Stop all replicas first.
 
     Only the log can restore the state of a service; after a trim, only snapshots of replicas remain. A replica that
-    still runs restores the hold at its next progress report.
+    still runs restores the hold at its next progress report. For a service that is only announced, this withdraws the
+    announcement.
 
     Example: sequencer service delete ledger
     """

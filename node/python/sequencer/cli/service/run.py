@@ -184,6 +184,17 @@ class _Messages:
             max=9,
         ),
     ] = 1
+    start: Annotated[
+        str,
+        _option(
+            "Messages",
+            "--start",
+            "With `history`, a new service builds its state from the whole log, and sends no outputs for the past. "
+            "Takes effect at the registration.",
+            metavar="registration|history",
+            envvar="SEQUENCER_START",
+        ),
+    ] = "registration"
     tick: Annotated[
         float,
         _option(
@@ -315,6 +326,7 @@ def run(
         client_class=messages.client_class,
         bad_input=policy_of(messages.bad_input),
         agree=messages.agree,
+        start=messages.start,
         tick_s=messages.tick,
         state=snapshots.state or default_state,
         snapshot_bytes=round(snapshots.snapshot_mib * _MIB),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sequencer_wire::{Body, Frame, Position, Record, SnapshotStep};
+use sequencer_wire::{Body, Expectation, Frame, Position, Record, Service, SnapshotStep};
 
 use super::conversion::Conversion;
 use super::switches::Switches;
@@ -27,8 +27,10 @@ pub(crate) type Listed = (u32, u64, Position, u64, bool);
 /// State of one service according to the log.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceModel {
-    /// Position of the registration.
+    /// First position that the state depends on: the registration, the announcement, or the beginning of the log.
     pub(crate) registered_at: Position,
+    /// End of the announcement, if the service had one.
+    pub(crate) announced_at: Option<Position>,
     pub(crate) conversion: Conversion,
     switches: Switches,
     outputs: Vec<Listed>,
@@ -86,6 +88,8 @@ pub(super) struct Services {
     models: BTreeMap<u32, ServiceModel>,
     /// Start of every frame, in order, including the one that is being checked.
     starts: Vec<Position>,
+    /// For each service that is only announced: the first position that it needs, and the end of the announcement.
+    expected: BTreeMap<u32, (Position, Position)>,
 }
 
 impl Services {
@@ -113,7 +117,60 @@ impl Services {
             from: model.conversion.base.unwrap_or(model.registered_at),
             reads_archive: model.reads_archive(),
         };
-        holders.map(need).collect()
+        let expected = self.expected.iter().map(|(id, (from, _))| Need {
+            service: *id,
+            from: *from,
+            reads_archive: false,
+        });
+        holders.map(need).chain(expected).collect()
+    }
+
+    pub(super) fn is_expected(&self, id: u32) -> bool {
+        self.expected.contains_key(&id)
+    }
+
+    /// Checks an announcement. `floor` is the trim floor.
+    pub(super) fn on_expectation(
+        &mut self,
+        frame: &Frame<'_>,
+        expectation: &Expectation<'_>,
+        floor: Position,
+    ) -> Verdict {
+        let from = if expectation.has_history == 0 { frame.at } else { Position(0) };
+        if from.max(expectation.stored_to) < floor {
+            return Err((
+                "a service starts only where the log can be read",
+                format!("{expectation:?} at {}", frame.at),
+            ));
+        }
+        for (id, _) in expectation.services().filter(|(id, _)| !self.models.contains_key(id)) {
+            let known = self.expected.entry(id).or_insert((from, frame.end()));
+            known.0 = known.0.min(from);
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_withdrawal(&mut self, id: u32) {
+        self.expected.remove(&id);
+    }
+
+    fn on_registration(&mut self, frame: &Frame<'_>, service: &Service<'_>) -> Verdict {
+        let (fields, at) = (frame.fields, frame.at);
+        let expected = self.expected.remove(&fields.source_id);
+        if (Position(fields.source_sequence), fields.cause) != expected.unwrap_or_default() {
+            let details = format!("{fields:?} at {at}, after the announcement {expected:?}");
+            return Err(("a first registration names the start that was announced", details));
+        }
+        let model = self.models.entry(fields.source_id).or_insert_with(|| match expected {
+            None => ServiceModel::new(service.version, at),
+            Some((from, start)) => ServiceModel {
+                registered_at: from,
+                announced_at: Some(start),
+                ..ServiceModel::new(service.version, start)
+            },
+        });
+        model.hold_bytes_max = service.hold_bytes_max;
+        Ok(())
     }
 
     fn is_frame_before(&self, position: Position, at: Position) -> bool {
@@ -175,9 +232,7 @@ impl Services {
         let fields = frame.fields;
         let (id, epoch, at) = (fields.source_id, fields.epoch, frame.at);
         if let Body::Service(service) = body {
-            let model = self.models.entry(id).or_insert_with(|| ServiceModel::new(service.version, at));
-            model.hold_bytes_max = service.hold_bytes_max;
-            return Ok(());
+            return self.on_registration(frame, service);
         }
         self.check_known(id, frame)?;
         let names_frame = self.is_frame_before(fields.cause, at);
@@ -235,6 +290,7 @@ impl ServiceModel {
     fn new(version: u64, at: Position) -> Self {
         Self {
             registered_at: at,
+            announced_at: None,
             conversion: Conversion::default(),
             switches: Switches::new(version, at),
             outputs: Vec::new(),

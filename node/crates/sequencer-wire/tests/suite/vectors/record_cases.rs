@@ -95,6 +95,13 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             data: b"offsets",
         }),
         Record::ReaderOrder(ReaderOrder { position: request, kind: OrderKind::Skip, name: Text("report") }),
+        Record::ServicesExpected(sequencer_wire::Expectation {
+            stored_to: at,
+            has_history: 1,
+            names: Text("bank,shop"),
+            ids: &[7, 0, 0, 0, 9, 0, 0, 0],
+        }),
+        Record::ExpectationWithdrawn,
         Record::Unknown(RecordEnvelope { record_type: u32::MAX, needs: 255, body: b"fields" }),
     ]
 }
