@@ -30,7 +30,7 @@ async def release_all(wait_s: float, *, namespace: str) -> int:
         namespace: Namespace of the operator's Lease.
 
     Returns:
-        Number of clusters that had the finalizer.
+        Number of resources that had one.
 
     Raises:
         KubeError: The API server refused or did not answer.
@@ -46,7 +46,7 @@ async def release_all(wait_s: float, *, namespace: str) -> int:
         async with background(lease.run()):
             await asyncio.sleep(stops_s)
             count = await _remove_finalizer(api, "SequencerCluster", FINALIZER)
-            await _remove_finalizer(api, "StateMachineService", READER_FINALIZER)
+            count += await _remove_finalizer(api, "StateMachineService", READER_FINALIZER)
         # Other operators wait for the duration of the Lease after its last renewal.
         await lease.seize()
     return count

@@ -10,6 +10,7 @@ import signal
 from pathlib import Path
 
 import pytest
+from support.operator.bank_code import REPORT
 from support.operator.stage import LEASE_S, WAIT_S, Stage, free_port, run, until
 
 
@@ -160,14 +161,20 @@ def test_two_at_once(tmp_path: Path) -> None:
 def test_what_is_let_go_of_is_not_taken_again_by_an_operator_that_still_runs(tmp_path: Path) -> None:
     async def story(stage: Stage) -> None:
         def finalizers() -> list[str]:
-            return list(stage.kube.get("sequencerclusters", "main")["metadata"].get("finalizers") or [])
+            found = (*stage.kube.all("sequencerclusters"), *stage.kube.all("statemachineservices"))
+            return [name for one in found for name in one["metadata"].get("finalizers") or ()]
 
         stage.add_cluster(deletionPolicy="Delete")
+        reader = {
+            "metadata": {"name": "report", "namespace": "trading"},
+            "spec": REPORT | {"image": "bank:1"},
+        }
+        stage.kube.put("statemachineservices", reader)
         operator = await stage.start()
         await until(
-            lambda: stage.phase() == "Ready" and bool(finalizers()), "the cluster waits for its operator"
+            lambda: stage.phase() == "Ready" and len(finalizers()) == 2, "both wait for their operator"
         )
-        assert await stage.release() == "Removed finalizers: 1."
+        assert await stage.release() == "Removed finalizers: 2."
         # A running operator would add the finalizer again when it next handles the cluster, after a second at most.
         cluster = stage.kube.get("sequencerclusters", "main")
         stage.kube.put("sequencerclusters", {**cluster, "spec": {**cluster["spec"], "image": "node:2"}})
