@@ -19,8 +19,10 @@ from sequencer_operator.plan.service.command import METRICS_PORT
 MORE = """
 import msgspec
 from cash_book import Booked, CashBook, Transfer
+from sequencer.connectors.sql import Projection, Table
 from sequencer.fix import FixGateway, Mapping
 from sequencer.gateway import Gateway
+from sequencer.reader import Reader
 from sequencer.state_machine import StateMachine, handles, message, migrates
 
 print("imported")
@@ -61,6 +63,19 @@ class Door(Gateway):
         self.link.publish(Transfer("a", "b", "c", 1))
 
 class Feed(Gateway): ...
+
+class Target(msgspec.Struct):
+    database: str
+
+class Rows(Projection):
+    tables = (Table("rows", {"key": str}, key="key"),)
+    @handles(Booked)
+    def booked(self, booked, delivery): ...
+
+class Report(Reader):
+    config_type = Target
+    @handles(Booked)
+    async def booked(self, booked, delivery): ...
 
 class Orders(Mapping):
     commands = (Transfer,)
@@ -206,6 +221,39 @@ def test_clients_get_no_schema_that_a_service_emits(printed):
     assert specs(printed().out)["other"]["clientSchemas"] == [201, 202]
 
 
+REPORT = 'entrypoint = "more:Report"\n'
+
+
+def test_services_and_readers_start_together(printed):
+    add("services.audit", 'entrypoints = ["more:Audit"]\nstart = "history"')
+    add("readers.report", REPORT + 'config = {database = "${DATABASE}"}\nneeds = ["DATABASE"]')
+    add("gateways.door", 'entrypoint = "more:Door"\nconfig = {port = 9001}')
+    add("programs.web", 'command = ["web"]')
+    out, err = printed()
+    found, together = specs(out), {"services": ["audit", "cash-book"], "readers": ["report"]}
+    assert {name: spec.get("startsWith") for name, spec in found.items()} == {
+        **dict.fromkeys(("audit", "cash-book", "report"), together),
+        "door": None,
+    }
+    assert found["audit"]["start"] == "history"
+    assert (found["report"]["kind"], found["report"]["config"]) == ("Reader", 'database = "${DATABASE}"\n')
+    assert (found["door"]["config"], found["door"]["network"]) == ("port = 9001\n", {"port": 9001})
+    assert "pods of report need DATABASE" in err and "Programs get no resources: web" in err
+    assert "need DATABASE" not in printed("--secret", "database").err
+
+
+def test_the_advice_on_sqlite_gives_a_valid_resource(printed):
+    add("readers.other", 'entrypoint = "more:Rows"\nconfig = {database = "${DATABASE:-sqlite:///rows.db}"}')
+    assert "cannot write sqlite:///rows.db" in printed().err
+    assert "cannot write" not in printed("--secret", "database").err
+    add("readers.report", 'entrypoint = "more:Rows"')
+    advice = " ".join(printed().err.split()).rpartition("Add ")[2].partition(" to its table")[0]
+    with Path("pyproject.toml").open("a") as file:
+        file.write(advice.replace(" and ", "\n"))
+    out, err = printed()
+    assert (specs(out)["report"]["replicas"], "SQLite" in err) == (1, False)
+
+
 def test_a_state_machine_in_rust_names_its_schemas(printed):
     add("services.echo", 'entrypoints = ["sequencer.service.native:Echo"]')
     assert 4094 in specs(printed().out)["echo"]["clientSchemas"]
@@ -233,8 +281,13 @@ def test_a_gateway_gets_its_configuration_and_port(printed, lines, network):
 @pytest.mark.parametrize(
     ("table", "lines", "config", "says"),
     [
-        ("service.audit", "", "", "unknown field `service`"),
-        ("services.audit", "", "", "[tool.sequencer.services.audit] in pyproject.toml: Object missing"),
+        ("service.audit", "", "", "takes no service. Did you mean services?"),
+        (
+            "services.audit",
+            "",
+            "",
+            "[tool.sequencer.services.audit] in pyproject.toml: the field entrypoints is",
+        ),
         ("services.audit", "=", "", "pyproject.toml cannot be read"),
         ("services.my_audit", 'entrypoints = ["more:Audit"]', "", "'my_audit' cannot be the name"),
         ("services.audit", 'entrypoints = ["./more.py:Audit"]', "", "Write module:Class"),
@@ -256,6 +309,11 @@ def test_a_gateway_gets_its_configuration_and_port(printed, lines, network):
         ),
         ("services.audit", 'entrypoints = ["more:Audit"]\nresources = {cpu = 0.5}', "", "0.5 is neither"),
         ("services.audit", 'entrypoints = ["more:Second"]', "", "set version to 2 or more"),
+        ("readers.report", 'entrypoint = "more:Audit"', "", "is not a reader"),
+        ("readers.report", REPORT + "config = {databse = ''}", "", "missing required field `database`"),
+        ("readers.report", REPORT + "config = 'lost.toml'", "", "lost.toml cannot be read"),
+        ("gateways.door", 'entrypoint = "more:Door"', "", 'Add config = "door.toml"'),
+        ("gateways.door", 'entrypoint = "more:Door"\nconfig = {port = "a"}', "", "gateways.door]"),
         ("services.copy", 'entrypoints = ["cash_book:CashBook"]', "", "and so does cash-book"),
         ("services.door", 'entrypoints = ["more:Door"]', "", 'Add configFile = "door.toml"'),
         ("services.door", DOOR.replace("Door", "Feed"), "", "takes no configFile"),

@@ -45,7 +45,7 @@ def prepend(text):
 
 
 def test_the_known_fields_are_those_of_the_resource():
-    assert {one.alias for one in StateMachineServiceSpec.model_fields.values()} <= SPEC_FIELDS
+    assert {one.alias for one in StateMachineServiceSpec.model_fields.values()} == SPEC_FIELDS
 
 
 @pytest.mark.parametrize(

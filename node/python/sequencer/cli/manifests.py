@@ -38,8 +38,8 @@ def manifests(
 ) -> None:
     """Print the Kubernetes resources of the project in the current directory, as YAML.
 
-    Each table below `tool.sequencer.services` in pyproject.toml is the spec of one service or gateway. The command
-    imports its entrypoints, and adds the kind, the schemas that clients send, and the port of a gateway.
+    Each service, gateway and reader that pyproject.toml lists becomes one resource. The command imports their classes,
+    and adds the kind, the names that start together, the schemas that clients send, and the port of a gateway.
 
     Example: sequencer manifests --image registry.example.com/ledger:1 --with-cluster
     """

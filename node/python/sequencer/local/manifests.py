@@ -1,7 +1,8 @@
 """Derives the Kubernetes resources of a project from its code and from `tool.sequencer` in its pyproject.toml.
 
-Each table in `tool.sequencer.services` is the spec of one resource. The code adds what nobody should repeat by hand:
-the kind, the schemas of clients, the port of a gateway, and the commands and files of a FIX gateway.
+The table of each service, gateway and reader is the spec of one resource. The code adds what nobody should repeat by
+hand: the kind, the names that start together, the schemas of clients, the port of a gateway, and the commands and files
+of a FIX gateway.
 
 Invariant: equal files and arguments give equal text. All that must last from one deployment to the next is in the
 files, because a forgotten option would be a change: a missing version, for example, would roll the service back.
@@ -9,22 +10,36 @@ files, because a forgotten option would be a change: a missing version, for exam
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
-import msgspec
-
-from sequencer._text_files import parse_toml, read_text_file
+from sequencer._project import (
+    PROJECT_FILE,
+    EdgeEntry,
+    Entry,
+    Project,
+    ServiceEntry,
+    check_name,
+    expand_variables,
+    gateway_in_services,
+    require_project,
+)
+from sequencer._text_files import read_text_file
+from sequencer._toml_text import toml_text
 from sequencer._yaml_text import Commented, yaml_text
+from sequencer.connectors.sql import Projection
 from sequencer.errors import ConfigError
 from sequencer.fix import FixConfig
 from sequencer.gateway import Gateway
-from sequencer.gateway.loader import read_config
+from sequencer.gateway.loader import convert_config, read_config
 from sequencer.hosting.loading import load_object
+from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas, shared_outputs
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local.project import emitters, project_files
+from sequencer.reader import Reader
+from sequencer.reader.config import make_reader
 from sequencer.service.machine_loader import (
     Machines,
     handled_schemas,
@@ -32,19 +47,19 @@ from sequencer.service.machine_loader import (
     load_machines,
     python_machines,
 )
+from sequencer.state_machine import StateMachine
 from sequencer.state_machine.sent_messages import sent_schemas
 
-_T = TypeVar("_T")
-_PROJECT: Final = Path("pyproject.toml")
 _HEAD: Final = "# Written by `sequencer manifests`. Change the code or pyproject.toml, and run it again.\n"
-_NAME: Final = re.compile(r"[a-z]([-a-z0-9]{0,38}[a-z0-9])?")
 _IMAGE: Final = re.compile(
     r"([\w.:\[\]-]+/)*[\w.-]+(:(?P<tag>\w[\w.-]*))?(?P<digest>@\w+:[0-9a-f]+)?", re.ASCII
 )
-_ENTRYPOINT: Final = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*", re.ASCII)
 _PORTS: Final = range(1024, 65536)
-_METRICS_PORT: Final = 9464
 """Ports that a pod without privileges may open."""
+_METRICS_PORT: Final = 9464
+_TABLES: Final = list[dict[str, Any]]
+_NOT_IN_SPEC: Final = {"config", "configFile", "entrypoint", "needs", "network"}
+"""Fields of a table that reach the spec in another form, or not at all."""
 
 
 class Manifests(NamedTuple):
@@ -52,37 +67,6 @@ class Manifests(NamedTuple):
 
     text: str
     notes: list[str]
-
-
-class _Project(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The table `tool.sequencer`. A misspelt table would drop a resource, so unknown ones are refused."""
-
-    types: list[str] = []
-    services: dict[str, dict[str, Any]] = {}
-    cluster: dict[str, Any] | None = None
-
-
-class _Fields(msgspec.Struct, frozen=True, rename="camel"):
-    """The fields of a service's table that are read here. Kubernetes checks the others."""
-
-    entrypoints: Annotated[list[str], msgspec.Meta(min_length=1)]
-    version: Annotated[int, msgspec.Meta(ge=1)] = 1
-    client_schemas: list[int] | None = None
-    config_file: str | None = None
-    network: dict[str, Any] | bool = True
-    env_from: list[dict[str, Any]] = []
-    args: list[str] = []
-    mounts: list[dict[str, Any]] = []
-
-
-@dataclass(frozen=True)
-class _Service:
-    name: str
-    table: dict[str, Any]
-    fields: _Fields
-    machines: Machines
-    """Empty for a gateway."""
-    gateway: type[Gateway] | None
 
 
 def project_manifests(
@@ -100,26 +84,56 @@ def project_manifests(
         ConfigError: An argument or a table is wrong, or the code cannot be imported.
     """
     _check_image(image)
-    _check_name(cluster, "cluster")
-    project = _read_project()
-    services = [_load(name, table) for name, table in sorted(project.services.items())]
-    outputs, notes = _outputs(services), list[str]()
-    resources: list[str] = []
+    check_name(cluster, "cluster")
+    project, notes, resources = load_list(), list[str](), list[str]()
     if with_cluster or project.cluster is not None:
         resources.append(_resource("SequencerCluster", cluster, project.cluster or {}))
-    for service in services:
+    machines = {one.name: load_machines(one.entrypoints) for one in project.services}
+    choices = _client_schemas(project, machines)
+    together = {
+        kind: sorted(one.name for one in entries)
+        for kind, entries in (("services", project.services), ("readers", project.readers))
+        if entries
+    }
+    entries: list[ServiceEntry | EdgeEntry] = [*project.services, *project.gateways, *project.readers]
+    for entry in sorted(entries, key=lambda one: one.name):
         spec: dict[str, object] = {"clusterRef": cluster, "image": image}
-        spec["entrypoints"] = service.fields.entrypoints
-        if service.gateway is None:
-            derived = _machine_fields(service, outputs, notes)
+        spec["entrypoints"] = [*entry.entrypoints] if isinstance(entry, ServiceEntry) else [entry.entrypoint]
+        if isinstance(entry, ServiceEntry):
+            derived = _machine_fields(entry, machines[entry.name], choices[entry.name], notes)
+        elif entry in project.readers:
+            derived = _reader_fields(entry, notes, has_secrets=bool(secrets))
         else:
-            derived = _gateway_fields(service, service.gateway, notes, resources)
-        sources = [*service.fields.env_from, *({"secretRef": {"name": name}} for name in secrets)]
+            derived = _gateway_fields(entry, notes, resources)
+        if entry not in project.gateways and len(project.services) + len(project.readers) > 1:
+            derived["startsWith"] = entry.table.get("startsWith", together)
+        sources = [*entry.read("envFrom", _TABLES, []), *({"secretRef": {"name": name}} for name in secrets)]
         if sources:
             derived["envFrom"] = [one for at, one in enumerate(sources) if one not in sources[:at]]
-        own = {key: service.table[key] for key in sorted(service.table.keys() - {"configFile", "network"})}
-        resources.append(_resource("StateMachineService", service.name, spec | derived | own | derived))
+        own = {key: entry.table[key] for key in sorted(entry.table.keys() - _NOT_IN_SPEC)}
+        resources.append(_resource("StateMachineService", entry.name, spec | derived | own | derived))
+    if project.programs:
+        notes.append(
+            f"Programs get no resources: {', '.join(one.name for one in project.programs)}. Write a Deployment for "
+            "each that should run on Kubernetes; see docs/guides/kubernetes-programs.md."
+        )
     return Manifests(_HEAD + "---\n".join(resources), notes)
+
+
+def load_list() -> Project:
+    """Read the list in the current directory. A table in `services` whose class is a gateway counts as one.
+
+    Raises:
+        ConfigError: The list is empty or invalid, or the code of a service cannot be imported.
+    """
+    project, services, gateways = require_project(), [], []
+    for entry in project.services:
+        classes = [load_object(one, path="entrypoints")[1] for one in entry.entrypoints]
+        if any(isinstance(one, type) and issubclass(one, Gateway) for one in classes):
+            gateways.append(gateway_in_services(entry))
+        else:
+            services.append(entry)
+    return replace(project, services=tuple(services), gateways=(*project.gateways, *gateways))
 
 
 def project_machines(name: str | None = None) -> list[str]:
@@ -128,13 +142,13 @@ def project_machines(name: str | None = None) -> list[str]:
     Raises:
         ConfigError: There is no project, no such service, or more than one; or the code cannot be imported.
     """
-    tables = _read_project().services
-    loaded = (_load(one, table) for one, table in tables.items() if name not in tables or one == name)
-    found = {one.name: one.fields.entrypoints for one in loaded if one.gateway is None}
+    found = {
+        one.name: one.entrypoints for one in (load_list() if name is None else require_project()).services
+    }
     if name in found or (name is None and len(found) == 1):
-        return next(iter(found.values()))
+        return [*(found[name] if name else next(iter(found.values())))]
     names = ", ".join(found) or "none"
-    raise ConfigError(f"Name a service of {_PROJECT} ({names}), or write module:Class.", path="machines")
+    raise ConfigError(f"Name a service of {PROJECT_FILE} ({names}), or write module:Class.", path="machines")
 
 
 def _check_image(image: str) -> None:
@@ -147,129 +161,115 @@ def _check_image(image: str) -> None:
         )
 
 
-def _check_name(name: str, path: str) -> None:
-    if not _NAME.fullmatch(name):
-        raise ConfigError(
-            f"{name!r} cannot be the name of a resource. Use at most 40 of a-z, 0-9 and -, with a letter first.",
-            path=path,
-        )
+def _client_schemas(project: Project, machines: dict[str, Machines]) -> dict[str, SchemaChoice]:
+    uses = {}
+    for entry in project.services:
+        own = machines[entry.name]
+        inputs = dict.fromkeys(handled_schemas(own), "") | input_names(own)
+        uses[entry.name] = SchemaUse(inputs, sent_schemas(python_machines(own)), entry.client_schemas)
+    for name, text in shared_outputs(uses).items():
+        raise project.service(name).error(text)
+    return choose_client_schemas(
+        uses, emitters(file for file in project_files(()) if file.is_relative_to(Path.cwd()))
+    )
 
 
-def _read_project() -> _Project:
-    try:
-        tool = _convert(parse_toml(read_text_file(_PROJECT)).get("tool", {}), dict[str, Any], "tool")
-    except FileNotFoundError:
-        raise ConfigError(
-            f"There is no {_PROJECT} here. Run the command in your project; `sequencer new` writes one.",
-            path="services",
-        ) from None
-    except ValueError as error:
-        raise ConfigError(f"{_PROJECT} cannot be read: {error}.", path="services") from error
-    project = _convert(tool.get("sequencer", {}), _Project, "tool.sequencer")
-    if not project.services:
-        raise ConfigError(
-            f"{_PROJECT} names no service. Add a table [tool.sequencer.services.NAME] with the line "
-            'entrypoints = ["module:Class"].',
-            path="services",
-        )
-    return project
-
-
-def _convert(table: object, kind: type[_T], path: str) -> _T:
-    try:
-        return msgspec.convert(table, kind)
-    except msgspec.ValidationError as error:
-        raise ConfigError(f"[{path}] in {_PROJECT}: {error}.", path=path) from error
-
-
-def _wrong(name: str, text: str) -> ConfigError:
-    path = f"tool.sequencer.services.{name}"
-    return ConfigError(f"[{path}] in {_PROJECT}: {text}", path=path)
-
-
-def _load(name: str, table: dict[str, Any]) -> _Service:
-    _check_name(name, "services")
-    fields = _convert(table, _Fields, f"tool.sequencer.services.{name}")
-    for entrypoint in fields.entrypoints:
-        if not _ENTRYPOINT.fullmatch(entrypoint):
-            raise _wrong(name, f"{entrypoint!r} is no entrypoint. Write module:Class.")
-    classes = [load_object(one, path="entrypoints")[1] for one in fields.entrypoints]
-    gateways = [one for one in classes if isinstance(one, type) and issubclass(one, Gateway)]
-    if gateways and len(classes) > 1:
-        raise _wrong(name, "a gateway must be the only entrypoint. Give it a table of its own.")
-    foreign = {"clientSchemas", "config"} if gateways else {"config", "configFile", "network"}
-    for key in sorted(foreign & table.keys()):
-        other = "Name the file in configFile" if gateways and key == "config" else "Remove it"
-        raise _wrong(name, f"a {'gateway' if gateways else 'state machine'} takes no {key}. {other}.")
-    machines = () if gateways else load_machines(fields.entrypoints)
-    return _Service(name, table, fields, machines, gateways[0] if gateways else None)
-
-
-def _outputs(services: Sequence[_Service]) -> dict[int, str]:
-    """Return the service that visibly emits each schema."""
-    found: dict[int, str] = {}
-    for service in services:
-        for schema, message in sent_schemas(python_machines(service.machines)).items():
-            if found.setdefault(schema, service.name) != service.name:
-                raise _wrong(
-                    service.name,
-                    f"it emits {message} (schema {schema}), and so does {found[schema]}. A schema belongs to one "
-                    "service: give each its own output classes and schema ids.",
-                )
-    return found
-
-
-def _machine_fields(service: _Service, outputs: dict[int, str], notes: list[str]) -> dict[str, object]:
-    version, names = service.fields.version, input_names(service.machines)
-    for machine in python_machines(service.machines):
+def _machine_fields(
+    entry: ServiceEntry, machines: Machines, choice: SchemaChoice, notes: list[str]
+) -> dict[str, object]:
+    names = input_names(machines)
+    for machine in python_machines(machines):
         for _, older in machine._spec.migrations:
-            if older >= version:
-                raise _wrong(
-                    service.name,
-                    f"{machine.__name__} converts the state of version {older}, so set version to {older + 1} or more.",
+            if older >= entry.version:
+                raise entry.error(
+                    f"{machine.__name__} converts the state of version {older}, so set version to {older + 1} or more."
                 )
-    handled, chosen = handled_schemas(service.machines).keys(), service.fields.client_schemas
-    for schema in chosen or ():
-        if schema in outputs or schema not in handled:
-            why = f"{outputs[schema]} emits" if schema in outputs else "no entrypoint handles"
-            raise _wrong(service.name, f"{why} schema {schema}. Remove it from clientSchemas.")
-    if chosen is None:
-        # Nothing releases a schema, so a doubtful one is left out, as in `sequencer dev`.
-        inputs = sorted(handled - outputs.keys())
-        others = emitters(file for file in project_files(()) if file.is_relative_to(Path.cwd()))
-        chosen = [schema for schema in inputs if names.get(schema) not in others]
-        notes += [
-            f"Clients of {service.name} may not send {names[schema]}, because {others[names[schema]]} seems to emit "
-            f"it. If they do, add clientSchemas = {sorted([*chosen, schema])} to its table in {_PROJECT}."
-            for schema in inputs
-            if schema not in chosen
-        ]
+    for why in choice.refused.values():
+        raise entry.error(f"{why}. Remove it from clientSchemas.")
+    notes += [
+        f"Clients of {entry.name} may not send {names[schema]}, because {emitter} seems to emit it. If they do, add "
+        f"clientSchemas = {sorted([*choice.chosen, schema])} to its table in {PROJECT_FILE}."
+        for schema, emitter in choice.doubtful.items()
+    ]
     return {
-        "version": version,
-        "clientSchemas": [Commented(schema, names.get(schema, "")) for schema in sorted(set(chosen))],
+        "version": entry.version,
+        "clientSchemas": [Commented(schema, names.get(schema, "")) for schema in choice.chosen],
     }
 
 
-def _gateway_fields(
-    service: _Service, gateway: type[Gateway], notes: list[str], resources: list[str]
-) -> dict[str, object]:
-    name, file, network = service.name, service.fields.config_file, service.fields.network
-    if (gateway.config_type is None) != (file is None):
-        step = (
-            f'needs a configuration. Add configFile = "{name}.toml"'
-            if file is None
-            else "takes no configFile"
+def _reader_fields(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> dict[str, object]:
+    reader, config = load_object(entry.entrypoint, path="entrypoint")[1], entry.read_config()
+    if not (isinstance(reader, type) and issubclass(reader, Reader)):
+        raise entry.error(f"{entry.entrypoint} is not a reader. Derive the class from Reader.")
+    text = toml_text(config)
+    variables: list[dict[str, Any]] = entry.read("env", _TABLES, [])
+    named = {one.get("name") for one in variables}
+    may_have_all = has_secrets or "envFrom" in entry.table
+    needed = sorted({*re.findall(r"\$\{(\w+)\}", text), *entry.needs})
+    if not may_have_all and (missing := [name for name in needed if name not in named]):
+        notes.append(
+            f"The pods of {entry.name} need {', '.join(missing)}. Add env or envFrom to its table in {PROJECT_FILE}, "
+            "or use --secret."
         )
-        raise _wrong(name, f"{gateway.__name__} {step}.")
+    # The variables have their values only in a pod, so a configuration that needs some cannot be checked here.
+    if not needed:
+        try:
+            make_reader(reader, config)
+        except ConfigError as error:
+            raise entry.error(str(error)) from error
+    database = str(config.get("database", ""))
+    used = re.findall(r"\$\{(\w+)", database)
+    if issubclass(reader, Projection) and not any(may_have_all or one in {*named, *needed} for one in used):
+        _note_sqlite(entry, expand_variables(database, {}), notes)
+    return {"kind": "Reader", **({"config": _config_text(entry)} if config else {})}
+
+
+def _note_sqlite(entry: EdgeEntry, database: str, notes: list[str]) -> None:
+    if re.match(r"sqlite:///[^/]", database):
+        notes.append(
+            f"The pods of {entry.name} cannot write {database}, because their directory is read-only. Name PostgreSQL "
+            "in its configuration, or leave database empty for a file in its volume."
+        )
+    elif not database and "state" not in entry.table:
+        notes.append(
+            f"Each pod of {entry.name} would have an SQLite file of its own, and lose it. Add replicas = 1 and "
+            f'state = {{type = "Claim", size = "1Gi"}} to its table in {PROJECT_FILE}, or use PostgreSQL.'
+        )
+
+
+def _config_text(entry: EdgeEntry) -> str:
+    config = entry.config or {}
+    return (read_text_file(Path(config)) if isinstance(config, str) else toml_text(config)) or "\n"
+
+
+def _gateway_fields(entry: EdgeEntry, notes: list[str], resources: list[str]) -> dict[str, object]:
+    name, given_config = entry.name, entry.config
+    network: dict[str, Any] | bool = entry.read("network", dict[str, Any] | bool, default=True)
+    key = "config" if "entrypoint" in entry.table else "configFile"
+    gateway = load_object(entry.entrypoint, path="entrypoint")[1]
+    if isinstance(gateway, type) and issubclass(gateway, StateMachine) and key == "configFile":
+        raise entry.error(f"a state machine takes no {key if given_config else 'network'}. Remove it.")
+    if not (isinstance(gateway, type) and issubclass(gateway, Gateway)):
+        raise entry.error(f"{entry.entrypoint} is not a gateway. Derive the class from Gateway.")
+    if (gateway.config_type is None) != (given_config is None):
+        step = (
+            f'needs a configuration. Add {key} = "{name}.toml"' if given_config is None else f"takes no {key}"
+        )
+        raise entry.error(f"{gateway.__name__} {step}.")
     fields: dict[str, object] = {"kind": "Gateway"}
-    config = None
-    if gateway.config_type is not None and file is not None:
-        config = read_config(Path(file), gateway.config_type)
-        if isinstance(config, FixConfig):
-            resources.append(_config_map(name, Path(file), config))
-            fields |= _fix_fields(service, gateway, config, notes)
+    config, file = None, given_config if isinstance(given_config, str) else f"its {key}"
+    if gateway.config_type is not None:
+        if isinstance(given_config, dict):
+            config = convert_config(
+                given_config, gateway.config_type, f"{key} of [{entry.path}] in {PROJECT_FILE}"
+            )
         else:
-            fields["config"] = read_text_file(Path(file)) or "\n"
+            config = read_config(Path(file), gateway.config_type)
+        if isinstance(config, FixConfig):
+            resources.append(_config_map(entry, config))
+            fields |= _fix_fields(entry, gateway, config, notes)
+        else:
+            fields["config"] = _config_text(entry)
     if network is False:
         return fields
     given = {} if network is True else dict(sorted(network.items()))
@@ -277,50 +277,57 @@ def _gateway_fields(
     if port is None and not given:
         notes.append(
             f"No Kubernetes service leads to {name}, because its configuration has no port. Add network = {{port = "
-            f"8080}} to its table in {_PROJECT}, or network = false if it has no clients."
+            f"8080}} to its table in {PROJECT_FILE}, or network = false if it has no clients."
         )
         return fields
     if port not in _PORTS:
-        raise _wrong(
-            name, "set the port of its clients, from 1024 to 65535, in its configuration or in network.port."
+        raise entry.error(
+            "set the port of its clients, from 1024 to 65535, in its configuration or in network.port."
         )
     if port == _METRICS_PORT:
-        raise _wrong(name, f"each pod serves its metrics at port {port}. Give the clients another one.")
+        raise entry.error(f"each pod serves its metrics at port {port}. Give the clients another one.")
     if "port" not in given and _is_loopback(host := getattr(config, "host", "")):
-        raise _wrong(
-            name, f'no client reaches {host} in a pod. Set host = "0.0.0.0" in {file}, or network = false.'
+        raise entry.error(
+            f'no client reaches {host} in a pod. Set host = "0.0.0.0" in {file}, or network = false.'
         )
     return fields | {"network": {"port": port, **given}}
 
 
-def _config_map(name: str, file: Path, config: FixConfig) -> str:
+def _config_map(entry: EdgeEntry, config: FixConfig) -> str:
+    if not isinstance(entry.config, str):
+        raise entry.error(
+            f'a FIX gateway needs its configuration in a file. Write config = "{entry.name}.toml".'
+        )
     try:
-        data = fix_files(file, config)
+        data = fix_files(Path(entry.config), config)
     except ValueError as error:
-        raise _wrong(name, str(error)) from error
+        raise entry.error(str(error)) from error
     return yaml_text(
-        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{name}-files"}, "data": data}
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{entry.name}-files"}, "data": data}
     )
 
 
 def _fix_fields(
-    service: _Service, gateway: type[Gateway], config: FixConfig, notes: list[str]
+    entry: Entry, gateway: type[Gateway], config: FixConfig, notes: list[str]
 ) -> dict[str, object]:
-    name, own = service.name, service.fields
-    network = own.network if isinstance(own.network, dict) else {}
+    name, network = entry.name, entry.table.get("network")
+    network = network if isinstance(network, dict) else {}
     is_masked = (
         network.get("type", "ClusterIP") != "ClusterIP" and network.get("externalTrafficPolicy") != "Local"
     )
     if is_masked and any(one.allow is not None for one in config.counterparties.values()):
         notes.append(
             f"The allow-lists of {name} would see the addresses of Kubernetes nodes, and not those of clients. Add "
-            f'externalTrafficPolicy = "Local" to its network in {_PROJECT}.'
+            f'externalTrafficPolicy = "Local" to its network in {PROJECT_FILE}.'
         )
     fields: dict[str, object] = {
-        "args": ["--config", f"{MOUNT_PATH}/{CONFIG_KEY}", *own.args],
-        "mounts": [{"configMap": f"{name}-files", "path": MOUNT_PATH, "live": True}, *own.mounts],
+        "args": ["--config", f"{MOUNT_PATH}/{CONFIG_KEY}", *entry.read("args", list[str], [])],
+        "mounts": [
+            {"configMap": f"{name}-files", "path": MOUNT_PATH, "live": True},
+            *entry.read("mounts", _TABLES, []),
+        ],
     }
-    if "publish" not in service.table:
+    if "publish" not in entry.table:
         fields["publish"] = [Commented(*sent) for sent in sorted(sent_schemas([gateway]).items())]
     return fields
 
@@ -339,5 +346,5 @@ def _resource(kind: str, name: str, spec: dict[str, Any]) -> str:
         )
     except TypeError as error:
         raise ConfigError(
-            f"The table of {name} in {_PROJECT}: {error}. Put it in quotes.", path=name
+            f"The table of {name} in {PROJECT_FILE}: {error}. Put it in quotes.", path=name
         ) from error
