@@ -18,7 +18,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from sequencer._project import PROJECT_FILE, EdgeEntry, ProgramEntry, Project, read_project
-from sequencer.errors import ConfigError, RefusedError, RetryableError
+from sequencer.errors import ConfigError, RefusedError, RejectedError, RetryableError
 from sequencer.local._dev_edges import EdgeSupervisor, GatewaySupervisor, ProgramSupervisor, ReaderSupervisor
 from sequencer.local._dev_schemas import SchemaKeeper
 from sequencer.local._dev_service import ServiceSupervisor, directory_option
@@ -28,8 +28,8 @@ from sequencer.local.events import DevEvent, ProjectNotice, ProjectNoticeKind
 from sequencer.node.status import NodeStatus
 
 _LOOK_EVERY_S: Final = 0.2
-_CHECK_PATIENCE_S: Final = 10.0
-_START_PATIENCE_S: Final = 30.0
+_CHECK_PATIENCE_S: Final = 20.0
+_START_PATIENCE_S: Final = 40.0
 """Longest waits of the others for the check of a service, and for its first answer."""
 
 
@@ -168,6 +168,14 @@ class ProjectSupervisor:
         return not missing
 
     def _announce(self) -> None:
+        readers = [name for name, one in self._edges.items() if isinstance(one, ReaderSupervisor)]
+        try:
+            if self._services or readers:
+                self._cluster.admin.expect(services=[*self._services], readers=readers)
+        except RejectedError as error:
+            self._notify(
+                "not_announced", f"{error}\nEach service misses the messages before its own first start."
+            )
         self._is_announced = True
 
     def _report_removal(self, kind: str, name: str) -> None:
