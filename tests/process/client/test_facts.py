@@ -79,7 +79,9 @@ async def play(cluster):
         successor = await role_of(client, second)
         with pytest.raises(NotActiveError):
             await facts.store_cursor("report", **own)
-        assert await facts.store_cursor("report", **successor) > token
+        assert await facts.store_cursor("report", **successor, data=b"source:7") > token
+        (shown,) = (await asyncio.to_thread(lambda: cluster.admin(cluster.leader()).status())).readers
+        assert shown.is_source and 0 < shown.vacant_ns <= shown.reported_ns
         rewind = (await asyncio.to_thread(order, cluster, "rewind", token))["facts"]["position"]
         with pytest.raises(RejectedError, match="reader_rewound"):
             await facts.store_cursor("report", **successor)

@@ -157,6 +157,8 @@ def test_a_rebuild_is_ordered_only_if_the_reader_can_get_the_log(stage, tmp_path
         wait_for(lambda: stage.admin.readers()[0].status.held_from is None or None, "the end of its hold")
         assert "knows no store" in stage.say(*rebuild, code=1)
         assert "no store has the log from 0" in stage.say(*rebuild, "--store", empty, code=1)
+        # As in a restored cluster without an archiver, the store has the log but no hold.
+        stage.admin.backup.release_hold()
         stage.say(*rebuild, "--store", store)
         stage.wait_for_lines(1, 2)
         stage.say(*rebuild, "--from", second)
