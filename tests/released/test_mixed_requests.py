@@ -23,7 +23,7 @@ from sequencer.service.echo import ECHO_ANSWER, ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from sequencer_operator.node_admin import NodeAdmin
 from sequencer_operator.plan.facts import NodeFacts
-from support.machines.typed import Divide, Quotient, Rest
+from support.machines.typed import Divide, Doubled, Quotient, Rest
 from support.processes.dev_cluster import WAIT_S, wait_for
 from support.processes.leadership import hand_over
 from support.processes.services import ReplicaProcess
@@ -138,8 +138,10 @@ def test_replicas_in_rust_of_all_builds_give_the_same_answers(
 
 def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) -> None:
     replica = ReplicaProcess(cluster, "divider", 1, machine="support.machines.typed:Divider", schemas=(801,))
-    with replica, cluster.client() as client, client.open_session("caller") as session:
+    doubler = ReplicaProcess(cluster, "doubler", 1, machine="support.machines.typed:Doubler", schemas=())
+    with replica, doubler, cluster.client() as client, client.open_session("caller") as session:
         replica.wait_until_ready()
+        doubler.wait_until_ready()
         # One session meets leaders with and without filters, in both orders.
         for leader in (1, 3, 2):
             cluster.hand_over(leader)
@@ -156,5 +158,9 @@ def test_calls_are_answered_under_a_leader_of_each_build(cluster: MixedCluster) 
                 timeout_s=WAIT_S,
             )
             assert rest == Rest(1)
+            chained = session.call(
+                "doubler", Divide(leader, 1), Doubled, through=["divider"], timeout_s=WAIT_S
+            )
+            assert chained == Doubled(2 * leader)
             with pytest.raises(NoAnswerError, match="with schema 803"):
                 session.call("divider", Divide(7, 2), Divide, timeout_s=WAIT_S)

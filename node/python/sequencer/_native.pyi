@@ -446,6 +446,8 @@ class ServiceClock:
     def __new__(cls) -> Self: ...
     def timers(self) -> tuple[list[tuple[int, int, int, bytes]], int]:
         """Return number, due time, kind and payload of each timer, by number; and the number that the next one gets."""
+    def first_due_ns(self, at_least_ns: int) -> int | None:
+        """Return the earliest due time from this time on; None without such a timer."""
     def load(self, timers: list[tuple[int, int, int, bytes]], next_number: int) -> None:
         """Replace all timers."""
 
@@ -805,10 +807,13 @@ _Purpose: TypeAlias = Literal["leader", "reader"]
 _Why: TypeAlias = tuple[str, str, bool, bytes]
 # Events that `poll` returns. The documentation of the Rust enum `Event` says when each occurs. Numbers of messages are
 # those that `publish` returned.
-# service, schema id and version of the message, whether it is a query, whether it takes early answers, their schemas
-_Route: TypeAlias = tuple[int, int, int, bool, bool, Sequence[int]]
+# service, schema id and version of the message, whether it is a query, whether it takes early answers, their schemas,
+# the other services of a chain
+_Route: TypeAlias = tuple[int, int, int, bool, bool, Sequence[int], Sequence[int]]
 # number and position of the message, schema id, schema version, payload, whether it ends the call
 _CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool]
+# position, service and schema id of an output
+_Link: TypeAlias = tuple[Position, int, int]
 _Event: TypeAlias = (
     # purpose, node, address
     tuple[Literal["connected"], _Purpose, NodeId, str]
@@ -832,6 +837,8 @@ _Event: TypeAlias = (
     | tuple[Literal["calls_answered"], list[_CallAnswer]]
     # number and position of the message, reason, schema of the last output if the reason is `passed`
     | tuple[Literal["call_ended"], int, Position | None, str, int | None]
+    # number and position of the message, reason, newest output, one bit for each service that has not passed it
+    | tuple[Literal["chain_ended"], int, Position, str, _Link | None, int]
     # term of the leader that accepts outputs
     | tuple[Literal["outputs_wanted"], Term]
     # output sequence of the first refused output
@@ -960,7 +967,8 @@ class Client:
 
         The event `calls_answered` has each output with an accepted schema, or without a schema. With `takes_first`, the
         first accepted one ends the call. Otherwise `cancel_call` or the event `call_ended` does. Its reason is
-        `timed_out`, `passed`, `position_unknown`, `dropped`, or one of `subscription_ended`.
+        `timed_out`, `passed`, `position_unknown`, `dropped`, or one of `subscription_ended`. For a route with a chain,
+        `chain_ended` replaces the first two, and adds `too_long`.
         """
 
     def cancel_call(self, number: int) -> Position | None:

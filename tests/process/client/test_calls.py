@@ -12,7 +12,6 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-import msgspec
 import pytest
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
@@ -173,17 +172,14 @@ def test_the_asyncio_client_takes_early_answers(cluster):
     assert asyncio.run(story()) == list(map(Quotient, range(10)))
 
 
-def test_the_end_of_a_chain_is_read_with_a_subscription(cluster, session):
+def test_a_call_follows_a_chain_only_on_request(cluster, session):
     machine = "support.machines.typed:Doubler"
-    with (
-        ReplicaProcess(cluster, "doubler", 1, machine=machine, schemas=()) as doubler,
-        connect(cluster) as client,
-    ):
+    with ReplicaProcess(cluster, "doubler", 1, machine=machine, schemas=()) as doubler:
         doubler.wait_until_ready()
-        with pytest.raises(NoAnswerError, match=r"only a direct output.*`subscribe`"):
+        with pytest.raises(NoAnswerError, match="name it in `through`"):
             session.call("doubler", Divide(4, 1), Doubled, timeout_s=WAIT_S)
-        with client.subscribe(session.publish(Divide(21, 1)), schemas=[Doubled]) as frames:
-            assert msgspec.msgpack.decode(next(frames).payload, type=Doubled) == Doubled(42)
+        answer = session.call("doubler", Divide(21, 1), Doubled, through=["divider"], timeout_s=WAIT_S)
+        assert answer == Doubled(42)
 
 
 @pytest.mark.parametrize("kind", [KeyboardInterrupt, SystemExit, asyncio.CancelledError])

@@ -23,7 +23,7 @@ from sequencer.errors import FailedError, NoAnswerError, NotAuthorizedError, Ref
 from sequencer.local.setup import free_ports
 from sequencer.types import FrameKind, Position, service_id
 from sequencer_operator.certificates import new_authority
-from support.machines.typed import Divide, Quotient
+from support.machines.typed import Divide, Doubled, Quotient
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
 from support.processes.load import Load
 from support.processes.secure_cluster import Certificates, SecureCluster
@@ -34,6 +34,9 @@ RULES = """
 monitor = {monitor = true}
 desk = {publish = [801], read = ["divider"]}
 feed = {publish = [0]}
+chain = {publish = [801], read = ["divider", "doubler"]}
+half = {publish = [801], read = ["doubler"]}
+doubler = {run = "doubler", read = "all", publish = [806]}
 stranger = {publish = [801], read = ["other"]}
 divider = {run = "divider", read = "all", publish = [802, 803], register = [801]}
 """
@@ -196,6 +199,27 @@ def test_calls_and_filters_show_nothing_that_read_hides(cluster: SecureCluster) 
 
         for early in (False, True):
             wait_for(partial(position, early), "a call that is acknowledged within its timeout")
+
+
+def test_a_chain_is_followed_only_through_services_that_the_caller_may_read(cluster: SecureCluster) -> None:
+    wrap = ("env", f"SEQUENCER_TLS_DIR={cluster.certificates.write('doubler')}", "SEQUENCER_PUBLISH=806")
+    machine = "support.machines.typed:Doubler"
+
+    def call(identity: str, timeout_s: float) -> Doubled | str | None:
+        with client(cluster, identity) as caller, caller.open_session(f"{identity}/1") as session:
+            try:
+                return session.call(
+                    "doubler", Divide(4, 1), Doubled, through=["divider"], timeout_s=timeout_s
+                )
+            except NoAnswerError as error:
+                return error.position and str(error)
+
+    with ReplicaProcess(cluster, "doubler", 1, machine=machine, schemas=(), wrap=wrap) as doubler:
+        doubler.wait_until_ready()
+        assert call("chain", WAIT_S) == Doubled(8)
+        text = str(wait_for(partial(call, "half", 1.0), "a call that is acknowledged within its timeout"))
+    assert "has caused no output" in text
+    assert "divider. See `sequencer service status`. If all services are up to date, check that this" in text
 
 
 def test_a_client_keeps_the_identity_that_the_variable_had_at_its_start(

@@ -241,7 +241,7 @@ class TestTimers:
         log.publish(Remind("a", 10))
         log.advance(9.999)
         assert service.outputs == []
-        due = log.advance(5)
+        due = log.advance(5, jump=True)
         assert service.outputs == [Reminder("a", round(14.999 * SECOND_NS), 0)]
         assert [frame.cause for frame in log.frames if frame.kind is FrameKind.OUTPUT] == [due]
         log.check()

@@ -6,6 +6,8 @@
 //! 3. A call ends when the subscription reports that the service has passed its position.
 //! 4. A node acknowledges a message before it sends the outputs, except for a message that was sent again. The subscription then begins again.
 //! 5. The subscription ends when there was no call for a while.
+//! 6. A call may name further services. Then each output that it gets is a further cause for all of them, and step 3 applies to all services and causes.
+//!    Outputs of other services are not followed: nothing would tell when they are complete, so the result would depend on timing.
 //!
 //! Invariant: the caller gets each answer once and in the order of the log, and no end of a call before all of its answers, however often frames are read.
 //! Invariant: the subscription begins only while the session is open, so the leader has proved that its log contains the acknowledged messages.
@@ -16,6 +18,7 @@ use std::time::Duration;
 use sequencer_protocol::{Content, EndReason, Filter, Positions};
 use sequencer_wire::{Frame, Position};
 
+use crate::chain::{CHAIN_OUTPUTS_MAX, ChainEnd, ChainStop, Link};
 use crate::event::Event;
 use crate::session::{Session, State};
 
@@ -28,14 +31,22 @@ const ASK_AGAIN_NS: u64 = 20_000_000;
 pub struct Expected {
     /// Service that answers.
     pub service: u32,
+    /// The other services of a chain, at most [`crate::THROUGH_MAX`]; they may answer too. Empty for a direct answer.
+    pub through: Vec<u32>,
     /// Schemas of the accepted answers.
     pub schemas: Vec<u16>,
     /// The first accepted answer ends the call. Otherwise the caller selects one, and cancels the call.
     pub takes_first: bool,
-    /// With `takes_first`, an early answer ends the call too; see [`Event::Early`].
+    /// With `takes_first`, an early answer ends the call too, unless it has a chain; see [`Event::Early`].
     pub is_early: bool,
     /// Limit for message and answer together; `None` for none.
     pub timeout: Option<Duration>,
+}
+
+impl Expected {
+    fn services(&self) -> impl Iterator<Item = u32> {
+        std::iter::once(self.service).chain(self.through.iter().copied())
+    }
 }
 
 /// Why a call has ended without its final answer.
@@ -48,6 +59,8 @@ pub enum CallEnd {
         /// Schema of the last one; `None` if the service has sent nothing.
         last_schema: Option<u16>,
     },
+    /// Replaces the two reasons above for an acknowledged call with a chain.
+    Chain(ChainEnd),
     /// The message is in the log, but the leader no longer knows where.
     PositionUnknown,
     /// The log cannot be read at the message.
@@ -62,8 +75,9 @@ struct Call {
     deadline_ns: Option<u64>,
     /// `None` until the acknowledgement.
     position: Option<Position>,
-    /// Position and schema of its newest output.
-    last_output: Option<(Position, u16)>,
+    last_output: Option<Link>,
+    /// Positions of the outputs of its chain, ascending.
+    links: Vec<Position>,
 }
 
 /// The subscription of the calls.
@@ -90,7 +104,7 @@ pub(crate) enum Reading {
 pub(crate) struct Calls {
     /// By the number of the record. Acknowledged calls come first, in the order of their positions.
     calls: BTreeMap<u64, Call>,
-    /// Numbers of the acknowledged calls, by service and position.
+    /// Numbers of the acknowledged calls, by each service and cause whose outputs may still follow.
     by_cause: BTreeMap<(u32, Position), u64>,
     deadlines: BTreeSet<(u64, u64)>,
     /// Records with lower numbers have left the window.
@@ -117,7 +131,9 @@ impl Calls {
     }
 
     /// Waits for the answer to the record with this number, which was just published.
-    pub(crate) fn push(&mut self, number: u64, expected: Expected, now_ns: u64) {
+    pub(crate) fn push(&mut self, number: u64, mut expected: Expected, now_ns: u64) {
+        // Early answers are in order only for each cause, so the first one of a chain might not be the first in the log.
+        expected.is_early &= expected.through.is_empty();
         let deadline_ns =
             expected.timeout.and_then(|timeout| now_ns.checked_add(timeout.as_nanos().try_into().ok()?));
         self.deadlines.extend(deadline_ns.map(|deadline_ns| (deadline_ns, number)));
@@ -125,7 +141,8 @@ impl Calls {
             self.wants_early = true;
             self.reader.iter_mut().for_each(|reader| reader.is_stale = true);
         }
-        self.calls.insert(number, Call { expected, deadline_ns, position: None, last_output: None });
+        let call = Call { expected, deadline_ns, position: None, last_output: None, links: Vec::new() };
+        self.calls.insert(number, call);
         self.idle_since_ns = None;
     }
 
@@ -135,8 +152,23 @@ impl Calls {
         if let Some(deadline_ns) = call.deadline_ns {
             self.deadlines.remove(&(deadline_ns, number));
         }
-        self.by_cause.remove(&(call.expected.service, call.position?));
+        for cause in call.position.iter().chain(&call.links) {
+            for service in call.expected.services() {
+                self.by_cause.remove(&(service, *cause));
+            }
+        }
         call.position
+    }
+
+    /// Returns the state of a call's chain; `None` without a chain, or before the acknowledgement.
+    fn chain_end(&self, number: u64, stop: ChainStop) -> Option<ChainEnd> {
+        let call = self.calls.get(&number).filter(|call| !call.expected.through.is_empty())?;
+        // A service passes causes in their order, so the newest one decides.
+        let cause = call.links.last().copied().or(call.position)?;
+        let bits =
+            call.expected.services().map(|service| u32::from(self.by_cause.contains_key(&(service, cause))));
+        let behind = bits.enumerate().map(|(index, bit)| bit << index).sum();
+        Some(ChainEnd { stop, newest: call.last_output, behind })
     }
 
     fn end(&mut self, number: u64, why: CallEnd, on_event: &mut dyn FnMut(Event<'_>)) {
@@ -184,7 +216,9 @@ impl Calls {
                 continue;
             }
             call.position = Some(position);
-            self.by_cause.insert((call.expected.service, position), number);
+            for service in call.expected.services() {
+                self.by_cause.insert((service, position), number);
+            }
             if let Some(reader) = &mut self.reader {
                 reader.is_stale |= reader.start.is_none_or(|start| position < start.max(reader.horizon));
             }
@@ -192,17 +226,23 @@ impl Calls {
     }
 
     fn on_output(&mut self, frame: &Frame<'_>, on_event: &mut dyn FnMut(Event<'_>)) {
-        let (position, schema_id) = (frame.fields.cause, frame.fields.schema_id);
-        let Some(&number) = self.by_cause.get(&(frame.fields.source_id, position)) else { return };
+        let (service, schema_id) = (frame.fields.source_id, frame.fields.schema_id);
+        let Some(&number) = self.by_cause.get(&(service, frame.fields.cause)) else { return };
         let call = self.calls.get_mut(&number).expect("the index names calls");
+        let position = call.position.expect("the index names acknowledged calls");
         // A stale subscription may have passed earlier outputs of the call.
         let is_stale = self.reader.as_ref().is_some_and(|reader| reader.is_stale);
-        if is_stale || call.last_output.is_some_and(|(at, _)| frame.at <= at) {
+        if is_stale || call.last_output.is_some_and(|last| frame.at <= last.at) {
             return;
         }
-        call.last_output = Some((frame.at, schema_id));
+        call.last_output = Some(Link { at: frame.at, service, schema_id });
         let is_accepted = call.expected.schemas.contains(&schema_id);
         let is_last = is_accepted && call.expected.takes_first;
+        if !is_last && !call.expected.through.is_empty() {
+            call.links.push(frame.at);
+            self.by_cause.extend(call.expected.services().map(|service| ((service, frame.at), number)));
+        }
+        let is_too_long = !is_last && call.links.len() > CHAIN_OUTPUTS_MAX;
         if is_last {
             self.remove(number);
         }
@@ -211,6 +251,9 @@ impl Calls {
             let content =
                 Content { schema_id, schema_version: frame.fields.schema_version, payload: frame.payload };
             on_event(Event::CallAnswered { number, position, content, is_last });
+        }
+        if is_too_long && let Some(end) = self.chain_end(number, ChainStop::TooLong) {
+            self.end(number, CallEnd::Chain(end), on_event);
         }
     }
 
@@ -231,11 +274,18 @@ impl Calls {
 
     fn on_passed(&mut self, service: u32, before: Position, on_event: &mut dyn FnMut(Event<'_>)) {
         while self.reader.as_ref().is_some_and(|reader| !reader.is_stale)
-            && let Some((_, &number)) =
+            && let Some((&key, &number)) =
                 self.by_cause.range((service, Position::START)..(service, before)).next()
         {
-            let last_schema = self.calls[&number].last_output.map(|(_, schema)| schema);
-            self.end(number, CallEnd::Passed { last_schema }, on_event);
+            self.by_cause.remove(&key);
+            let why = match self.chain_end(number, ChainStop::Passed) {
+                Some(end) if end.behind != 0 => continue,
+                Some(end) => CallEnd::Chain(end),
+                None => CallEnd::Passed {
+                    last_schema: self.calls[&number].last_output.map(|last| last.schema_id),
+                },
+            };
+            self.end(number, why, on_event);
         }
     }
 
@@ -269,7 +319,8 @@ impl Calls {
             self.end(number, CallEnd::Dropped, on_event);
         }
         while let Some(&(_, number)) = self.deadlines.first().filter(|first| first.0 <= now_ns) {
-            self.end(number, CallEnd::TimedOut, on_event);
+            let why = self.chain_end(number, ChainStop::TimedOut).map_or(CallEnd::TimedOut, CallEnd::Chain);
+            self.end(number, why, on_event);
         }
     }
 
@@ -310,6 +361,11 @@ impl Calls {
     pub(crate) fn on_unsubscribed(&mut self) {
         self.reader = None;
         self.wants_early &= !self.calls.is_empty();
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.by_cause.is_empty()
     }
 
     /// Next deadline of [`Self::expire`].

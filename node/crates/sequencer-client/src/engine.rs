@@ -9,6 +9,7 @@ use sequencer_protocol::{
 use sequencer_wire::{ClusterVersion, LogEnd, PAYLOAD_BYTES_MAX, Position};
 
 use crate::calls::{Calls, Expected, Reading};
+use crate::chain::THROUGH_MAX;
 use crate::commands::Commands;
 use crate::connection_state::{ConnectionState, Plan};
 use crate::error::{ClientError, Disconnect};
@@ -121,6 +122,15 @@ impl Engine {
     ) -> Result<u64, ClientError> {
         if self.is_caller_subscribed() {
             return Err(ClientError::Subscribed);
+        }
+        if expected.through.len() > THROUGH_MAX {
+            let (found, most) = (expected.through.len() as u64, THROUGH_MAX as u64);
+            return Err(ClientError::Setting {
+                field: "the number of services in `through`",
+                found,
+                least: 0,
+                most,
+            });
         }
         let number = self.publish(record, if is_query { expected.service } else { 0 })?;
         self.calls.push(number, expected, now_ns);

@@ -6,6 +6,7 @@
 
 mod acknowledgement;
 mod calls;
+mod chain;
 mod client;
 mod commands;
 mod connection;
@@ -30,6 +31,7 @@ mod subscription;
 mod tests;
 
 pub use calls::{CallEnd, Expected};
+pub use chain::{CHAIN_OUTPUTS_MAX, ChainEnd, ChainStop, Link, THROUGH_MAX};
 pub use client::Client;
 pub use environment::{Os, System};
 pub use error::{ClientError, Disconnect};

@@ -4,6 +4,7 @@
 
 mod bench;
 mod calls;
+mod chains;
 mod connections;
 mod node;
 mod outputs;

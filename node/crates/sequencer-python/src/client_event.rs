@@ -7,7 +7,7 @@ use std::vec::Drain;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyString, PyTuple};
-use sequencer_client::{CallEnd, Disconnect, Event, Purpose, Refusal};
+use sequencer_client::{CallEnd, ChainEnd, ChainStop, Disconnect, Event, Purpose, Refusal};
 
 /// Events of one poll. Large values are copied into a single buffer, which is reused.
 #[derive(Default)]
@@ -358,6 +358,16 @@ fn tuple<'py>(
             let (reason, last_schema) = match why {
                 CallEnd::TimedOut => ("timed_out", None),
                 CallEnd::Passed { last_schema } => ("passed", last_schema),
+                CallEnd::Chain(ChainEnd { stop, newest, behind }) => {
+                    let reason = match stop {
+                        ChainStop::TimedOut => "timed_out",
+                        ChainStop::Passed => "passed",
+                        ChainStop::TooLong => "too_long",
+                    };
+                    let newest = newest.map(|link| (link.at.0, link.service, link.schema_id));
+                    let name = intern!(py, "chain_ended");
+                    return any((name, number, position, word(py, reason), newest, behind).into_pyobject(py));
+                }
                 CallEnd::PositionUnknown => ("position_unknown", None),
                 CallEnd::Unreadable(reason) => (reason.into(), None),
                 CallEnd::Dropped => ("dropped", None),

@@ -5,7 +5,7 @@ decodes the caller's own answer, and words the errors. A call has one future, an
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -36,11 +36,15 @@ if TYPE_CHECKING:
     from typing_extensions import TypeForm
 
     from sequencer._native import _CallAnswer as CallAnswer
+    from sequencer._native import _Link as Link
 
 NO_CHECK: Final = 0
 """A query needs no check of its service, because the leader refuses it for an unknown one."""
+_THROUGH_MAX: Final = 31
+"""`THROUGH_MAX` of sequencer-client."""
 
 Where: TypeAlias = Callable[[Any], bool] | None
+Through: TypeAlias = Sequence[int | str]
 
 
 class Route:
@@ -48,7 +52,8 @@ class Route:
 
     Attributes:
         native: The route as the native client takes it.
-        checked: Id of the service that the session has to check first, or `NO_CHECK`.
+        services: The called service, and the other ones of its chain.
+        checked: Stands for the services that the session has to check first: their ids, or `NO_CHECK`.
         encode: Checks and encodes a message.
     """
 
@@ -59,13 +64,18 @@ class Route:
         answer: "TypeForm[Any]",
         is_query: bool,
         early: bool,
+        through: Through = (),
     ) -> None:
         self.service, self.is_query, self._answer = service, is_query, answer
         self._decoders = answer_decoders(answer)
         schema_id, version, self.encode = encoding_of(kind)
-        with addressing(service) as number:
-            self.native = number, schema_id, version, is_query, early, tuple(key[0] for key in self._decoders)
-        self.checked = NO_CHECK if is_query else number
+        self.services = (service, *through)
+        number, *others = map(_id_of, self.services)
+        if len(others) > _THROUGH_MAX:
+            raise RejectedError(f"`through` has {len(others)} services, but takes at most {_THROUGH_MAX}.")
+        schemas = tuple(key[0] for key in self._decoders)
+        self.native = number, schema_id, version, is_query, early, schemas, tuple(others)
+        self.checked = NO_CHECK if is_query else (number, *others) if others else number
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
     def read(self, answer: "CallAnswer", where: Where) -> object:
@@ -122,6 +132,34 @@ class Route:
         )
         return NoAnswerError(text, position=position)
 
+    def chain_ended(
+        self, reason: str, timeout_s: float | None, position: Position, newest: "Link | None", behind: int
+    ) -> SequencerError:
+        """Return the error for a chain without the answer; the arguments are those of the event `chain_ended`."""
+        names = {_id_of(service): str(service) for service in reversed(self.services)}
+        if newest is None:
+            end = f"The message at {position} has caused no output in {', '.join(reversed(names.values()))}"
+        else:
+            end = (
+                f"The chain from {position} ends with schema {newest[2]} of {names[newest[1]]} at {newest[0]}"
+            )
+        if reason == "timed_out":
+            late = dict.fromkeys(str(one) for index, one in enumerate(self.services) if behind >> index & 1)
+            text = (
+                f"{self._what} within {timeout_s} s. {end} so far, and waits for {', '.join(late)}. See `sequencer "
+                "service status`. If all services are up to date, check that this identity may read their outputs."
+            )
+            return NoAnswerError(text, position=position)
+        if reason == "too_long":
+            text = f"{end} so far, and is too long to follow. Check whether services answer each other in a loop."
+        else:
+            text = (
+                f"{end}. If another service handles that, add it to `through`. Otherwise, request the class of the "
+                "last output too, as in `Accepted | Refused`."
+            )
+        kind = "unknown_query" if newest is None else "unexpected_answer"
+        return self.unanswered(RejectedError(text, kind=kind), position)
+
     def position_unknown(self) -> SequencerError:
         """Return the error for a message that the leader has acknowledged without a position."""
         if self.is_query:
@@ -131,11 +169,21 @@ class Route:
         return NoAnswerError(text, position=None)
 
 
+def _id_of(service: int | str) -> int:
+    with addressing(service) as number:
+        return number
+
+
 _cached_route: Final[Callable[..., Route]] = lru_cache(maxsize=1024)(Route)
 
 
 def route_of(
-    service: int | str, kind: type[msgspec.Struct], answer: "TypeForm[Any]", is_query: bool, early: bool
+    service: int | str,
+    kind: type[msgspec.Struct],
+    answer: "TypeForm[Any]",
+    is_query: bool,
+    early: bool,
+    through: Through = (),
 ) -> Route:
     """Return the route of a call.
 
@@ -143,11 +191,13 @@ def route_of(
         MisuseError: A class is not a message.
         RejectedError: No service can have this id.
     """
+    if type(through) is not tuple:
+        through = (through,) if isinstance(through, str | int) else tuple(through)
     try:
-        return _cached_route(service, kind, answer, is_query, early)
+        return _cached_route(service, kind, answer, is_query, early, through)
     except TypeError:
         # An argument cannot be hashed. The route names the mistake.
-        return Route(service, kind, answer, is_query, early)
+        return Route(service, kind, answer, is_query, early, through)
 
 
 Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"
@@ -206,6 +256,14 @@ class Calls:
             error = _error_of(reason, position, last_schema, is_query=route.is_query)
             future.set_exception(route.unanswered(error, position))
 
+    def on_chain_ended(
+        self, number: int, position: Position, reason: str, newest: "Link | None", behind: int
+    ) -> None:
+        """Handle the event `chain_ended`."""
+        if (waiter := self.waiting.pop(number, None)) is not None and not waiter[0].done():
+            future, route, _, timeout_s = waiter
+            future.set_exception(route.chain_ended(reason, timeout_s, position, newest, behind))
+
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
         for number in [number for number in self.waiting if first <= number < first + count]:
@@ -230,9 +288,8 @@ def _error_of(
     match reason:
         case "passed" if last_schema is None and not is_query:
             text = (
-                f"The service sent nothing for the input at {position}. A call returns only a direct output of the "
-                "service that handles its message. If another service comes first, read the result with `subscribe`. "
-                "Otherwise, check that this one answers this schema and version."
+                f"The service sent nothing for the input at {position}. If another service handles the message "
+                "first, name it in `through`. Otherwise, check that this one answers this schema and version."
             )
             return RejectedError(text, kind="unknown_query")
         case "passed" if last_schema is None:
@@ -241,6 +298,13 @@ def _error_of(
                 "version."
             )
             return RejectedError(text, kind="unknown_query")
+        case "passed" if not is_query:
+            text = (
+                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
+                "schema, or a union that contains it, such as `Has | NotFound`. If another service continues from "
+                "there, name it in `through`."
+            )
+            return RejectedError(text, kind="unexpected_answer")
         case "passed":
             text = (
                 f"The service answered the input at {position} with schema {last_schema}. Request the class of that "

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 import msgspec
 
 from sequencer._native import Client as NativeClient
-from sequencer.client._calls import Route, Where, route_of
+from sequencer.client._calls import Route, Through, Where, route_of
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
 from sequencer.client._service_check import ServiceCheck
@@ -272,6 +272,7 @@ class Session:
         message: msgspec.Struct,
         answer: "TypeForm[A]",
         *,
+        through: Through = (),
         where: Callable[[A], bool] | None = None,
         early: bool = False,
         timeout_s: float | None = ASK_TIMEOUT_S,
@@ -283,10 +284,12 @@ class Session:
         Args:
             service: Name or id of the service.
             answer: Class of the answer, or a union of classes: `Booked | Refused`.
+            through: The other services of a chain, in any order. The call then follows the outputs of all named
+                services, and the outputs that these cause, and takes the answer from any of them.
             where: Selects among such outputs. Timers that are due at the message have the same cause, so pass this if a
                 timer emits the same class: `where=lambda booked: booked.key == key`.
             early: Accept an early answer: the message is committed, but the output may not be yet. This saves up to
-                one sync. It has no effect with `where`.
+                one sync. It has no effect with `where` or `through`.
             timeout_s: Timeout for message and answer together.
 
         Raises:
@@ -295,7 +298,7 @@ class Session:
             MisuseError: A class is not a message.
             As `publish`.
         """
-        route = route_of(service, type(message), answer, False, early)
+        route = route_of(service, type(message), answer, False, early, through)
         payload, state = route.encode(message), self._standing
         # This repeats `_exchange`, to save a coroutine for each call.
         started = state.call_at_once(route, payload, where, timeout_s)
@@ -331,7 +334,10 @@ class Session:
         try:
             with addressing(route.service):
                 async with asyncio.timeout(timeout_s) as limit, state.room.turn():
-                    await self._check.check(route.checked)
+                    for service in () if route.checked in state.checked else route.services:
+                        with addressing(service) as service_id:
+                            await self._check.check(service_id)
+                    state.checked.add(route.checked)
                     number = await state.with_room(start)
         except TimeoutError:
             raise route.timed_out(timeout_s, None) from None

@@ -48,7 +48,7 @@ class SessionState:
         pending: Callers that wait for acknowledgements.
         calls: Callers that wait for answers.
         room: Callers that wait for room in the window.
-        checked: Ids of the services that need no check before a call. The cluster forgets no service.
+        checked: Ids of the services, and of chains, that need no check before a call. The cluster forgets no service.
         lent: The native client, while other threads may use it for direct calls.
     """
 
@@ -59,7 +59,7 @@ class SessionState:
         self.pending = Pending()
         self.calls = Calls(native)
         self.room = WindowQueue()
-        self.checked = {NO_CHECK}
+        self.checked: set[int | tuple[int, ...]] = {NO_CHECK}
         self.lent: NativeClient | None = None
         self._adopt: Callable[[int, Any], None] | None = None
         self._native: NativeClient | None = native
@@ -242,6 +242,8 @@ class SessionState:
                 return
             case ("call_ended", number, position, reason, last_schema):
                 self.calls.on_ended(number, position, reason, last_schema)
+            case ("chain_ended", number, position, reason, newest, behind):
+                self.calls.on_chain_ended(number, position, reason, newest, behind)
             case ("refused", _, 0, why):
                 self._refuse_closing(why)
             case ("refused", _, count, why):

@@ -106,6 +106,10 @@ class Kernel(Switching):
         """Number of messages and queries applied since the kernel was created."""
         return int(self._native.messages())
 
+    def first_due_ns(self, at_least_ns: int = 0) -> int | None:
+        """Return the earliest due time of a pending timer from this time on; None without such a timer."""
+        return self._machines.clock.first_due_ns(at_least_ns)
+
     def check_state(self) -> None:
         """Check that the current state can be saved, and that timers are the same on every replica.
 

@@ -27,6 +27,10 @@ _OUTPUTS_MAX = 100_000
 
 A larger number means that a state machine answers itself in an endless loop.
 """
+_TICKS_MAX = 200_000
+"""Largest number of ticks in one step of the clock. A timer for every second needs 86,400 in a day."""
+_OVERDUE_TICKS_MAX = 100
+"""Largest number of further ticks at one time. It lets time pass although a timer sets itself for the present."""
 
 
 class MemoryLeader:
@@ -176,6 +180,32 @@ class MemoryLeader:
                 self._admit(replicas.service, batch)
         for reader in self._readers:
             reader.catch_up()
+
+    def _tick(self, time_ns: int) -> Position:
+        self.time_ns = time_ns
+        at = self._append(FrameKind.TICK, b"")
+        self._settle()
+        return at
+
+    def _run_timers(self, end_ns: int) -> Position:
+        """Append a tick at each time at which a timer is due, and at `end_ns`. Return the position of the last one."""
+        at, overdue_ticks = self.end, 0
+        for _ in range(_TICKS_MAX):
+            if overdue_ticks < _OVERDUE_TICKS_MAX and self._first_due_ns(0, end_ns + 1) <= self.time_ns:
+                at, overdue_ticks = self._tick(self.time_ns), overdue_ticks + 1
+            elif self.time_ns < end_ns:
+                at, overdue_ticks = self._tick(self._first_due_ns(self.time_ns + 1, end_ns)), 0
+            else:
+                return at
+        raise RejectedError(
+            f"timers are due at more than {_TICKS_MAX} times in this step: advance by less, or pass `jump=True`"
+        )
+
+    def _first_due_ns(self, at_least_ns: int, at_most_ns: int) -> int:
+        """Return the first due time of a running service in a range, or the end of the range."""
+        kernels = (replicas.kernels[0] for replicas in self._services)
+        times = (kernel.first_due_ns(at_least_ns) for kernel in kernels if kernel.stopped is None)
+        return min([at_most_ns, *(due_ns for due_ns in times if due_ns is not None)])
 
     def _admit(self, service: int, batch: OutputBatch) -> None:
         for number, (schema_id, version, cause, payload) in enumerate(batch.records):

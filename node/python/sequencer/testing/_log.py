@@ -354,19 +354,28 @@ class MemoryLog(MemoryLeader):
         value = read_answer(service, f"the {type(query).__name__}", reply, (schema_id, version, payload))
         return QueryAnswer(value, Position(self._inputs[-1][0]), service.version, 0)
 
-    def advance(self, seconds: float = 0.0, *, ns: int = 0) -> Position:
-        """Advance the clock, and append a tick to the log, at which all due timers fire.
+    def advance(self, seconds: float = 0.0, *, ns: int = 0, jump: bool = False) -> Position:
+        """Advance the clock. Each timer of each service fires at its due time, also one that is set on the way.
+
+        The log gets a tick at each due time, and one at the end. A step of 0 appends exactly one tick.
+
+        Args:
+            jump: Append only the last tick, as after an outage. All due timers fire there, late.
+
+        Returns:
+            Position of the last tick.
 
         Raises:
             ValueError: The step is negative.
+            RejectedError: Timers are due at more than 200,000 times on the way.
+            As `publish`.
         """
         step_ns = ns + round(seconds * NS_PER_S)
         if step_ns < 0:
             raise ValueError(f"the clock of a log cannot go back: {step_ns} ns")
-        self.time_ns += step_ns
-        at = self._append(FrameKind.TICK, b"")
-        self._settle()
-        return at
+        if step_ns and not jump:
+            return self._run_timers(self.time_ns + step_ns)
+        return self._tick(self.time_ns + step_ns)
 
     # Operator commands.
 

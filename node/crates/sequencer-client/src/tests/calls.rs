@@ -17,9 +17,9 @@ use super::world::Told;
 use crate::calls::{CallEnd, Calls, Expected};
 use crate::event::{Event, Purpose};
 
-const SESSION: u32 = 5;
-const ACCEPTED: u16 = 20;
-const OTHER: u16 = 21;
+pub(super) const SESSION: u32 = 5;
+pub(super) const ACCEPTED: u16 = 20;
+pub(super) const OTHER: u16 = 21;
 const TERM: Term = Term(1);
 
 /// A message: its service, and the schemas of the outputs that it causes there.
@@ -29,24 +29,24 @@ type Plan = (u32, Vec<u16>);
 type Unsent = (u64, u16, u8);
 
 /// The client, its node and the services.
-struct Stage {
-    bench: Bench,
-    log: Vec<u8>,
+pub(super) struct Stage {
+    pub(super) bench: Bench,
+    pub(super) log: Vec<u8>,
     /// Start of each frame, and the end of the log.
-    bounds: Vec<u64>,
+    pub(super) bounds: Vec<u64>,
     epoch: u32,
-    plans: Vec<Plan>,
-    positions: Vec<u64>,
+    pub(super) plans: Vec<Plan>,
+    pub(super) positions: Vec<u64>,
     /// Numbers whose acknowledgements are on their way.
     unacknowledged: VecDeque<u64>,
     /// Tag and position.
     subscription: Option<(u32, u64)>,
     /// By service: the outputs that are not in the log yet, and the number of the others.
-    services: BTreeMap<u32, (VecDeque<Unsent>, u64)>,
+    pub(super) services: BTreeMap<u32, (VecDeque<Unsent>, u64)>,
 }
 
 impl Stage {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut log = vec![0; 72];
         let first = NewTerm { term: TERM, previous: Term::NONE, leader: NodeId(1) };
         encode_new_term(&mut log, Position(0), first, 5).expect("it fits");
@@ -64,8 +64,14 @@ impl Stage {
     }
 
     fn call(&mut self, plan: Plan, takes_first: bool, timeout: Option<Duration>) -> Option<u64> {
-        let expected =
-            Expected { service: plan.0, schemas: vec![ACCEPTED], takes_first, is_early: false, timeout };
+        let expected = Expected {
+            service: plan.0,
+            through: Vec::new(),
+            schemas: vec![ACCEPTED],
+            takes_first,
+            is_early: false,
+            timeout,
+        };
         let number = self.bench.engine.call(&record(), false, expected, self.bench.now_ns).ok()?;
         self.plans.push(plan);
         Some(number)
@@ -90,7 +96,7 @@ impl Stage {
         at as u64
     }
 
-    fn admit(&mut self, session: u32, (service, schemas): &Plan) -> u64 {
+    pub(super) fn admit(&mut self, session: u32, (service, schemas): &Plan) -> u64 {
         let at = self.append(FrameKind::Message, (session, 1), 0, 1, 0);
         let outputs = (0..).zip(schemas).map(|(index, schema)| (at, *schema, index));
         self.services.entry(*service).or_default().0.extend(outputs);
@@ -98,7 +104,7 @@ impl Stage {
     }
 
     /// Appends the next output of a service, if it has one.
-    fn emit(&mut self, service: u32) -> bool {
+    pub(super) fn emit(&mut self, service: u32) -> bool {
         let (outputs, k) = self.services.entry(service).or_default();
         let Some((cause, schema, byte)) = outputs.pop_front() else { return false };
         *k += 1;
@@ -108,14 +114,14 @@ impl Stage {
     }
 
     /// Appends the progress of a service that has applied the whole log; its outputs may still be on their way.
-    fn progress(&mut self, service: u32) {
+    pub(super) fn progress(&mut self, service: u32) {
         let (outputs, k) = self.services.entry(service).or_default();
         let source = (service, *k + outputs.len() as u64);
         self.append(FrameKind::Progress, source, self.log.len() as u64, 0, 0);
     }
 
     /// Lets the node process the client's requests, and returns them.
-    fn turn(&mut self) -> Vec<Asked> {
+    pub(super) fn turn(&mut self) -> Vec<Asked> {
         let asked = self.bench.say();
         for (tag, request) in (self.bench.last_tag + 1 - asked.len() as u32..).zip(&asked) {
             match *request {
@@ -144,13 +150,13 @@ impl Stage {
         asked
     }
 
-    fn acknowledge(&mut self) -> bool {
+    pub(super) fn acknowledge(&mut self) -> bool {
         let Some(number) = self.unacknowledged.pop_front() else { return false };
         self.bench.admitted(self.epoch, number, &[self.positions[number as usize - 1]]).expect("it was sent");
         true
     }
 
-    fn deliver(&mut self, count: usize) {
+    pub(super) fn deliver(&mut self, count: usize) {
         let Some((tag, from)) = self.subscription else { return };
         let first = self.bounds.binary_search(&from).expect("a frame begins there");
         let end = self.bounds[(first + count).min(self.bounds.len() - 1)];
@@ -160,7 +166,7 @@ impl Stage {
         self.subscription = Some((tag, end));
     }
 
-    fn reconnect(&mut self) {
+    pub(super) fn reconnect(&mut self) {
         self.bench.cut(Purpose::Leader);
         self.unacknowledged.clear();
         self.subscription = None;
@@ -171,7 +177,7 @@ impl Stage {
     }
 
     /// Delivers everything that is in the log.
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         for _ in 0..3 {
             self.turn();
             self.deliver(0);
@@ -180,7 +186,7 @@ impl Stage {
         }
     }
 
-    fn outcomes(&mut self) -> Vec<Told> {
+    pub(super) fn outcomes(&mut self) -> Vec<Told> {
         let is_of_call = |told: &Told| matches!(told, Told::CallAnswered { .. } | Told::CallEnded { .. });
         self.bench.take().into_iter().filter(is_of_call).collect()
     }
@@ -192,11 +198,11 @@ impl Stage {
     }
 }
 
-fn answered(number: u64, byte: u8, is_last: bool) -> Told {
+pub(super) fn answered(number: u64, byte: u8, is_last: bool) -> Told {
     Told::CallAnswered { number, payload: vec![byte; 8], is_last }
 }
 
-fn ended(number: u64, position: Option<u64>, why: CallEnd) -> Told {
+pub(super) fn ended(number: u64, position: Option<u64>, why: CallEnd) -> Told {
     Told::CallEnded { number, position, why }
 }
 
@@ -373,7 +379,14 @@ fn an_early_answer_ends_only_a_call_that_has_asked_for_it() {
     for (number, (is_early, takes_first)) in (1..).zip([(false, true), (true, false), (true, true)]) {
         calls.push(
             number,
-            Expected { service: 7, schemas: vec![ACCEPTED], takes_first, is_early, timeout: None },
+            Expected {
+                service: 7,
+                through: Vec::new(),
+                schemas: vec![ACCEPTED],
+                takes_first,
+                is_early,
+                timeout: None,
+            },
             0,
         );
         assert_eq!(matches!(calls.filter(SESSION), Filter::SessionEarly(SESSION)), is_early);

@@ -65,6 +65,10 @@ impl ServiceClock {
         (shown.collect(), next)
     }
 
+    fn first_due_ns(&self, at_least_ns: u64) -> Option<u64> {
+        self.with(|timers| timers.all().map(|timer| timer.due_ns).find(|due_ns| *due_ns >= at_least_ns))
+    }
+
     /// Replace all timers.
     fn load(&self, timers: Vec<(u64, u64, u32, Vec<u8>)>, next_number: u64) {
         let timer = |(number, due_ns, kind, payload)| Timer { number, due_ns, kind, payload };

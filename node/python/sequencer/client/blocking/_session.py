@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, ca
 
 import msgspec
 
-from sequencer.client._calls import route_of
+from sequencer.client._calls import Through, route_of
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
 from sequencer.client._session import ASK_TIMEOUT_S, chunks
@@ -109,6 +109,7 @@ class Session:
         message: msgspec.Struct,
         answer: "TypeForm[A]",
         *,
+        through: Through = (),
         where: Callable[[A], bool] | None = None,
         early: bool = False,
         timeout_s: float | None = ASK_TIMEOUT_S,
@@ -117,7 +118,7 @@ class Session:
         return cast(
             "A",
             self._calls.run(
-                route_of(service, type(message), answer, False, early), message, where, timeout_s
+                route_of(service, type(message), answer, False, early, through), message, where, timeout_s
             ),
         )
 
