@@ -807,9 +807,9 @@ _Purpose: TypeAlias = Literal["leader", "reader"]
 _Why: TypeAlias = tuple[str, str, bool, bytes]
 # Events that `poll` returns. The documentation of the Rust enum `Event` says when each occurs. Numbers of messages are
 # those that `publish` returned.
-# service, schema id and version of the message, whether it is a query, whether it takes early answers, their schemas,
-# the other services of a chain
-_Route: TypeAlias = tuple[int, int, int, bool, bool, Sequence[int], Sequence[int]]
+# service (in a chain with the other ones), schema id and version of the message, whether it is a query, whether it
+# takes early answers, their schemas
+_Route: TypeAlias = tuple[int | tuple[int, Sequence[int]], int, int, bool, bool, Sequence[int]]
 # number and position of the message, schema id, schema version, payload, whether it ends the call
 _CallAnswer: TypeAlias = tuple[int, Position, int, int, bytes, bool]
 # position, service and schema id of an output

@@ -42,9 +42,15 @@ struct State {
     open_call: Option<OpenCall>,
 }
 
-/// Service, schema id and version of the message, whether it is a query, whether the answer may be early, the accepted schemas, and the other services
-/// of a chain.
-type Route = (u32, u16, u16, bool, bool, Vec<u16>, Vec<u32>);
+/// Services, schema id and version of the message, whether it is a query, whether the answer may be early, and the accepted schemas.
+type Route = (Services, u16, u16, bool, bool, Vec<u16>);
+
+/// The called service, alone or with the other services of a chain.
+#[derive(FromPyObject)]
+enum Services {
+    One(u32),
+    Chain(u32, Vec<u32>),
+}
 
 #[pymethods]
 impl Client {
@@ -518,7 +524,7 @@ pub(crate) fn certified_name(directory: PathBuf, is_renewal: bool) -> Result<(St
 
 fn start_call(
     client: &mut AnyClient,
-    (service, schema_id, schema_version, is_query, is_early, schemas, through): Route,
+    (services, schema_id, schema_version, is_query, is_early, schemas): Route,
     payload: &[u8],
     timeout_s: Option<f64>,
     takes_first: bool,
@@ -526,6 +532,10 @@ fn start_call(
     // As in asyncio, a negative timeout is over, and an infinite one never is.
     let timeout = timeout_s.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
     let record = Record { schema_id, schema_version, cause: Position::START, payload };
+    let (service, through) = match services {
+        Services::One(service) => (service, Vec::new()),
+        Services::Chain(service, through) => (service, through),
+    };
     client.call(&record, is_query, Expected { service, through, schemas, takes_first, is_early, timeout })
 }
 

@@ -74,7 +74,7 @@ class Route:
         if len(others) > _THROUGH_MAX:
             raise RejectedError(f"`through` has {len(others)} services, but takes at most {_THROUGH_MAX}.")
         schemas = tuple(key[0] for key in self._decoders)
-        self.native = number, schema_id, version, is_query, early, schemas, tuple(others)
+        self.native = (number, others) if others else number, schema_id, version, is_query, early, schemas
         self.checked = NO_CHECK if is_query else (number, *others) if others else number
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
