@@ -43,7 +43,7 @@ fn chain_ended(number: u64, position: u64, stop: ChainStop, newest: Option<Link>
 
 /// Lets the services decide on their outputs for the frames from `read` on. Each choice is used once, so all chains end.
 fn react(stage: &mut Stage, read: &mut usize, choices: &mut Vec<u8>) {
-    for cause in stage.bounds[*read..stage.bounds.len() - 1].to_vec() {
+    for cause in stage.bounds[*read..stage.bounds.len() - 1].iter().copied() {
         for service in SERVICES {
             let byte = choices.pop().unwrap_or(u8::MAX);
             let schemas: &[u16] = match byte % 16 {
