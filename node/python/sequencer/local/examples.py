@@ -23,7 +23,7 @@ MODULES: Final = ("serve", "run")
 """Default modules of an example, in order of preference."""
 PROJECTS: Final = (LEDGER, "payments")
 """The examples that are part of the package."""
-_NEEDS: Final = {"payments": ("fastapi", "uvicorn")}
+_NEEDS: Final = {"payments": ("fastapi", "standardwebhooks")}
 _HINT_FILE: Final = "NEXT.txt"
 
 

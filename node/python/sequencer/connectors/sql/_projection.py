@@ -9,6 +9,7 @@
 
 from collections.abc import Sequence
 from functools import cached_property
+from importlib import import_module
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -64,6 +65,9 @@ class Projection(Sink[Effect]):
 
     def __init__(self, config: ProjectionConfig | None = None) -> None:
         super().__init__(self.config_type() if config is None else config)
+        if self.config.database.startswith(POSTGRES):
+            # Later, the slow import would delay the signs of life of the active instance.
+            import_module("asyncpg")
 
     def execute(self, sql: str, *arguments: object) -> None:
         """Queue an INSERT, UPDATE or DELETE for the transaction of the current message.

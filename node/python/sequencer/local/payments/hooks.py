@@ -1,0 +1,14 @@
+"""A signed webhook for each settled payment."""
+
+from messages import Settled
+from sequencer.connectors.webhook import Webhook
+from sequencer.reader import Delivery, handles
+
+
+class Hooks(Webhook):
+    """Each webhook arrives at least once, and its repeats have the same `webhook-id`."""
+
+    @handles(Settled)
+    def settled(self, event: Settled, delivery: Delivery) -> None:
+        """Notify the receiver."""
+        self.post("payment.settled", event, delivery)

@@ -1,0 +1,94 @@
+"""Tests on a log in memory. The fixture runs all services, checks the invariants, and replays the log at the end."""
+
+import pytest
+from accounts import FEES, KEEP_KEYS, Accounts
+from feed import Feed
+from messages import Assessed, Balance, GetBalance, Outcome, Pay
+from report import Report
+from risk import DAILY_LIMIT_CENTS
+from sequencer.errors import RejectedError
+from sequencer.testing import MemoryLog
+from settlement import DELAY
+
+
+def pay(log: MemoryLog, key: str, cents: int, payee: str = "acct-2") -> Outcome:
+    message = Pay(key, "acct-1", payee, cents)
+    return log.call(log.service("accounts"), message, Outcome, through=[log.service("risk")])
+
+
+def balances(log: MemoryLog) -> list[int | None]:
+    accounts = log.service("accounts")
+    return [log.query(accounts, GetBalance(one), Balance).value.cents for one in ("acct-1", "acct-2", FEES)]
+
+
+def test_a_payment_is_settled_after_the_delay(project_log: MemoryLog) -> None:
+    assert pay(project_log, "a", 2599).status == "authorized"
+    assert balances(project_log) == [97_401, 0, 0]
+    project_log.advance(DELAY.total_seconds())
+    assert balances(project_log) == [97_401, 2574, 25]
+
+
+def test_a_key_makes_one_payment_until_it_expires(project_log: MemoryLog) -> None:
+    first = pay(project_log, "a", 100)
+    project_log.advance(KEEP_KEYS.total_seconds() - 1)
+    assert pay(project_log, "a", 100) == first
+    assert pay(project_log, "a", 101).status == "key_reused"
+    assert balances(project_log) == [99_900, 99, 1]
+    project_log.advance(2)
+    assert pay(project_log, "a", 100).id != first.id
+
+
+def test_a_repeat_during_the_risk_check_reserves_nothing(memory_log: MemoryLog) -> None:
+    accounts, message = memory_log.start(Accounts), Pay("a", "acct-1", "acct-2", 100)
+    memory_log.publish(message)
+    waiting = memory_log.call(accounts, message, Outcome)
+    assert waiting.status == "in_progress"
+    memory_log.publish(Assessed(waiting.id))
+    assert memory_log.call(accounts, message, Outcome) == Outcome("authorized", waiting.id)
+    assert balances(memory_log) == [99_900, 0, 0]
+
+
+@pytest.mark.parametrize(
+    ("cents", "payee", "reason"),
+    [
+        (100_001, "acct-2", "insufficient funds"),
+        (DAILY_LIMIT_CENTS + 1, "acct-2", "daily limit"),
+        (1, "acct-9", "invalid account"),
+        (1, "acct-1", "invalid account"),
+    ],
+)
+def test_a_declined_payment_moves_no_money(
+    project_log: MemoryLog, cents: int, payee: str, reason: str
+) -> None:
+    outcome = pay(project_log, "a", cents, payee)
+    assert (outcome.status, outcome.reason) == ("declined", reason)
+    assert pay(project_log, "a", cents, payee) == outcome
+    project_log.advance(DELAY.total_seconds())
+    assert balances(project_log) == [100_000, 0, 0]
+
+
+def test_the_limit_is_for_one_day(project_log: MemoryLog) -> None:
+    pay(project_log, "a", DAILY_LIMIT_CENTS)
+    assert pay(project_log, "b", 1).reason == "daily limit"
+    project_log.advance(24 * 3600)
+    assert pay(project_log, "c", 1).status == "authorized"
+
+
+@pytest.mark.parametrize(("cents", "payee"), [(-1, "acct-2"), (1, "somebody@example.com")])
+def test_neither_a_negative_amount_nor_a_name_enters_the_log(
+    project_log: MemoryLog, cents: int, payee: str
+) -> None:
+    with pytest.raises(RejectedError):
+        pay(project_log, "a", cents, payee)
+
+
+def test_report_and_feed_have_each_payment_once(project_log: MemoryLog) -> None:
+    report, feed = Report(), Feed.in_memory()
+    project_log.read(report)
+    project_log.read(feed)
+    for key, cents in ("a", 2500), ("a", 2500), ("b", 200_000):
+        pay(project_log, key, cents)
+    project_log.advance(DELAY.total_seconds())
+    rows = sorted((row["cents"], row["status"], row["fee_cents"]) for row in report.rows("payments"))
+    assert rows == [(2500, "settled", 25), (200_000, "declined", None)]
+    assert [(record.topic, record.key) for record in feed.records] == [("payments", b"acct-1")]
