@@ -44,6 +44,7 @@ PROMISED = {
     ("post", "/v1/backup/close"),
     ("post", "/v1/checkpoint"),
     ("post", "/v1/finalize"),
+    ("post", "/v1/expect"),
     ("post", "/v1/claim/give-up"),
     ("post", "/v1/lease"),
     ("put", "/v1/log-level"),

@@ -139,7 +139,7 @@ MUTATIONS = {
             "=max(kernel.position, one.at_least + 8),",
         ),
     ),
-    "announced-service-begins-at-its-registration": _mutation(
+    "announced-service-misses-its-first-frame": _mutation(
         3,
         "",
         (

@@ -12,11 +12,12 @@ import pytest
 from sequencer._bodies import read_record
 from sequencer._starts import ServiceStart
 from sequencer.admin import Admin
+from sequencer.backup import BackupStores, LogPoint, StoredCluster
 from sequencer.cli.status import headlines
 from sequencer.errors import ConfigError, RefusedError, RejectedError, SubscriptionEndedError
 from sequencer.performance import judge
 from sequencer.performance.samples import Arrival, Look, ServiceLook
-from sequencer.replay import ClusterLog, Replayer
+from sequencer.replay import ClusterLog, Replayer, run_drill
 from sequencer.service import native
 from sequencer.service._sampler import Sampler
 from sequencer.service.echo import ECHO_COUNT, ECHO_MESSAGE, Echo
@@ -135,6 +136,20 @@ def test_a_name_that_never_arrives_holds_the_log_visibly_until_it_is_deleted(ban
     admin.service("typo").delete()
     assert admin.trim(floor).outcome == "admitted"
     assert bank.cluster.status().expected == ()
+
+
+def test_a_name_that_was_withdrawn_starts_at_its_next_announcement(bank, admin, monkeypatch):
+    monkeypatch.setattr("support.machines.bank.SERVICE", service_id("till"))
+    admin.expect(["till"])
+    bank.deposit(10)
+    admin.service("till").delete()
+    admin.expect(["till"])
+    bank.deposit(20)
+    run(bank, **HELD)
+    assert bank.balances() == [20]
+    log = ClusterLog(bank.cluster.connection, bank.cluster.environment)
+    report = Replayer([Till], service=service_id("till")).run(log)
+    assert (report.is_equal, report.outputs) == (True, 1)
 
 
 def test_a_snapshot_from_before_the_registration_is_not_used(bank, admin):
@@ -352,3 +367,18 @@ def test_a_memory_log_starts_a_service_with_history():
     log.publish(Deposit(1))
     assert till.outputs == [Balance(13), Balance(14)]
     log.check()
+
+
+def test_a_backup_counts_an_announced_name_and_a_drill_replays_the_history(bank, backup, admin, monkeypatch):
+    monkeypatch.setattr("support.machines.bank.SERVICE", service_id("till"))
+    backup.start("regular")
+    admin.expect(["till"])
+    at = backup.publish()
+    stores = BackupStores([backup.url("regular")])
+    ((_, name, needs_from),) = StoredCluster(stores.stores, backup.uuid).state_at(LogPoint()).services()
+    assert (name, 0 < needs_from < at) == ("till", True)
+    bank.deposit(10)
+    run(bank, **HISTORY)
+    backup.publish()
+    report = run_drill(stores, ["support.machines.bank:Till"], service="till").report
+    assert (report.is_equal, report.outputs, bank.balances()) == (True, 1, [13])
