@@ -6,26 +6,36 @@ test_faults.py has the kills, pauses and outages.
 """
 
 import asyncio
+import contextlib
+import itertools
+import re
+import runpy
 import secrets
+import sys
+import tomllib
+import types
 
 import msgspec
 import pytest
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import (
-    AclBinding,
-    AclOperation,
-    AclPermissionType,
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
-    ResourcePatternType,
+    NewPartitions,
     ResourceType,
 )
+from sequencer.backup import BackupStores, LogPoint
 from sequencer.connectors.kafka import KafkaSink, Record, SinkSettings
-from sequencer.local import free_ports
+from sequencer.connectors.kafka._marks import Summary
+from sequencer.local import free_ports, restore_local_cluster
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
-from support.kafka.broker import PASSWORD, USER, broker
+from sequencer.state_machine import message
+from support.kafka.broker import broker, login
+from support.kafka.connectors import Forwarder, Received, Receiver, Sent
 from support.kafka.scene import running_scene
-from support.processes.dev_cluster import WAIT_S, wait_for
+from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
+from support.shown_output import ROOT, blocks
 
 __all__ = ["broker"]
 
@@ -78,27 +88,10 @@ def values(broker, topic):
     return [record.value() for record in broker.records(topic)]
 
 
-def wait_for_numbers(read, expected):
-    """Wait until `read` returns as many numbers as expected, and compare them."""
-    found = wait_for(lambda: (found,) if len(found := read()) >= len(expected) else None, "all numbers")
+def wait_for_all(read, expected):
+    """Wait until `read` returns as many values as expected, and compare them."""
+    found = wait_for(lambda: (found,) if len(found := read()) >= len(expected) else None, "all values")
     assert found[0] == list(expected)
-
-
-def grant(broker, kind, resource, *operations):
-    pattern, allow = ResourcePatternType.LITERAL, AclPermissionType.ALLOW
-    bindings = [
-        AclBinding(kind, resource, pattern, f"User:{USER}", "*", AclOperation[operation], allow)
-        for operation in operations
-    ]
-    for future in broker.admin.create_acls(bindings).values():
-        future.result(WAIT_S)
-
-
-def login(password=PASSWORD):
-    return {
-        "security.protocol": "SASL_PLAINTEXT",
-        "sasl": {"mechanism": "PLAIN", "username": USER, "password": password},
-    }
 
 
 class TestTransactions:
@@ -113,7 +106,7 @@ class TestTransactions:
             new.commit(records(topic, b"unexpected"), None, at(16))
         new.commit(records(topic, b"3"), at(8), at(16))
         assert connect().read() == at(16)
-        wait_for_numbers(lambda: values(broker, topic), [b"1", b"2", b"3"])
+        wait_for_all(lambda: values(broker, topic), [b"1", b"2", b"3"])
 
     def test_the_open_transaction_of_a_dead_predecessor_does_not_count(self, broker, connect, name):
         topic, sink = broker.create_topic(), connect()
@@ -128,7 +121,7 @@ class TestTransactions:
         assert not dead.flush(WAIT_S)
         assert sink.read() == at(8)
         sink.commit(records(topic, b"1"), at(8), at(16))
-        wait_for_numbers(lambda: values(broker, topic), [b"1"])
+        wait_for_all(lambda: values(broker, topic), [b"1"])
 
     def test_a_checkpoint_behind_the_open_transaction_of_another_sink_is_awaited(self, broker, connect):
         shared = broker.create_topic(cleanup_policy="compact")
@@ -191,7 +184,7 @@ class TestTransactions:
                 sink.commit(records(topic, b"lost") + wrong, None, at(8))
         assert sink.read() is None
         sink.commit(records(topic, b"1"), None, at(8))
-        wait_for_numbers(lambda: values(broker, topic), [b"1"])
+        wait_for_all(lambda: values(broker, topic), [b"1"])
 
     def test_a_missing_topic_is_created_only_on_request(self, broker, connect, name):
         sink = connect()
@@ -202,7 +195,7 @@ class TestTransactions:
         sink = connect(create_topics=True)
         sink.read()
         sink.commit(records(name, b"1"), None, at(8))
-        wait_for_numbers(lambda: values(broker, name), [b"1"])
+        wait_for_all(lambda: values(broker, name), [b"1"])
 
     def test_the_permissions_in_the_advice_suffice(self, broker, connect, name):
         topic, sink = broker.create_topic(), connect(brokers=broker.sasl_address, client=login())
@@ -211,14 +204,14 @@ class TestTransactions:
         ):
             sink.read()
         own = f"sequencer.{name}.checkpoint"
-        grant(broker, ResourceType.TOPIC, own, "CREATE", "READ", "WRITE", "DESCRIBE_CONFIGS")
-        grant(broker, ResourceType.TRANSACTIONAL_ID, f"sequencer.{name}", "WRITE")
+        broker.grant("TOPIC", own, "CREATE", "READ", "WRITE", "DESCRIBE_CONFIGS")
+        broker.grant("TRANSACTIONAL_ID", f"sequencer.{name}", "WRITE")
         assert once_accepted(sink.read) is None
         with pytest.raises(StopReading, match=f"denies access to topic {topic}"):
             sink.commit(records(topic, b"1"), None, at(8))
-        grant(broker, ResourceType.TOPIC, topic, "WRITE")
+        broker.grant("TOPIC", topic, "WRITE")
         once_accepted(lambda: sink.commit(records(topic, b"1"), sink.read(), at(8)))
-        wait_for_numbers(lambda: values(broker, topic), [b"1"])
+        wait_for_all(lambda: values(broker, topic), [b"1"])
 
     def test_a_wrong_login_or_setting_is_named_without_the_secret(self, broker, connect, capfd):
         sink = connect(brokers=broker.sasl_address, client=login("guessed-wrong"), timeout_s=0.5)
@@ -258,3 +251,232 @@ def once_accepted(attempt):
             return None
 
     return wait_for(look, "the effect of the change")[0]
+
+
+def numbers_in(broker, topic):
+    return [int(value) for value in values(broker, topic)]
+
+
+class TestSinkInItsHost:
+    def test_a_refused_record_stops_the_sink_at_its_message(self, broker, scene, name):
+        topic = broker.create_topic(max_message_bytes="5000")
+
+        class Impatient(Forwarder):
+            attempts = 1
+
+        with scene.reader(Impatient, name, brokers=broker.address, topic=topic):
+            positions = scene.publish([Sent(0), Sent(1, padding=6000), Sent(2)])
+            problem = scene.problem(
+                name, f"Sent at position {positions[1]} has failed: Kafka refuses a record"
+            )
+            wait_for_all(lambda: numbers_in(broker, topic), [0])
+            scene.follow(problem, "skip")
+            wait_for_all(lambda: numbers_in(broker, topic), [0, 2])
+        position = str(positions[2]).encode()
+        assert broker.records(topic)[1].headers() == [
+            ("sequencer-key", position),
+            ("sequencer-position", position),
+        ]
+
+    def test_a_recreated_topic_stops_the_sink_until_a_rebuild(self, broker, scene, name):
+        topic = broker.create_topic()
+        with scene.reader(Forwarder, name, brokers=broker.address, topic=topic):
+            scene.publish([Sent(0)])
+            wait_for_all(lambda: numbers_in(broker, topic), [0])
+        broker.delete_topic(topic)
+        broker.create_topic(topic)
+        with scene.reader(Forwarder, name, brokers=broker.address, topic=topic):
+            scene.publish([Sent(1)])
+            problem = scene.problem(name, "was deleted and created again")
+            assert not broker.records(topic)
+            scene.follow(problem, "rebuild", "--yes", *re.search(r"`(--from) (\d+)`", problem).groups())
+            wait_for_all(lambda: numbers_in(broker, topic), [1])
+
+
+def numbers_of(frames):
+    return [
+        msgspec.msgpack.decode(one.payload, type=Received).number for one in frames if one.schema_id == 3702
+    ]
+
+
+def received(scene, begin=0):
+    return numbers_of(scene.frames(begin))
+
+
+@pytest.fixture
+def commands(scene):
+    """Return a function that reads the numbers of this test's commands in the log."""
+    begin = scene.facts("anybody").end
+    return lambda: received(scene, begin)
+
+
+def texts(numbers):
+    return [str(number).encode() for number in numbers]
+
+
+def delete_records(broker, topic, below):
+    for future in broker.admin.delete_records([TopicPartition(topic, 0, below)]).values():
+        future.result(WAIT_S)
+
+
+def next_offsets(scene, name, topic):
+    found = Summary.decode(scene.facts(name).data).offsets.get(topic)
+    return found and found.next
+
+
+class TestSource:
+    def test_only_committed_records_count_and_their_gaps_are_no_loss(self, broker, scene, name, commands):
+        topic, producer = broker.create_topic(), broker.producer(transactional_id=name)
+        producer.init_transactions(WAIT_S)
+        for batch, end in (([0, 1], producer.commit_transaction), ([-1], producer.abort_transaction)) * 2:
+            producer.begin_transaction()
+            for value in [*texts(batch), None]:
+                producer.produce(topic, value)
+            assert not producer.flush(WAIT_S)
+            end(WAIT_S)
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            wait_for(
+                lambda: next_offsets(scene, name, topic) == [14] or None, "the offset behind the last marker"
+            )
+        delete_records(broker, topic, 14)
+        broker.send(topic, texts([2]))
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            wait_for_all(commands, [0, 1, 0, 1, 2])
+
+    def test_a_compacted_topic_is_read_over_its_gaps(self, broker, scene, name, commands):
+        topic = broker.create_topic(cleanup_policy="compact", segment_ms="1", min_cleanable_dirty_ratio="0")
+        # The cleaner leaves the newest segment alone, and a later time begins another one.
+        for number, key in enumerate("abbbc"):
+            broker.send(topic, texts([number]), key=key, timestamp=1000 * (number + 1))
+        wait_for(lambda: numbers_in(broker, topic) == [0, 3, 4] or None, "compaction")
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            wait_for_all(commands, [0, 3, 4])
+
+    def test_a_new_partition_is_read_from_its_first_record(self, broker, scene, name, commands):
+        topic = broker.create_topic()
+        broker.send(topic, texts([-1]))
+        with scene.reader(
+            Receiver, name, brokers=broker.sasl_address, client=login(), topics=[topic], begin="latest"
+        ):
+            scene.problem(name, f"Grant Read on the topics {topic}")
+            broker.grant("TOPIC", topic, "READ")
+            done = sequencer("reader", "retry", name, "--dir", scene.cluster.directory)
+            assert done.returncode == 0, done.stderr
+            wait_for(lambda: next_offsets(scene, name, topic) == [1] or None, "the first offsets")
+            broker.admin.create_partitions([NewPartitions(topic, 2)])[topic].result(WAIT_S)
+            wait_for(lambda: broker.partitions(topic) == 2 or None, "the new partition")
+            broker.send(topic, texts([0, 1]), partition=1)
+            wait_for_all(commands, [0, 1])
+
+    def test_a_bad_record_stops_the_source_until_it_is_skipped(self, broker, scene, name, commands):
+        topic = broker.create_topic()
+        broker.send(topic, [b"0", b"Alice Example", b"1"])
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            problem = scene.problem(
+                name, f"offset 1 of topic {topic}, partition 0, has failed in `command`: ValueE"
+            )
+        assert "Alice" not in problem and commands() == [0]
+        assert scene.facts(name).waiting_ns > 0
+        # The order also reaches a successor.
+        scene.follow(problem, "skip")
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            wait_for_all(commands, [0, 1])
+            wait_for(lambda: scene.facts(name).waiting_ns == 0 or None, "the end of the lag")
+
+    def test_a_refused_command_hides_none_of_those_behind_it(self, broker, scene, name, commands):
+        @message(schema=3703)
+        class Late(msgspec.Struct, frozen=True):
+            pass
+
+        class Faulty(Receiver):
+            def command(self, record):
+                return {b"late": Late(), b"wrong": Received("Alice")}.get(record.value()) or super().command(
+                    record
+                )
+
+        topic = broker.create_topic()
+        broker.send(topic, [b"0", b"late", *texts(range(1, 3000)), b"wrong", b"3000"])
+        with scene.reader(Faulty, name, brokers=broker.address, topics=[topic]):
+            scene.problem(name, "when a service that handles the command has registered", "retrying")
+            assert commands() == [0]
+            scene.allow(3703)
+            problem = scene.problem(name, "offset 3001 of topic")
+            assert "a value does not match its field" in problem and "Alice" not in problem
+            assert commands() == list(range(3000))
+            scene.follow(problem, "skip")
+            wait_for_all(commands, range(3001))
+
+    def test_a_missing_offset_and_a_recreated_topic_need_a_decision(self, broker, scene, name, commands):
+        topic = broker.create_topic()
+        broker.send(topic, texts([0]))
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            wait_for_all(commands, [0])
+        broker.send(topic, texts([-1, -2, 1]))
+        delete_records(broker, topic, 3)
+        with scene.reader(Receiver, name, brokers=broker.address, topics=[topic]):
+            scene.follow(scene.problem(name, "Kafka has deleted offsets 1 to 2"), "skip")
+            wait_for_all(commands, [0, 1])
+            broker.delete_topic(topic)
+            broker.create_topic(topic)
+            broker.send(topic, texts(range(2, 10)))
+            # The source may have stopped at the missing topic, and would look again only after half a minute.
+            sequencer("reader", "retry", name, "--wait=0", "--dir", scene.cluster.directory)
+            problem = scene.problem(name, "was deleted and created again")
+            assert commands() == [0, 1]
+            scene.follow(problem, "skip")
+            wait_for_all(commands, range(10))
+        refused = sequencer("reader", "rebuild", name, "--yes", "--dir", scene.cluster.directory)
+        assert refused.returncode and "is a source" in refused.stderr
+
+    def test_a_restore_into_the_middle_of_a_batch_loses_and_doubles_nothing(self, broker, name, tmp_path):
+        topic, store = broker.create_topic(partitions=2), tmp_path / "store"
+        store.mkdir()
+        for partition in range(2):
+            broker.send(topic, texts(range(partition, 100, 2)), partition=partition)
+        config = {"brokers": broker.address, "topics": [topic]}
+        with running_scene(tmp_path / "first") as first:
+            first.allow(3702)
+            with first.reader(Receiver, name, **config):
+                wait_for_all(lambda: sorted(received(first)), range(100))
+            first_frames = first.frames()
+            pairs = itertools.pairwise(first_frames)
+            inside = [two.at for one, two in pairs if one.schema_id == two.schema_id == 3702]
+            first.archive(store)
+        point = LogPoint(position=inside[len(inside) * 3 // 4])
+        stores = BackupStores([str(store)])
+        restore_local_cluster(
+            stores, tmp_path / "second", point=point, replace=True, assume_dead=True, wait_s=0
+        )
+        with running_scene(tmp_path / "second") as second:
+            start = second.facts(name).restores[0].start
+            kept = [frame for frame in first_frames if frame.at < point.position]
+            with second.reader(Receiver, name, **config):
+                second.problem(name, "Give it the stores of the cluster with --store")
+            with second.reader(Receiver, name, stores=(str(store),), **config):
+                wait_for_all(lambda: sorted(numbers_of(kept) + received(second, start)), range(100))
+                wait_for(lambda: next_offsets(second, name, topic) == [50, 50] or None, "the last offsets")
+            assert sorted(numbers_of(kept) + received(second, start)) == list(range(100))
+
+
+def test_the_classes_and_settings_of_the_guide_work(broker, scene, name, monkeypatch):
+    accounts = types.SimpleNamespace(**runpy.run_path(str(ROOT / "examples/accounts/accounts.py")))
+    monkeypatch.setitem(sys.modules, "accounts", accounts)
+    monkeypatch.setenv("KAFKA_BROKERS", broker.address)
+    found, classes = blocks("docs/guides/kafka.md"), {"__name__": "guide"}
+    for block in found:
+        if block.is_program:
+            exec(block.text, classes)  # noqa: S102
+    listed = tomllib.loads(next(block.text for block in found if block.language == "toml"))
+    broker.create_topic("deposits")
+    broker.send("deposits", [b'{"account": "ann", "cents": 500}'])
+    with contextlib.ExitStack() as stack:
+        scene.allow(101, 102)
+        for reader, table in listed["tool"]["sequencer"]["readers"].items():
+            cls = classes[table["entrypoint"].partition(":")[2]]
+            stack.enter_context(scene.reader(cls, reader, **table["config"]))
+        (frame,) = wait_for(
+            lambda: [one for one in scene.frames() if one.schema_id == 101] or None, "the command"
+        )
+        assert msgspec.msgpack.decode(frame.payload) == {"account": "ann", "cents": 500}
+        scene.publish([accounts.Balance("ann", 500)])
+        wait_for_all(lambda: values(broker, "balances"), [b'{"account":"ann","cents":500}'])

@@ -16,7 +16,15 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+)
 from sequencer.local.setup import free_ports
 from support.processes import maven
 from support.processes.dev_cluster import WAIT_S, wait_for
@@ -35,6 +43,7 @@ process.roles=broker,controller
 node.id=0
 controller.quorum.voters=0@127.0.0.1:{{2}}
 listeners=OPEN://127.0.0.1:{{0}},LOGIN://127.0.0.1:{{1}},CONTROLLER://127.0.0.1:{{2}}
+advertised.listeners=OPEN://127.0.0.1:{{0}},LOGIN://127.0.0.1:{{3}}
 listener.security.protocol.map=OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
 inter.broker.listener.name=OPEN
 controller.listener.names=CONTROLLER
@@ -74,11 +83,17 @@ class Broker:
 
     def __init__(self, directory: Path, *, is_frugal: bool = True) -> None:
         ports = free_ports(3)
-        self.address, self.sasl_address = (f"127.0.0.1:{port}" for port in ports[:2])
-        self._port, self._directory, self._is_frugal = ports[0], directory, is_frugal
+        self.address = f"127.0.0.1:{ports[0]}"
+        self._directory, self._is_frugal = directory, is_frugal
         self._process: subprocess.Popen[bytes] | None = None
         shutil.copytree(_fetched() / "data", directory / "data")
-        _write_properties(directory, ports)
+        self._ports, self.sasl_port = ports, ports[1]
+        self.advertise(self.sasl_port)
+
+    def advertise(self, port: int) -> None:
+        """From the next start on, send the clients that log in to this port, at which a proxy may listen."""
+        self.sasl_address = f"127.0.0.1:{port}"
+        _write_properties(self._directory, [*self._ports, port])
 
     @property
     def pid(self) -> int:
@@ -101,7 +116,7 @@ class Broker:
             is_alive = self._process is not None and self._process.poll() is None
             assert is_alive and time.monotonic() < deadline, (self._directory / "broker.log").read_text()
             with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", self._port)) == 0:
+                if probe.connect_ex(("127.0.0.1", self._ports[0])) == 0:
                     break
             time.sleep(0.1)
         self.admin.list_topics(timeout=_START_S)
@@ -152,6 +167,21 @@ class Broker:
         found = self.admin.list_topics(timeout=WAIT_S).topics.get(topic)
         return sum(one.leader >= 0 for one in found.partitions.values()) if found else 0
 
+    def consumer(self, topic: str, **settings: object) -> Consumer:
+        """Return a consumer of the committed records of a topic, from its beginning. Close it."""
+        given = {name.replace("_", "."): value for name, value in settings.items()}
+        fixed = {"bootstrap.servers": self.address, "group.id": "tests", "enable.auto.commit": False}
+        consumer = Consumer({**fixed, **_QUIET, **given})
+        consumer.assign([TopicPartition(topic, partition, -2) for partition in range(self.partitions(topic))])
+        return consumer
+
+    def grant(self, kind: str, name: str, *operations: str) -> None:
+        """Permit operations such as `READ` to `USER`, on a resource of a kind such as `TOPIC`."""
+        resource = ResourceType[kind], name, ResourcePatternType.LITERAL, f"User:{USER}", "*"
+        bindings = [AclBinding(*resource, AclOperation[one], AclPermissionType.ALLOW) for one in operations]
+        for future in self.admin.create_acls(bindings).values():
+            future.result(WAIT_S)
+
     def send(self, topic: str, values: Iterable[bytes | None], **fields: object) -> None:
         """Append records, and wait for the broker. `fields` are further arguments of `Producer.produce`."""
         producer, errors = self.producer(), []
@@ -161,13 +191,9 @@ class Broker:
 
     def records(self, topic: str) -> list[Message]:
         """Return the committed records of a topic in front of its first open transaction, partition by partition."""
-        settings = {"group.id": "tests", "enable.auto.commit": False, "enable.partition.eof": True}
-        consumer = Consumer(
-            {"bootstrap.servers": self.address, "fetch.wait.max.ms": 10, **settings, **_QUIET}
-        )
-        found, unread = [], set(range(self.partitions(topic)))
+        consumer = self.consumer(topic, enable_partition_eof=True, fetch_wait_max_ms=10)
+        found, unread = [], {place.partition for place in consumer.assignment()}
         try:
-            consumer.assign([TopicPartition(topic, partition, -2) for partition in unread])
             while unread:
                 record = consumer.poll(WAIT_S)
                 assert record is not None, f"the end of {topic}: not within {WAIT_S:.0f} s"
@@ -178,6 +204,12 @@ class Broker:
         finally:
             consumer.close()
         return sorted(found, key=lambda record: record.partition())
+
+
+def login(password: str = PASSWORD) -> dict[str, object]:
+    """Return the `client` settings of a connector for `Broker.sasl_address`."""
+    sasl = {"mechanism": "PLAIN", "username": USER, "password": password}
+    return {"security.protocol": "SASL_PLAINTEXT", "sasl": sasl}
 
 
 @contextmanager
@@ -218,7 +250,7 @@ def _fetched() -> Path:
         with maven.fetching(_POM, folder) as repository:
             for jar in repository.rglob("*.jar"):
                 shutil.copy(jar, folder)
-        _write_properties(folder, [1, 2, 3])
+        _write_properties(folder, [1, 2, 3, 2])
         cluster_id = "c2VxdWVuY2VyLXRlc3RzLQ"
         maven.run(
             _java(folder, "kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", folder / "properties")

@@ -4,6 +4,7 @@ import msgspec
 from sequencer.connectors.kafka import KafkaSink, KafkaSource, SinkSettings
 from sequencer.reader import Delivery, handles
 from sequencer.state_machine import message
+from support.readers.messages import Numbered
 
 
 @message(schema=3701)
@@ -36,6 +37,18 @@ class Forwarder(KafkaSink):
     def forward(self, sent: Sent, _: Delivery) -> None:
         """Write the number as text."""
         self.produce(self.config.topic, str(sent.number) + " " * sent.padding)
+
+
+class NumberFeed(KafkaSink):
+    """Writes the number of each `Numbered`, with keys that spread over the partitions."""
+
+    config_type = ForwarderSettings
+    start = "beginning"
+
+    @handles(Numbered)
+    def forward(self, numbered: Numbered, _: Delivery) -> None:
+        """Write the number as text."""
+        self.produce(self.config.topic, str(numbered.number), key=str(numbered.cents % 16))
 
 
 class Receiver(KafkaSource):

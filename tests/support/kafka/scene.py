@@ -10,10 +10,13 @@ from pathlib import Path
 
 import msgspec
 from sequencer._bodies import OwnerKind, schema_body
+from sequencer.backup import LogArchive
 from sequencer.client._facts import ReaderFacts
-from sequencer.local import ClusterSettings, RunningCluster, run_cluster
+from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
 from sequencer.node.config import Durability
+from sequencer.object_store import ObjectStore
 from sequencer.reader import Reader
+from sequencer.reader.config import make_reader
 from sequencer.reading import ReaderSettings, run_reader
 from sequencer.types import FrameKind
 from support.processes.dev_cluster import WAIT_S, sequencer, wait_for
@@ -53,6 +56,26 @@ class Scene:
 
         return self.wait(read())
 
+    def archive(self, store: Path) -> None:
+        """Copy the whole log to a directory."""
+        end, directory = self.frames()[-1].end, self.cluster.directory
+        words = [
+            "backup",
+            "archiver",
+            "--delay=0.1",
+            f"--store={store}",
+            f"--dir={directory}",
+            "--stop-with-stdin",
+        ]
+        archiver = Process("archiver", ["sequencer.cli", *words], directory / "archiver.log")
+        try:
+            stored = LogArchive(ObjectStore(str(store)), cluster=self.cluster.description.cluster)
+            wait_for(
+                lambda: archiver.check() or any(one.end >= end for one in stored.parts()) or None, "the copy"
+            )
+        finally:
+            archiver.kill()
+
     def facts(self, name: str) -> ReaderFacts:
         """Return what the log says about a reader."""
 
@@ -87,14 +110,9 @@ class Scene:
         """Run an instance of a reader from its first cursor record on, and stop it in order."""
         found = self.cluster.connection
         settings = ReaderSettings(
-            cluster=found.cluster,
-            addresses=found.addresses,
-            name=name,
-            instance="a",
-            stores=stores,
-            timeout_s=30,
+            cluster=found.cluster, addresses=found.addresses, name=name, instance="a", stores=stores
         )
-        reader = cls(msgspec.convert(config, cls.config_type))
+        reader = make_reader(cls, config)
         stopping, before = asyncio.Event(), self.facts(name).reported_ns
         running = asyncio.run_coroutine_threadsafe(run_reader(settings, reader, stopping), self._loop)
         try:

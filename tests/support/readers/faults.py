@@ -297,7 +297,7 @@ def _recover(directory: Path, sinks: Sequence[Target], first_lost: int, publishe
                 assert "ahead of the restored cluster" in problem, problem
                 audit(sink, range(1, published + 1))
                 (advice,) = re.findall(r"`sequencer (reader [^`]*)`", problem)
-                result = sequencer(*shlex.split(advice), "--dir", directory)
+                result = sequencer(*shlex.split(advice), "--yes", "--dir", directory)
                 assert result.returncode == 0, result.stderr
             run.wait_for_effects(run.published + _BURST)
         for sink in sinks:

@@ -23,9 +23,10 @@ _DENIED: Final = {
     KafkaError.CLUSTER_AUTHORIZATION_FAILED,
 }
 _DEFAULTS: Final = {"log_level": 0, "reconnect.backoff.max.ms": 1000, "socket.keepalive.enable": True}
-_CONSUMER_DEFAULTS: Final = {
+CONSUMER_DEFAULTS: Final = {
     "check.crcs": True,
     "queued.max.messages.kbytes": 16_384,
+    "queued.min.messages": 20_000,
     # The default waits a second whenever the queue is full.
     "fetch.queue.backoff.ms": 10,
     "fetch.wait.max.ms": 100,
@@ -133,7 +134,9 @@ class Connection:
 
     def _open_consumer(self, fixed: Mapping[str, object]) -> Consumer:
         self._close_consumer()
-        defaults = {**_CONSUMER_DEFAULTS, "group.id": self._identity}
+        # A fetch that hangs would otherwise look like a minute without records.
+        timeout_ms = min(max(round(self._settings.timeout_s * 1000), 1500), 300_000)
+        defaults = {**CONSUMER_DEFAULTS, "group.id": self._identity, "socket.timeout.ms": timeout_ms}
         self._consumer = Consumer(self._properties(defaults, {**_CONSUMER, **fixed}))
         return self._consumer
 

@@ -6,7 +6,6 @@ publisher takes its offsets from the log.
 """
 
 import contextlib
-import hashlib
 from collections.abc import Sequence
 from typing import Final, Self
 
@@ -72,42 +71,45 @@ class Publisher:
         return publisher
 
     async def publish(self, mark: Mark, commands: Sequence[msgspec.Struct] = ()) -> None:
-        """Publish a mark and its commands, and wait until all are committed.
+        """Publish a mark and its commands, and wait until all are committed. A mark that changes nothing is left out.
 
         Raises:
             Obstacle: A command is invalid, or the cluster refuses it.
         """
-        positions = Positions()
-        async with self._turn.busy:
+        turn, positions, offsets = self._turn, Positions(), apply_mark(self.offsets, mark, len(commands))
+        if offsets == self.offsets and not commands:
+            if turn.facts.end - turn.cursor > _IDLE_BYTES or turn.facts.now_ns - self._noted_ns > _IDLE_NS:
+                self._note(turn.facts.end)
+            return
+        async with turn.busy:
             try:
-                await self._turn.session.publish_many([mark.encode(), *commands], into=positions)
+                await turn.session.publish_many([mark.encode(), *commands], into=positions)
             except SessionClosedError:
                 raise
             except (RejectedError, ConfigError) as error:
                 raise _refusal(mark, len(positions) - 1, error) from error
-            self._turn.counts["messages"] += len(commands)
-            self.pass_over(mark, len(commands))
+            turn.counts["messages"] += len(commands)
+            self.offsets = offsets
+            self._note(turn.facts.end)
 
-    def pass_over(self, mark: Mark, commands: int = 0) -> None:
-        """Note a mark whose commands are committed. One without commands need not be published."""
-        before, self.offsets, facts = self.offsets, apply_mark(self.offsets, mark, commands), self._turn.facts
-        is_due = facts.end - self._turn.cursor > _IDLE_BYTES or facts.now_ns - self._noted_ns > _IDLE_NS
-        if is_due or self.offsets != before:
-            self._note(facts.end)
+    async def skip_if_ordered(self, obstacle: Obstacle) -> bool:
+        """Go past an obstacle if an order says so, and return whether one has."""
+        if self._tickets.get(obstacle.subject) not in self._turn.facts.skips:
+            return False
+        await self.publish(obstacle.remedy)
+        del self._tickets[obstacle.subject]
+        self._note(self._turn.cursor)
+        return True
 
-    async def stop_at(self, obstacle: Obstacle) -> None:
-        """Stop until an order comes. If it says so, or an earlier one has, go past the obstacle."""
-        turn, subject = self._turn, hashlib.sha256(obstacle.subject.encode()).hexdigest()[:16]
-        if subject not in self._tickets:
-            self._tickets = dict([*self._tickets.items(), (subject, self._recovered_at)][-_TICKETS_MAX:])
-            self._note(turn.cursor)
-        ticket = self._tickets[subject]
-        if ticket not in turn.facts.skips:
-            await turn.stop(obstacle.advice(turn.settings.name, ticket), ticket)
-        if ticket in turn.facts.skips:
-            await self.publish(obstacle.remedy)
-            del self._tickets[subject]
-            self._note(turn.cursor)
+    def stop_at(self, obstacle: Obstacle) -> StopReading:
+        """Note a ticket for an obstacle, and return the exception that stops the source there."""
+        if obstacle.subject not in self._tickets:
+            self._tickets = dict(
+                [*self._tickets.items(), (obstacle.subject, self._recovered_at)][-_TICKETS_MAX:]
+            )
+            self._note(self._turn.cursor)
+        ticket = self._tickets[obstacle.subject]
+        return StopReading(obstacle.advice(self._turn.settings.name, ticket), position=ticket)
 
     def _note(self, cursor: Position) -> None:
         """Give the turn the offsets as of a position, in front of which no batch is unfinished."""

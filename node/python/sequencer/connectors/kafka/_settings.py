@@ -1,6 +1,6 @@
 """Configuration of the Kafka connectors, and the settings that their clients get."""
 
-import importlib.util
+import importlib
 import re
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, Final, Literal
@@ -95,17 +95,21 @@ class SourceSettings(KafkaSettings, frozen=True, kw_only=True):
 
 
 def require_library() -> None:
-    """Check that confluent-kafka is installed. Only a connector that is created needs it, not its class.
+    """Import confluent-kafka. Only a connector that is created needs it, not its class.
 
     Raises:
         ConfigError: It is missing.
     """
-    if importlib.util.find_spec("confluent_kafka") is None:
+    try:
+        # Now, because the import would stall an event loop.
+        for module in ("confluent_kafka", "confluent_kafka.admin"):
+            importlib.import_module(module)
+    except ImportError as error:
         raise ConfigError(
             "The Kafka connectors need confluent-kafka, which is in the extra `kafka` of this package. Install it: "
             "`pip install confluent-kafka`.",
             path="confluent_kafka",
-        )
+        ) from error
 
 
 def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:

@@ -33,6 +33,7 @@ class KafkaSource(Source):
     config_type: ClassVar[type[msgspec.Struct] | None] = SourceSettings
     config: SourceSettings
     batch_size: int = 1000
+    _stopped: tuple[Turn, Obstacle] | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
         require_library()
@@ -59,17 +60,21 @@ class KafkaSource(Source):
         """Publish the commands, until the task is cancelled or something fails."""
         from sequencer.connectors.kafka._consumer import Records, TopicsChanged
 
-        obstacle: Obstacle | None = None
+        stopped, self._stopped = self._stopped, None
         while True:
             publisher = await Publisher.recover(turn)
-            if obstacle is not None:
-                await publisher.stop_at(obstacle)
-            obstacle, records = None, Records(self.config, self.name, self.command, self.batch_size)
+            # The records of another partition may come first this time, so do not wait to meet the obstacle again.
+            if stopped is not None and stopped[0] is turn:
+                await publisher.skip_if_ordered(stopped[1])
+            stopped, records = None, Records(self.config, self.name, self.command, self.batch_size)
             try:
                 with contextlib.suppress(TopicsChanged):
                     await _pump(turn, records, publisher)
-            except Obstacle as found:
-                obstacle = found
+            except Obstacle as obstacle:
+                publisher = await Publisher.recover(turn)
+                if not await publisher.skip_if_ordered(obstacle):
+                    self._stopped = turn, obstacle
+                    raise publisher.stop_at(obstacle) from None
             finally:
                 await records.close()
 
@@ -86,10 +91,7 @@ async def _pump(turn: Turn, records: "Records", publisher: Publisher) -> None:
                 upcoming = records.call(records.fetch)
             # A producer may give its records any time. None has waited since before the source last caught up.
             turn.waiting_ns = batch.oldest_ns and min(max(batch.oldest_ns, caught_up_ns), turn.facts.now_ns)
-            if batch.commands:
-                await publisher.publish(batch.mark, batch.commands)
-            else:
-                publisher.pass_over(batch.mark)
+            await publisher.publish(batch.mark, batch.commands)
             if batch.failure is not None:
                 raise batch.failure
             turn.recover()
