@@ -266,9 +266,8 @@ class TestSinkInItsHost:
 
         with scene.reader(Impatient, name, brokers=broker.address, topic=topic):
             positions = scene.publish([Sent(0), Sent(1, padding=6000), Sent(2)])
-            problem = scene.problem(
-                name, f"Sent at position {positions[1]} has failed: Kafka refuses a record"
-            )
+            problem = scene.problem(name, "Kafka refuses a record")
+            assert scene.facts(name).problem_at == positions[1]
             wait_for_all(lambda: numbers_in(broker, topic), [0])
             scene.follow(problem, "skip")
             wait_for_all(lambda: numbers_in(broker, topic), [0, 2])
