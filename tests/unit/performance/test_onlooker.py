@@ -72,7 +72,11 @@ def test_sizes_are_read_without_running_code_of_the_application():
 def test_a_slow_query_is_named_by_its_outermost_function_and_its_innermost_line():
     kernel = Kernel([Book], service=1, version=1)
     replica = SimpleNamespace(
-        gauged=(kernel, kernel.gauge()), is_standby=False, answering_machines=[Book], lag_bytes=0
+        gauged=(kernel, kernel.gauge()),
+        is_standby=False,
+        history_end=0,
+        answering_machines=[Book],
+        lag_bytes=0,
     )
     sampler = Sampler(replica, SimpleNamespace(version=1, replica=1))
 

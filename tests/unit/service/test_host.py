@@ -133,7 +133,7 @@ def test_a_new_replica_refuses_a_log_without_its_registration(world: World) -> N
     world.send(1)
     world.cluster.trim()
     world.send(2)
-    with world.echo() as host, pytest.raises(SubscriptionEndedError, match="after the registration"):
+    with world.echo() as host, pytest.raises(SubscriptionEndedError, match="after the start"):
         world.run(host)
 
 

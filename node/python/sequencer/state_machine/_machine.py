@@ -116,7 +116,7 @@ def on_timer(name: str) -> Callable[[TimerMethod], TimerMethod]:
 def on_start(method: Callable[[S, Context], None]) -> Callable[[S, Context], None]:
     """Mark the method that runs once, before the first message: `def method(self, ctx) -> None`. It can set timers.
 
-    It runs at the frame after the registration of the service, or when the first version with such a method continues
+    It runs at the frame after the start of the service, or when the first version with such a method continues
     the state. It does not run again when a replica restarts.
     """
     return on_timer(START)(method)
