@@ -23,6 +23,7 @@ from sequencer.types import FrameKind, Position
 _DIFFERENCES = ("output", "digest")
 _SHOWN_BYTES_MAX = 48
 _RECOMPUTED_SEQUENCE = 2
+_NO_CLASS = 2**16 - 1
 NO_SKIP = "a skip does not help"
 """First words of a halted replica's reason, if only other code lets it continue. `service status` looks for them."""
 STANDBYS_CHECKED = 1
@@ -276,6 +277,11 @@ class SchemaOwner:
         self.version = version
         self.kind = kind
         self.owner = owner
+
+    @property
+    def is_released(self) -> bool:
+        """Whether `sequencer schema release` has taken the schema from its owner, so that it has none."""
+        return self.kind is OwnerKind.CLASS and self.owner == _NO_CLASS
 
 
 def read_schema(body: bytes) -> tuple[int, SchemaOwner] | None:

@@ -616,6 +616,8 @@ class CoreState:
         """Return id, name and position of the registration of each service that is not deleted."""
     def bases(self) -> dict[int, tuple[Position, int, int]]:
         """Return position, epoch and version of the base of each service that has one, by the id of the service."""
+    def catalogue(self, begin: int) -> str:
+        """Return a page of the catalogue in JSON, as a leader answers the lookup."""
     def follow(self, frames: bytes, until_ns: int | None = None) -> bool:
         """Apply whole frames that begin at `position`. Return False if a frame newer than `until_ns` ended this.
 

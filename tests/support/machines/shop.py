@@ -1,52 +1,74 @@
-"""A chain of two services: the shop answers an order, and the ledger books the sale."""
+"""A shop whose messages cannot be read without their classes, and programs that read them."""
 
-import msgspec
+import enum
+from decimal import Decimal
+
+from msgspec import Struct
+from sequencer.gateway import Gateway
+from sequencer.reader import Delivery, Reader
 from sequencer.state_machine import Context, StateMachine, handles, message
 
 
-@message(schema=101)
-class Order(msgspec.Struct, frozen=True):
-    """Message of a client."""
+class Side(enum.Enum):
+    """Side of an order."""
 
-    customer: str
-    item: str
-    cents: int
+    BUY = 1
+    SELL = 2
 
 
-@message(schema=102)
-class Sold(msgspec.Struct, frozen=True):
-    """Answer of the shop."""
+@message(schema=701)
+class Order(Struct, frozen=True, array_like=True):
+    """Message of clients."""
 
-    customer: str
-    cents: int
-
-
-@message(schema=103)
-class Booked(msgspec.Struct, frozen=True):
-    """Answer of the ledger."""
-
-    total_cents: int
+    price: Decimal
+    side: Side
 
 
-class Shop(StateMachine):
-    """Has no state."""
+@message(schema=702)
+class Held(Struct, frozen=True, array_like=True):
+    """Output of `Cash`."""
+
+    price: Decimal
+
+
+@message(schema=703)
+class Filled(Struct, frozen=True, array_like=True):
+    """Output of `Book`."""
+
+    price: Decimal
+
+
+class Cash(StateMachine):
+    """Answers orders, and handles an output of `Book`."""
 
     @handles(Order)
     def order(self, order: Order, ctx: Context) -> None:
-        """Sell the item."""
-        ctx.emit(Sold(order.customer, order.cents))
+        """Hold the price."""
+        ctx.emit(Held(order.price))
+
+    @handles(Filled)
+    def filled(self, filled: Filled, ctx: Context) -> None:
+        """Do nothing."""
 
 
-class Ledger(StateMachine):
-    """Adds up the sales."""
+class Book(StateMachine):
+    """Continues the chain."""
 
-    cents: int
+    @handles(Held)
+    def held(self, held: Held, ctx: Context) -> None:
+        """Fill the order."""
+        ctx.emit(Filled(held.price))
 
-    def __init__(self) -> None:
-        self.cents = 0
 
-    @handles(Sold)
-    def book(self, sold: Sold, ctx: Context) -> None:
-        """Book a sale."""
-        self.cents += sold.cents
-        ctx.emit(Booked(self.cents))
+class Desk(Gateway):
+    """Reads an output."""
+
+    messages = (Held,)
+
+
+class Mail(Reader):
+    """Reads the same output."""
+
+    @handles(Held)
+    async def send(self, held: Held, delivery: Delivery) -> None:
+        """Do nothing."""

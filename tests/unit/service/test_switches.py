@@ -433,6 +433,8 @@ class AlarmingTill(FeeTill, name="Till"):
 def test_a_version_that_halts_in_a_timer_is_rolled_back_whichever_frame_has_made_it_due(bank, cents, kind):
     prepare(bank, AlarmingTill)
     bank.switch(2)
+    # The declaration of the new version would make the timer due, too.
+    bank.cluster.run(0.1)
     bank.deposit(cents)
     bank.cluster.run(0.2)
     bank.requester.publish(b"unrelated")

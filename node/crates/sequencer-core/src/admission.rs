@@ -23,6 +23,7 @@ use crate::request::{Message, Request};
 use crate::status::Role;
 
 mod abandonment;
+mod catalogue;
 mod control;
 mod conversion;
 mod exports;

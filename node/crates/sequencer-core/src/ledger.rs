@@ -1,4 +1,4 @@
-//! State for admission, derived from the log alone: sessions, services, role groups, readers, schemas, membership and retention.
+//! State for admission, derived from the log alone: sessions, services, role groups, readers, schemas, the catalogue, membership and retention.
 //!
 //! This module applies frames to the state; `undo` reverts them. The rules that decide whether a frame may be appended are in `admission`; state that only a
 //! leader keeps is in `leadership`.
@@ -15,6 +15,7 @@ use sequencer_wire::{
     Position, RestoreRecord, Retention as Hold, SchemaOwner, ServiceStart, SnapshotStep,
 };
 
+mod catalogue;
 mod codec;
 mod groups;
 mod journal;
@@ -29,6 +30,8 @@ mod stores;
 mod undo;
 mod versions;
 
+pub use self::catalogue::CataloguePage;
+pub(crate) use self::catalogue::{CATALOGUE_BYTES_MAX, NOBODY, PART_BYTES_MAX, PARTS_MAX, Part, part_key};
 pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{decode_snapshot, encode_snapshot};
 pub use self::groups::{GROUP_SESSIONS_MAX, Group};
@@ -56,6 +59,7 @@ pub struct Ledger {
     pub(crate) groups: BTreeMap<u32, Group>,
     pub(crate) readers: BTreeMap<u32, ReaderEntry>,
     pub(crate) schemas: Schemas,
+    pub(crate) catalogue: catalogue::Catalogue,
     pub(crate) retention: Retention,
     /// `None` until the first membership frame: the voters are those of the configuration.
     members: Option<Box<Membership>>,
@@ -84,6 +88,7 @@ impl Ledger {
             groups: BTreeMap::new(),
             readers: BTreeMap::new(),
             schemas: Schemas::default(),
+            catalogue: BTreeMap::new(),
             retention: Retention::default(),
             members: None,
             members_end: Position::START,
@@ -482,7 +487,10 @@ impl Ledger {
 
     /// Approximate size of a snapshot, in bytes, so that its buffer does not have to grow.
     pub(crate) fn encoded_bytes(&self) -> usize {
-        self.sessions.count() * 160 + (self.services.len() + self.groups.len()) * 256 + (64 << 10)
+        self.catalogue_bytes()
+            + self.sessions.count() * 160
+            + (self.services.len() + self.groups.len()) * 256
+            + (64 << 10)
     }
 
     /// Number of frames since the start of the process that contradict the frames before them.

@@ -92,6 +92,10 @@ pub enum Refusal {
         describe_owner(*owner)
     )]
     NotOwner { schema: u16, owner: SchemaOwner },
+    #[error(
+        "service {service} emits schema {schema}, or registers it for clients; change or delete that service first"
+    )]
+    SchemaInUse { schema: u16, service: u32 },
     #[error("service {service} is not registered")]
     UnknownService { service: u32 },
     #[error("service {service} is registered under another name")]

@@ -149,6 +149,11 @@ impl CoreState {
         })
     }
 
+    /// Return a page of the catalogue in JSON, as a leader answers the lookup.
+    fn catalogue(&self, begin: u64) -> String {
+        self.with(|state| serde_json::json!(state.ledger.catalogue_page(false, begin)).to_string())
+    }
+
     #[pyo3(signature = (frames, until_ns=None))]
     fn follow(&self, py: Python<'_>, frames: &[u8], until_ns: Option<u64>) -> Result<bool, Error> {
         Ok(py.detach(|| self.with(|state| state.follow(frames, until_ns.unwrap_or(u64::MAX))))?)

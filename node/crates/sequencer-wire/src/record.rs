@@ -3,6 +3,7 @@
 //! Released programs stop at an unknown kind of frame, so records lie inside the kinds that they know. The records of 0.1.0 and 0.2.0 are reserved values of
 //! fields, which `reserved` defines. All later ones are typed records in an envelope; `docs/reference/wire.md` lists the steps for adding one.
 
+mod catalogue;
 mod envelope;
 mod named;
 mod readers;
@@ -19,6 +20,7 @@ use crate::{
     ServiceHold, SessionOpen, TickInterval,
 };
 
+pub use self::catalogue::{Declared, DeclaredEntry, PartKind, SchemaReleased, Undeclared};
 pub use self::envelope::RecordEnvelope;
 pub use self::named::{Carrier, Encoded, Named, Variant};
 pub use self::readers::{
@@ -92,6 +94,12 @@ named! {
         ReaderCursor(body: ReaderCursor<'a>) "reader_cursor" since 4, Carrier::Typed(15);
         /// An administrator announces, directs or deletes a reader.
         ReaderOrder(body: ReaderOrder<'a>) "reader_order" since 4, Carrier::Typed(16);
+        /// The active code of a service, reader or gateway describes its messages for the catalogue.
+        Declared(body: Declared<'a>) "declared" since 4, Carrier::Typed(17);
+        /// An administrator removes a service, reader or gateway from the catalogue.
+        Undeclared(body: Undeclared) "undeclared" since 4, Carrier::Typed(18);
+        /// An administrator takes a schema from its owner. A registration for the class 65 535 follows, which stands for no owner.
+        SchemaReleased(body: SchemaReleased) "schema_released" since 4, Carrier::Typed(19);
         /// Services are about to be deployed. Those that the log does not know start behind this record, and hold the log until they register.
         ServicesExpected(body: Expectation<'a>) "services_expected" since 4, Carrier::Typed(20);
         /// An announced service was deleted before it registered, and holds no log.

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from sequencer.admin._canary import Canary, CanaryStatus
     from sequencer.admin._canary_switch import UnmetConditionsError
     from sequencer.admin._log import Appended, LogAccess
+    from sequencer.admin._schemas import SchemaAdmin
     from sequencer.admin._service import Service
     from sequencer.admin._service_snapshot import ServiceSnapshot
     from sequencer.admin._switch import EpochEnd, Switch, TakeOver
@@ -50,6 +51,7 @@ __all__ = [
     "Reaction",
     "ReaderAdmin",
     "ReaderHealth",
+    "SchemaAdmin",
     "Service",
     "ServiceHealth",
     "ServiceSnapshot",
@@ -64,6 +66,7 @@ __all__ = [
 _LOADED_ON_USE = (
     "_log",
     "_backup",
+    "_schemas",
     "_switch",
     "_switch_decision",
     "_canary_switch",

@@ -27,6 +27,7 @@ from sequencer.types import service_id as derived_id
 if TYPE_CHECKING:
     from sequencer.admin._backup import BackupAdmin
     from sequencer.admin._log import LogAccess
+    from sequencer.admin._schemas import SchemaAdmin
     from sequencer.admin._service import Service
 
 LEADER_WAIT_S = 5.0
@@ -213,6 +214,13 @@ class Admin:
         from sequencer.admin._backup import BackupAdmin
 
         return BackupAdmin(self)
+
+    @property
+    def schemas(self) -> "SchemaAdmin":
+        """An object that reads the catalogue of messages, and frees schemas."""
+        from sequencer.admin._schemas import SchemaAdmin
+
+        return SchemaAdmin(self)
 
     def resolved(self) -> Connection:
         """Return the connection with its fields `cluster` and `addresses` set. If they are empty, ask a node once.

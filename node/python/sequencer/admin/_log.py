@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from sequencer import _native
+from sequencer.client._facts import lookup_request, read_found
 from sequencer.client.refusals import ConnectionErrors, refusal_error
 from sequencer.errors import SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position, Term
@@ -87,6 +88,23 @@ class LogAccess:
                     )
                 case _:
                     pass
+        raise UnavailableError(
+            f"No leader answered within {timeout_s:g} s: {link.errors.describe()}.", retry_after_s=1.0
+        )
+
+    def lookup(self, topic: str, key: str, *, timeout_s: float = WAIT_S) -> dict[str, Any] | None:
+        """Return committed facts of the leader's ledger; None if its release lacks the topic. This changes nothing.
+
+        Raises:
+            UnavailableError: No leader answered in time.
+        """
+        link, request = _Link(self._admin, timeout_s, role="client"), lookup_request(topic, key)
+        link.client.command(FrameKind.CLUSTER_VERSION, request)
+        for event in link.events():
+            if event[0] == "answer" and not (reply := msgspec.json.decode(event[2])).get("is_retryable"):
+                return read_found(reply)
+            if event[0] in ("answer", "answer_lost"):
+                link.client.command(FrameKind.CLUSTER_VERSION, request)
         raise UnavailableError(
             f"No leader answered within {timeout_s:g} s: {link.errors.describe()}.", retry_after_s=1.0
         )
@@ -178,8 +196,8 @@ class LogAccess:
 class _Link:
     """A client of the log, with a deadline and the errors of its connections."""
 
-    def __init__(self, admin: "Admin", timeout_s: float) -> None:
-        self.client = admin.log_client(role="operator")
+    def __init__(self, admin: "Admin", timeout_s: float, *, role: str = "operator") -> None:
+        self.client = admin.log_client(role=role)
         self.errors = ConnectionErrors(admin.resolved().addresses)
         self._clock = admin.environment.clock
         self.set_timeout(timeout_s)

@@ -18,7 +18,7 @@ from sequencer.cli.log_options import (
 )
 from sequencer.cli.output import Output, OutputOption, make_table, print_json, print_table, print_text
 from sequencer.cli.progress import byte_progress
-from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 
 if TYPE_CHECKING:
     from sequencer.analysis import Analysis
@@ -63,6 +63,7 @@ def analyze(
     known = load_types(types)
     disk = None if stored else disk_of(log, options)
     history = open_stored(log, options) if stored else open_history(disk, options)
+    known = with_catalogue(known, options, disk, stored=stored)
     names = None if stored or disk else service_names(options.connection())
     first = history.earlier.first() if from_position is None else from_position
     last = history.synced if to_position is None else to_position

@@ -31,6 +31,7 @@ _GROUPS = {
     "member": "member",
     "backup": "backup.app",
     "log": "log",
+    "schema": "schema",
     "fix": "fix.app",
     "profile": "profile",
 }

@@ -14,10 +14,14 @@ from pathlib import Path
 
 from sequencer._bodies import read_session_name
 from sequencer._printable import printable
+from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.cli.output import print_text
 from sequencer.cli.typed_messages import machine_types
 from sequencer.client.blocking import Client
 from sequencer.errors import SequencerError
+from sequencer.monitoring.frames import learn_types
+from sequencer.replay.catalogues import catalogue_on_disk
+from sequencer.replay.log_directory import most_committed
 from sequencer.types import FrameKind, service_id
 
 _MESSAGES_SHOWN = 20
@@ -34,14 +38,17 @@ def view(directory: Path, first: int, position: int, machines: list[str]) -> Non
     threading.Thread(target=end_with_parent, daemon=True).start()
     named = [machine.split("=", 1) for machine in machines]
     with contextlib.redirect_stdout(io.StringIO()):
-        types = machine_types([machine.partition(":")[0] for _, machine in named])
-    services = types.services | {service_id(name): name for name, _ in named}
+        own = machine_types([machine.partition(":")[0] for _, machine in named])
+    own.services |= {service_id(name): name for name, _ in named}
+    # Other services may run beside those of `sequencer dev`.
+    types = CatalogueTypes(catalogue_on_disk(most_committed(sorted(directory.glob("node-*/")))), own)
     width = max(8, *(len(name) for name, _ in named))
     groups: dict[int, str] = {}
     with Client.from_directory(directory) as client:
         for batch in client.subscribe_batches(first):
-            frames = []
-            for one in batch.frames():
+            frames, received = [], batch.frames()
+            learn_types(received, types)
+            for one in received:
                 if one.kind == FrameKind.SESSION_OPEN:
                     # The session of a gateway or a reader is named GROUP/INSTANCE.
                     group, slash, _ = (read_session_name(one.payload) or "").partition("/")
@@ -56,7 +63,7 @@ def view(directory: Path, first: int, position: int, machines: list[str]) -> Non
                 source = (
                     groups.get(one.source_id, "client")
                     if is_message
-                    else services.get(one.source_id, "service")
+                    else types.services.get(one.source_id, "service")
                 )
                 print_text(
                     f"{one.at:>9}  {source:<{width}} {types.show(one.schema_id, one.schema_version, one.payload)}"

@@ -16,7 +16,7 @@ from sequencer.monitoring.frames import (
     content_of,
     heartbeat_text,
     kind_name,
-    learn_names,
+    learn_types,
     message_of,
     service_name,
 )
@@ -47,7 +47,7 @@ def print_selected(
     print_headline(output)
     left = count
     for frames in batches:
-        learn_names(frames, types)
+        types = learn_types(frames, types)
         shown = list(filter(wanted.matches, frames))[:left]
         print_frames(shown, output, types)
         if left is not None and not (left := left - len(shown)):

@@ -27,7 +27,7 @@ from sequencer.cli.option_groups import Commands
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
 from sequencer.cli.progress import byte_progress
 from sequencer.cli.streams import end_with_reader
-from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.replay.log_directory import LogDirectory, Verdict
 from sequencer.types import Position
 
@@ -62,7 +62,7 @@ def tail(
     Example: sequencer log tail --node 10.0.0.1:7401 --count 20
     """
     disk = _disk(old_log, log, options)
-    source, known = open_frames(disk, options), load_types(types)
+    source, known = open_frames(disk, options), with_catalogue(load_types(types), options, disk)
     for frames in source.last_frames(count, lowest=from_position or 0):
         _print_source(disk, output)
         print_headline(output)
@@ -95,7 +95,7 @@ def dump(
     """
     check_range(from_position, to_position)
     disk = _disk(old_log, log, options)
-    source, known = open_frames(disk, options), load_types(types)
+    source, known = open_frames(disk, options), with_catalogue(load_types(types), options, disk)
     wanted = filters.filter(known)
     end_with_reader()
     _print_source(disk, output)

@@ -7,6 +7,7 @@ import typer
 
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import (
+    FilterOptions,
     FromOption,
     LogOption,
     StoredOption,
@@ -17,7 +18,7 @@ from sequencer.cli.log_options import (
     open_stored,
 )
 from sequencer.cli.output import Output, OutputOption, print_json, print_text
-from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.errors import FailedError
 from sequencer.hosting.garbage_collection import collect_rarely
 
@@ -33,6 +34,14 @@ def export(
     decimal_places: Annotated[
         str, typer.Option(metavar="N|text", help="Scale of the columns for Decimal, which have 38 digits.")
     ] = "18",
+    classes: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--class",
+            metavar="CLASS|SCHEMA",
+            help="Export only this message; may be repeated. Default: those of --types, or else all.",
+        ),
+    ] = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Write the committed messages and outputs of some classes to a Parquet file, one row each. Needs pyarrow.
@@ -41,21 +50,31 @@ def export(
     The log from before a trim or a restore is read from the stores. If they lack it, the command fails.
     A cluster of `sequencer dev` is read from the disk of its most advanced node, so it need not run.
 
-    Example: sequencer log export booked.parquet --types ledger:Booked
+    Example: sequencer log export booked.parquet --class Booked
     """
     check_range(from_position, to_position)
     if decimal_places != "text" and decimal_places not in map(str, range(39)):
         raise typer.BadParameter(f"--decimal-places takes 0 to 38, or `text`, not {decimal_places!r}.")
     places = None if decimal_places == "text" else int(decimal_places)
-    known = load_types(types)
+    own, disk = load_types(types), None if stored else disk_of(log, options)
+    history = open_stored(log, options) if stored else open_history(disk, options)
+    # With --types alone, the export has exactly those classes.
+    known = own if types and not classes else with_catalogue(own, options, disk, stored=stored)
     if known is None or not known.classes:
-        raise typer.BadParameter("name a module with message classes: --types MODULE.")
+        raise typer.BadParameter(
+            "the catalogue is empty, so name a module with message classes: --types MODULE."
+        )
+    schemas = sorted(FilterOptions(classes=classes).filter(known).schemas) or list(known.classes)
+    structs = [known.table_class(schema) for schema in schemas]
+    if None in structs:
+        raise typer.BadParameter(
+            f"schema {schemas[structs.index(None)]} has no known class. Name it with --types."
+        )
     collect_rarely()
-    history = open_stored(log, options) if stored else open_history(disk_of(log, options), options)
     begin = from_position or 0
     try:
         rows = history.to_parquet(
-            file, *known.classes.values(), begin=begin, until=to_position, decimal_places=places
+            file, *filter(None, structs), begin=begin, until=to_position, decimal_places=places
         )
     except OSError as error:
         raise FailedError(f"{file} cannot be written: {error.strerror or error}.") from error

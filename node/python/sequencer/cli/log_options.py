@@ -63,7 +63,7 @@ class FilterOptions:
         typer.Option(
             "--class",
             metavar="CLASS|SCHEMA",
-            help="Print only messages of this class of --types, or with this schema id; may be repeated.",
+            help="Print only messages of this class, or with this schema id; may be repeated.",
         ),
     ] = None
     services: Annotated[
@@ -135,13 +135,20 @@ def open_history(disk: Path | None, options: ConnectionOptions) -> "LogHistory":
 
 def open_stored(log: Path | None, options: ConnectionOptions) -> "LogHistory":
     """Return the log in the selected stores, for `--stored`."""
-    from sequencer.cli.backup.stores import directory_cluster, open_stores, stored_cluster
     from sequencer.replay import StoredLog
 
     if log is not None:
         raise typer.BadParameter("--stored and --log select two logs. Use only one of them.")
+    stores, cluster = stored_selection(options)
+    return StoredLog(stores, cluster=cluster)
+
+
+def stored_selection(options: ConnectionOptions) -> tuple[tuple[str, ...], str | None]:
+    """Return the URLs of the selected stores, and the UUID of the selected cluster; None for the only one."""
+    from sequencer.cli.backup.stores import directory_cluster, open_stores, stored_cluster
+
     default = None if options.cluster else directory_cluster(options) or os.environ.get("SEQUENCER_CLUSTER")
-    return StoredLog(open_stores(options).urls, cluster=stored_cluster(options, default=default or None))
+    return open_stores(options).urls, stored_cluster(options, default=default or None)
 
 
 def _named_stores(options: ConnectionOptions) -> tuple[str, ...] | None:

@@ -14,7 +14,7 @@ from sequencer.cli.frames import decoded
 from sequencer.cli.input_lines import join_objects, read_lines
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, OutputOption, print_json, print_note
-from sequencer.cli.typed_messages import load_message_class
+from sequencer.cli.typed_messages import find_message_class
 from sequencer.client.blocking import Positions, Session
 from sequencer.client.session_names import unique_session_name
 from sequencer.errors import FailedError, SequencerError, SessionClosedError
@@ -50,8 +50,9 @@ def publish(
         str | None,
         typer.Option(
             "--type",
-            metavar="MODULE:CLASS",
-            help="Message class. Each message is then a JSON object with its fields, which may span lines.",
+            metavar="NAME|MODULE:CLASS",
+            help="Message, by its name in the catalogue or by its class. Each message is then a JSON "
+            "object with its fields, which may span lines.",
         ),
     ] = None,
     output: OutputOption = Output.TEXT,
@@ -60,11 +61,11 @@ def publish(
 
     Everything else goes to standard error.
 
-    Example: sequencer publish --type accounts:Deposit '{"account": "ann", "cents": 100}'
+    Example: sequencer publish --type Deposit '{"account": "ann", "cents": 100}'
     """
     if message_type is not None and schema:
         raise typer.BadParameter("--type and --schema cannot be combined: the class declares its schema.")
-    struct = None if message_type is None else load_message_class(message_type)
+    struct = None if message_type is None else find_message_class(message_type, options)
     report = PublishReport(output)
     given = None if texts == ["-"] else [text.encode("utf-8", "surrogateescape") for text in texts]
     if given is None and sys.__stdin__ is None:

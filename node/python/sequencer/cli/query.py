@@ -9,14 +9,19 @@ import typer
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.json_messages import parse_message
 from sequencer.cli.output import Output, OutputOption, print_json, print_note, print_text
-from sequencer.cli.typed_messages import import_types, load_message_class
+from sequencer.cli.typed_messages import find_message_class, import_types, with_catalogue
 from sequencer.types import Position
 
 
 def query(
     *,
     service: Annotated[str, typer.Argument(help="Name or id of the service.")],
-    message: Annotated[str, typer.Argument(metavar="MODULE:CLASS", help="Message class of the query.")],
+    message: Annotated[
+        str,
+        typer.Argument(
+            metavar="NAME|MODULE:CLASS", help="The query, by its name in the catalogue or by its class."
+        ),
+    ],
     fields: Annotated[
         str, typer.Argument(metavar="JSON", help="Fields of the query, as a JSON object.", show_default=True)
     ] = "{}",
@@ -42,12 +47,11 @@ def query(
 ) -> None:
     """Query the state of a service and print the answer as JSON. The query leaves no trace in the log.
 
-    Modules are also searched in the current directory, as by `sequencer service`. The output has field names if the
-    class of the answer is in the same module.
+    Modules are also searched in the current directory, as by `sequencer service`.
 
-    Example: sequencer query ledger ledger:GetBalance '{"account": "ann"}'
+    Example: sequencer query ledger GetBalance '{"account": "ann"}'
     """
-    request = parse_message(load_message_class(message), fields)
+    request = parse_message(find_message_class(message, options), fields)
     from sequencer.client.messages import encode_message
     from sequencer.state_machine.json_values import json_fields, json_value
     from sequencer.state_machine.versions import LogVersion
@@ -61,9 +65,10 @@ def query(
             latest=latest,
             timeout_s=timeout,
         )
-    known = import_types([message.partition(":")[0]]).decode(
-        answer.schema_id, answer.schema_version, answer.payload
-    )
+    content = answer.schema_id, answer.schema_version, answer.payload
+    known = import_types([message.partition(":")[0]]).decode(*content) if ":" in message else None
+    if known is None and (types := with_catalogue(None, options)) is not None:
+        known = types.decode(*content)
     value = json_value(msgspec.Raw(answer.payload)) if known is None else json_fields(known)
     found = {"position": answer.position, "version": answer.version, "replica": answer.replica}
     if output is Output.JSON:

@@ -11,7 +11,7 @@ from sequencer.cli.frames import print_selected
 from sequencer.cli.log_options import CountOption, FilterOptions, FromOption
 from sequencer.cli.output import Output, OutputOption, print_note
 from sequencer.cli.streams import end_with_reader
-from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.errors import FailedError
 from sequencer.monitoring import service_names
 from sequencer.monitoring.frame_filter import FrameFilter
@@ -39,11 +39,11 @@ def subscribe(
 
     Printed frames never change, even if nodes fail later.
 
-    Example: sequencer subscribe --from-end --service ledger --types ledger
+    Example: sequencer subscribe --from-end --service ledger
     """
     if from_end and from_position is not None:
         raise typer.BadParameter("--from and --from-end cannot be combined.")
-    known = load_types(types)
+    known = with_catalogue(load_types(types), options)
     wanted = filters.filter(known)
     end_with_reader()
     # Ctrl-C is the normal end of this command.

@@ -169,11 +169,11 @@ def _handler_rows(report: Report) -> list[tuple[object, ...]]:
         (service.name, one.replica, *row)
         for service in report.services
         for one in service.replicas
-        for row in _handlers(one)
+        for row in _handlers(one, report.names)
     ]
 
 
-def _handlers(replica: ReplicaPart) -> Iterator[tuple[str, str, str, str]]:
+def _handlers(replica: ReplicaPart, names: dict[int, str]) -> Iterator[tuple[str, str, str, str]]:
     if replica.figures is not None:
         for one in replica.figures.handlers:
             mean = "" if one.mean_s is None else duration(one.mean_s * 1e6)
@@ -181,7 +181,7 @@ def _handlers(replica: ReplicaPart) -> Iterator[tuple[str, str, str, str]]:
     elif replica.host is not None:
         # A canary, or a replica of an earlier release: only its metrics have its times, and they name no handler.
         for found in replica.host.processing:
-            yield f"schema {found.schema_id}", "", duration(found.mean_us), ""
+            yield names.get(found.schema_id, f"schema {found.schema_id}"), "", duration(found.mean_us), ""
 
 
 def _nodes(report: Report) -> Table:

@@ -9,7 +9,7 @@ from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_options import LogOption, open_frames
 from sequencer.cli.old_spellings import OldFlag
 from sequencer.cli.output import Output, OutputOption, print_json, print_table, print_text
-from sequencer.cli.typed_messages import TypesOption, load_types
+from sequencer.cli.typed_messages import TypesOption, load_types, with_catalogue
 from sequencer.errors import ConfigError
 from sequencer.types import Position, service_id
 
@@ -69,7 +69,7 @@ def trace(
     A latency is the difference between two timestamps of the log: from the admission of the cause to that of its
     effect. With --log, the tree includes uncommitted frames.
 
-    Example: sequencer trace 271072 --types ledger --within 30s
+    Example: sequencer trace 271072 --within 30s
     """
     # Import the SDK only here: it loads slowly, and other commands do not need it.
     from sequencer.cli.trace_view import notes, to_tree
@@ -78,7 +78,7 @@ def trace(
     known = load_types(types)
     if types and not (known and known.classes):
         raise ConfigError(f"{', '.join(types)} contains no class with @message.", path="types")
-    source = open_frames(log, options)
+    source, known = open_frames(log, options), with_catalogue(known, options, log)
     names = (service_names(options.connection()) or {}) if log is None else {}
     names |= (known.services if known else {}) | {service_id(one): one for one in name or ()}
     found = make_trace(

@@ -4,17 +4,23 @@ The functions import the SDK when they need it, because it loads slowly.
 """
 
 import contextlib
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
 
 from sequencer._project import read_types
+from sequencer.admin import Admin
 from sequencer.cli.output import print_note
-from sequencer.errors import ConfigError, FailedError
+from sequencer.errors import ConfigError, FailedError, SequencerError
 
 if TYPE_CHECKING:
+    from sequencer.catalogue.values import Catalogue
+    from sequencer.cli.connection import ConnectionOptions
     from sequencer.state_machine.message_types import MessageTypes
+
+_CATALOGUE_WAIT_S = 2.0
 
 TypesOption = Annotated[
     list[str] | None,
@@ -22,7 +28,7 @@ TypesOption = Annotated[
         "--types",
         metavar="MODULE[:CLASS]",
         help="Module with message classes, or one class; may be repeated. Default: `tool.sequencer.types` in "
-        "./pyproject.toml.",
+        "./pyproject.toml. All other messages are decoded with the catalogue.",
     ),
 ]
 
@@ -43,6 +49,51 @@ def load_types(names: list[str] | None) -> "MessageTypes | None":
             raise
         print_note(f"Messages are not decoded. {error}")
         return None
+
+
+def read_catalogue(
+    options: "ConnectionOptions", disk: Path | None = None, *, stored: bool = False, timeout_s: float = 10.0
+) -> "Catalogue":
+    """Return the catalogue in a node's data directory, in the selected stores, or else that of the cluster."""
+    if disk is None and not stored:
+        return Admin(options.connection()).schemas.catalogue(timeout_s=timeout_s)
+    from sequencer.cli.log_options import stored_selection
+    from sequencer.replay.catalogues import catalogue_in_stores, catalogue_on_disk
+
+    return catalogue_in_stores(*stored_selection(options)) if disk is None else catalogue_on_disk(disk)
+
+
+def with_catalogue(
+    own: "MessageTypes | None",
+    options: "ConnectionOptions",
+    disk: Path | None = None,
+    *,
+    stored: bool = False,
+) -> "MessageTypes | None":
+    """Add the classes of the catalogue to those of the user. Without a catalogue, the log is still readable."""
+    try:
+        catalogue = read_catalogue(options, disk, stored=stored, timeout_s=_CATALOGUE_WAIT_S)
+    except SequencerError:
+        return own
+    if not catalogue.parts:
+        return own
+    from sequencer.catalogue.decoding import CatalogueTypes
+
+    return CatalogueTypes(catalogue, own)
+
+
+def find_message_class(name: str, options: "ConnectionOptions") -> type[msgspec.Struct]:
+    """Return a class: imported for `module:Class`, and built from the catalogue for a name or a schema id."""
+    if ":" in name:
+        return load_message_class(name)
+    from sequencer.catalogue.decoding import CatalogueTypes
+
+    catalogue = read_catalogue(options)
+    if (struct := CatalogueTypes(catalogue).classes.get(catalogue.find(name))) is None:
+        raise FailedError(
+            f"This release cannot build {name} from the catalogue. Name its class as MODULE:CLASS."
+        )
+    return struct
 
 
 def import_types(names: list[str]) -> "MessageTypes":

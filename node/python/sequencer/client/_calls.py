@@ -55,6 +55,7 @@ class Route:
         services: The called service, and the other ones of its chain.
         checked: Stands for the services that the session has to check first: their ids, or `NO_CHECK`.
         encode: Checks and encodes a message.
+        kind: Class that is checked against the catalogue; bytes for a query, which its service checks.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class Route:
         schemas = tuple(key[0] for key in self._decoders)
         self.native = (number, others) if others else number, schema_id, version, is_query, early, schemas
         self.checked = NO_CHECK if is_query else (number, *others) if others else number
+        self.kind = bytes if is_query else kind
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
     def read(self, answer: "CallAnswer", where: Where) -> object:

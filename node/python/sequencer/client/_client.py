@@ -14,6 +14,7 @@ from sequencer._native import Client as NativeClient
 from sequencer._native import Frame
 from sequencer._tls import own_directory
 from sequencer.client._batch import Batch, select_schemas
+from sequencer.client._class_check import ClassCheck
 from sequencer.client._cluster_file import read_cluster_file
 from sequencer.client._driver import Driver
 from sequencer.client._environment import arguments_from_environment
@@ -80,6 +81,7 @@ class Client:
         self._is_connected = False
         self._open: set[Session | Feed] = set()
         self._querying: Querying | None = None
+        self._classes = ClassCheck()
         self._lookups: Facts | None = None
         self._native()
 
@@ -204,6 +206,8 @@ class Client:
             ConnectionErrors(self._addresses),
             on_end=self._open.discard,
             check_service=lambda service: self._queries().check_registered(service),
+            # The holder of a role publishes marks and commands that must not be separated.
+            classes=None if group else self._classes,
         )
         self._open.add(session)
         try:

@@ -48,14 +48,18 @@ class ServiceCheck:
         return self._state.room.is_delayed and self._state.room.queued < _DELAYED_MAX
 
     def publish_delayed(
-        self, schema_id: int, version: int, payload: "Payload", cause: Position | None
+        self, schema_id: int, version: int, payload: "Payload", cause: Position | None, kind: type = bytes
     ) -> "asyncio.Future[Position]":
-        """Publish behind a call that is checking its service. Cancelling the result does not withdraw the message."""
+        """Publish behind a call that is checking its service, and after a check of the message's class.
+
+        Cancelling the result does not withdraw the message.
+        """
         copy = bytes(memoryview(payload))
         turn = self._state.room.turn()
 
         async def send() -> Position:
             async with turn:
+                await self._state.classes.check(self._state, kind, copy)
                 future = await self._send(schema_id, version, copy, cause)
             return await future
 

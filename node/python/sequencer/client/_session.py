@@ -10,6 +10,7 @@ import msgspec
 
 from sequencer._native import Client as NativeClient
 from sequencer.client._calls import Route, Through, Where, route_of
+from sequencer.client._class_check import ClassCheck
 from sequencer.client._pending_acks import Flow
 from sequencer.client._positions import Positions
 from sequencer.client._service_check import ServiceCheck
@@ -62,9 +63,10 @@ class Session:
         on_end: "Callable[[Session], None]",
         read: object = None,
         check_service: Callable[[int], Awaitable[None]] | None = None,
+        classes: ClassCheck | None = None,
     ) -> None:
         del read
-        self._standing = SessionState(native, name, troubles, on_end=lambda: on_end(self))
+        self._standing = SessionState(native, name, troubles, on_end=lambda: on_end(self), classes=classes)
         self._check = ServiceCheck(self._standing, self._send, check_service)
 
     async def __aenter__(self) -> Self:
@@ -133,8 +135,8 @@ class Session:
 
         Raises:
             RetryableError: The cluster refused the message for now. It is not in the log.
-            RejectedError: The cluster refused the message, or a value does not match its field (`invalid_message`). It
-                is not in the log.
+            RejectedError: The cluster refused the message; or a value does not match its field, in the message's class
+                or in that of a service (`invalid_message`). It is not in the log.
             SessionLostError, FencedError: The message may be in the log; read the log to find out.
         """
         if not self._standing.room.queued:
@@ -148,6 +150,7 @@ class Session:
                 return await future
         encoded = encode_payload(payload, schema_id, schema_version)
         async with self._standing.room.turn():
+            await self._standing.classes.check(self._standing, type(payload), encoded[2])
             future = await self._send(*encoded, cause)
         return await future
 
@@ -180,12 +183,18 @@ class Session:
         native = self._standing.usable()
         if self._standing.room.queued:
             if self._check.can_delay():
-                return self._check.publish_delayed(*encode_payload(payload, schema_id, schema_version), cause)
+                return self._check.publish_delayed(
+                    *encode_payload(payload, schema_id, schema_version), cause, type(payload)
+                )
             text = (
                 f"The window is full, and {self._standing.room.queued} callers are already waiting for space."
             )
             raise WindowFullError(text, messages=len(self._standing.pending), bytes=0)
         schema_id, version, encoded = encode_payload(payload, schema_id, schema_version)
+        state, kind = self._standing, type(payload)
+        if kind not in state.passed and state.classes.doubt(state, kind, encoded):
+            state.room.is_delayed = True
+            return self._check.publish_delayed(schema_id, version, encoded, cause, kind)
         number = native.publish(encoded, schema_id=schema_id, schema_version=version, cause=cause or 0)
         return self._standing.expect(number)
 
@@ -242,9 +251,17 @@ class Session:
 
         After a refused message of the flow, no further message is published.
         """
-        async with self._standing.room.turn():
-            for run in encode_runs(payloads, schema_id, schema_version):
-                await self._publish_run(*run, flow, cause)
+        state, done = self._standing, 0
+        async with state.room.turn():
+            for schema, version, run in encode_runs(payloads, schema_id, schema_version):
+                kind, done, start = type(payloads[done]), done + len(run), 0
+                for index, payload in enumerate(() if kind in state.passed else run):
+                    if state.classes.doubt(state, kind, payload):
+                        # The messages in front of a refused one are published.
+                        await self._publish_run(schema, version, run[start:index], flow, cause)
+                        await state.classes.check(state, kind, payload)
+                        start = index
+                await self._publish_run(schema, version, run[start:] if start else run, flow, cause)
 
     async def _publish_run(
         self, schema_id: int, version: int, payloads: "Sequence[Payload]", flow: Flow, cause: Position | None
@@ -338,6 +355,7 @@ class Session:
                         with addressing(service) as service_id:
                             await self._check.check(service_id)
                     state.checked.add(route.checked)
+                    await state.classes.check(state, route.kind, payload)
                     number = await state.with_room(start)
         except TimeoutError:
             raise route.timed_out(timeout_s, None) from None

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from sequencer._native import Client as NativeClient
 from sequencer.client._calls import NO_CHECK, Calls, Route, Where
+from sequencer.client._class_check import ClassCheck
 from sequencer.client._driver import Driver
 from sequencer.client._pending_acks import Flow, Pending
 from sequencer.client._window_queue import WindowQueue
@@ -23,7 +24,7 @@ from sequencer.errors import (
     UnavailableError,
     WindowFullError,
 )
-from sequencer.types import Position
+from sequencer.types import FrameKind, Position
 
 if TYPE_CHECKING:
     from sequencer._native import _Event as NativeEvent
@@ -49,20 +50,30 @@ class SessionState:
         calls: Callers that wait for answers.
         room: Callers that wait for room in the window.
         checked: Ids of the services, and of chains, that need no check before a call. The cluster forgets no service.
+        classes: Checks messages against the catalogue. `passed` are the types that need no further check.
         lent: The native client, while other threads may use it for direct calls.
     """
 
     def __init__(
-        self, native: NativeClient, name: str, troubles: ConnectionErrors, *, on_end: Callable[[], None]
+        self,
+        native: NativeClient,
+        name: str,
+        troubles: ConnectionErrors,
+        *,
+        on_end: Callable[[], None],
+        classes: ClassCheck | None = None,
     ) -> None:
         self.name = name
         self.pending = Pending()
         self.calls = Calls(native)
         self.room = WindowQueue()
+        self.classes = classes or ClassCheck(is_on=False)
+        self.passed = self.classes.passed
         self.checked: set[int | tuple[int, ...]] = {NO_CHECK}
         self.lent: NativeClient | None = None
         self._adopt: Callable[[int, Any], None] | None = None
         self._native: NativeClient | None = native
+        self._commands: dict[int, asyncio.Future[bytes | None]] = {}
         self._troubles = troubles
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
@@ -114,6 +125,21 @@ class SessionState:
         """Process received data in the next turn of the event loop."""
         self._driver.wake()
 
+    async def command(self, body: bytes) -> bytes | None:
+        """Send a typed request to the leader, and return its answer; None if that was lost."""
+        tag = self.usable().command(FrameKind.CLUSTER_VERSION, body)
+        future: asyncio.Future[bytes | None] = self._loop.create_future()
+        self._commands[tag] = future
+        self._driver.wake()
+        try:
+            return await future
+        finally:
+            del self._commands[tag]
+
+    def _answer(self, tag: int, answer: bytes | None) -> None:
+        if (future := self._commands.get(tag)) is not None and not future.done():
+            future.set_result(answer)
+
     async def with_room(self, publish: Callable[[NativeClient], T]) -> T:
         """Publish as soon as the window has room. Callers must hold the turn of `room`."""
         while True:
@@ -140,6 +166,8 @@ class SessionState:
         """Publish the message of a call, and return its number and its future; None if the call needs its turn."""
         native = self._native
         if native is None or self.lent is not None or self.room.queued or route.checked not in self.checked:
+            return None
+        if route.kind not in self.passed and self.classes.doubt(self, route.kind, payload):
             return None
         try:
             number = native.call(route.native, payload, timeout_s, where is None)
@@ -168,7 +196,7 @@ class SessionState:
         Args:
             adopt: Continues a direct call that is open when the client is taken back; takes its number and its token.
         """
-        is_busy = self.pending or self.calls.waiting or self.room.queued or self._is_closing
+        is_busy = self.pending or self.calls.waiting or self.room.queued or self._is_closing or self._commands
         if self._native is not None and not is_busy:
             self._driver.pause()
             self._native.lend()
@@ -191,12 +219,15 @@ class SessionState:
             RejectedError: The cluster refused, or every node refuses the connection.
             UnavailableError: The session did not open within `timeout_s`.
         """
+        prepared = self.classes.prepare(self)
         try:
             async with asyncio.timeout(timeout_s):
                 await self._opened
         except TimeoutError:
             text = f"Session {self.name!r} could not be opened within {timeout_s} s: {self._troubles.describe()}."
             raise UnavailableError(text, retry_after_s=1.0) from None
+        if prepared is not None and not prepared.done():
+            await asyncio.wait([prepared])
 
     async def close(self) -> None:
         """Close the session after all messages are acknowledged. Concurrent calls wait for the same result.
@@ -224,6 +255,8 @@ class SessionState:
         self._native = None
         self._give_up(len(self.pending), lambda _: end())
         self.calls.close()
+        for tag in self._commands:
+            self._answer(tag, None)
         if not self._opened.done():
             self._opened.set_exception(end())
         if not self._closed.done():
@@ -274,6 +307,10 @@ class SessionState:
                 if not self._closed.done():
                     self._closed.set_result(None)
                 self.give_up_all(lambda: SessionClosedError(f"Session {self.name!r} is closed."))
+            case ("answer", tag, answer):
+                self._answer(tag, answer)
+            case ("answer_lost", tag):
+                self._answer(tag, None)
             case ("connected", _, _, address):
                 self._troubles.connected(address)
             case ("disconnected", _, address, kind, message):

@@ -22,8 +22,10 @@ import msgspec
 
 from sequencer._anchors import OTHER_HISTORY, Anchor
 from sequencer._native import GatewayReader
+from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Batch, Client
 from sequencer.client._restores import restore_in
+from sequencer.client.declaring import declare
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import StartError, SubscriptionEndedError
 from sequencer.gateway._canary import Canary
@@ -104,6 +106,9 @@ class GatewayHost:
         self.member = Member(
             settings, gateway, self._role, open_session=self._open_session, spawn=self.spawn, clock=now_s
         )
+        self._part = edge_part("gateway", settings.group, type(gateway), gateway.messages)
+        self._declaring: asyncio.Task[None] | None = None
+        self.member.on_active = self._declare
         self._canary = Canary(
             settings,
             gateway,
@@ -463,6 +468,12 @@ class GatewayHost:
             has_routes=self._canary.routes.is_used,
             is_last=is_last,
         )
+
+    def _declare(self, role_epoch: int) -> None:
+        if self._declaring is not None:
+            self._declaring.cancel()
+        group = group_id(self.settings.group)
+        self._declaring = self.spawn(declare(self._client, self._part, group=group, role_epoch=role_epoch))
 
     async def _open_session(self) -> RoleSession:
         settings = self.settings

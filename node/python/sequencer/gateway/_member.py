@@ -91,6 +91,7 @@ class Member:
         state: State of the gateway.
         code: Version of the gateway.
         role_epoch: Epoch of the role while this gateway holds it, otherwise 0.
+        on_active: Is called with that epoch when the gateway becomes active.
         counts: Event counters by name.
         relay: Address at which this gateway accepts clients of other gateways; empty for none.
         relay_key: Key that they need there.
@@ -126,6 +127,7 @@ class Member:
         self.state = GatewayState.STARTING
         self.code = code_of(type(gateway))
         self.role_epoch = 0
+        self.on_active: Callable[[int], None] = lambda _: None
         self.counts: Counter[str] = Counter()
         self.relay = ""
         self.relay_key = b""
@@ -354,6 +356,7 @@ class Member:
     def _promote(self) -> None:
         self._to(GatewayState.ACTIVE)
         self.counts["promotions"] += 1
+        self.on_active(self.role_epoch)
         self._gateway.on_promote(self.role_epoch)
 
     def _demote(self, reason: DemoteReason, state: GatewayState) -> None:

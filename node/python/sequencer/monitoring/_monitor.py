@@ -3,7 +3,7 @@
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Self
 
 import msgspec
@@ -11,6 +11,7 @@ import msgspec
 from sequencer.admin import Admin, ClusterStatus, Connection
 from sequencer.admin._service_views import read_health
 from sequencer.environment import SYSTEM
+from sequencer.errors import SequencerError
 from sequencer.monitoring.exporter import ReportCollector, serve_reports
 from sequencer.monitoring.log_reader import LogReader
 from sequencer.monitoring.replica_metrics import fetch_hosts, metrics_url
@@ -52,6 +53,7 @@ class Monitor:
         self._reporter = Reporter(window_s=window_s, command_options=command_options)
         self._command_options = command_options
         self._collector = ReportCollector()
+        self._looked_up: dict[int, str] = {}
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -83,8 +85,21 @@ class Monitor:
         errors = [one for one in answers if isinstance(one, str)]
         report = self._reporter.report(self._reader.look(), cluster, hosts, errors, time.monotonic())
         health = read_health(self._admin, cluster, self._command_options)
-        self._collector.report = report = msgspec.structs.replace(report, health=tuple(health))
+        self._collector.report = report = msgspec.structs.replace(
+            report, health=tuple(health), names=self._names(report)
+        )
         return report
+
+    def _names(self, report: Report) -> dict[int, str]:
+        """Return the names of the schemas by which replicas without samples report their times."""
+        hosts = (one.host for service in report.services for one in service.replicas if one.figures is None)
+        schemas = {found.schema_id for host in hosts if host is not None for found in host.processing}
+        if not schemas <= self._looked_up.keys():
+            with suppress(SequencerError):
+                self._looked_up = (
+                    dict.fromkeys(schemas, "") | self._admin.schemas.catalogue(timeout_s=1.0).names()
+                )
+        return {schema: name for schema in sorted(schemas) if (name := self._looked_up.get(schema))}
 
     def reports(self, every_s: float = 1.0) -> Iterator[Report]:
         """Return reports without an end, at even intervals as long as all answers arrive within one."""

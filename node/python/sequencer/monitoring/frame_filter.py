@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 HEARTBEAT = "heartbeat"
 """In the log, a heartbeat is a message. A filter treats it as a kind of its own."""
-_OF_STORES = ("stored", "store_released", "restored")
+_OF_STORES = ("stored", "store_released", "restored", "declared", "undeclared", "schema_released")
 Kind = StrEnum("Kind", [*KINDS, HEARTBEAT, *RECORD_NAMES, *_OF_STORES])  # type: ignore[misc]  # the members are computed
 """Kinds of frames, and names of the typed records, which all have the kind `cluster_version`."""
 
@@ -80,7 +80,8 @@ def _schemas_of(name: str, types: "MessageTypes | None") -> list[int]:
     known = {} if types is None else {schema: one.__name__ for schema, one in types.classes.items()}
     if name not in known.values():
         raise ConfigError(
-            f"{name!r} is neither a schema id nor a known class. Name its module with --types. Known classes: "
+            f"{name!r} is neither a schema id nor a known class. See `sequencer schema list`, or name its "
+            "module with --types. Known classes: "
             f"{', '.join(sorted(known.values())) or 'none'}.",
             path="class",
         )

@@ -1,11 +1,11 @@
 """What a frame is, for programs that show or select frames: its kind, its source and its message."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import msgspec
 
-from sequencer._bodies import read_query, registered_names
+from sequencer._bodies import read_query, read_record, registered_names
 from sequencer._native import SERVICE_KINDS, Frame
 from sequencer.types import FrameKind
 
@@ -50,10 +50,23 @@ def is_from_service(frame: Frame) -> bool:
     return frame.kind != FrameKind.SEQUENCED_QUERY and bool(SERVICE_KINDS & 1 << frame.kind)
 
 
-def learn_names(frames: Iterable[Frame], types: "MessageTypes | None") -> None:
-    """Record the names of the services that these frames register."""
+def learn_types(frames: Sequence[Frame], types: "MessageTypes | None") -> "MessageTypes | None":
+    """Return the types with the messages that these frames declare, and the services that they register."""
+    for frame in frames:
+        if (
+            frame.kind == FrameKind.CLUSTER_VERSION
+            and (record := read_record(frame))
+            and record.name == "declared"
+        ):
+            # Import the SDK only here, because it loads slowly.
+            from sequencer.catalogue.decoding import CatalogueTypes
+            from sequencer.catalogue.values import Catalogue, read_declaration
+
+            types = types if isinstance(types, CatalogueTypes) else CatalogueTypes(Catalogue(), types)
+            types.learn(read_declaration(record.fields))
     if types is not None:
         types.services |= registered_names(frames)
+    return types
 
 
 def content_of(frame: Frame) -> tuple[int, int, bytes]:

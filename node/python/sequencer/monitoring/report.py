@@ -121,6 +121,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         health: Whether each service answers.
         verdicts: What is slow, and what to do next.
         readers: Whether each reader works.
+        names: Names of messages by schema id, if some replica reports its times by schema only.
     """
 
     window_s: float
@@ -133,6 +134,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     health: tuple[ServiceHealth, ...] = ()
     verdicts: tuple[PerformanceVerdict, ...] = ()
     readers: tuple[ReaderHealth, ...] = ()
+    names: dict[int, str] = {}
 
 
 _Totals = dict[tuple[int, int], int]

@@ -10,12 +10,15 @@ from typing import Any, Final
 import msgspec
 
 from sequencer._reader_records import READERS_CLUSTER_VERSION, reader_group
+from sequencer.catalogue.declaring import edge_part
 from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
+from sequencer.client.declaring import declare
 from sequencer.environment import SYSTEM
 from sequencer.errors import ConfigError, FencedError, RejectedError, RetryableError, SequencerError
 from sequencer.gateway._member import TIMEOUT_REFUSAL
 from sequencer.reader import Reader
+from sequencer.reader.dispatch import handlers_of
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._settings import ReaderSettings
 from sequencer.reading._turn import POLL_S, Source, Turn, TurnOver
@@ -116,9 +119,13 @@ class ReaderHost:
         self.state, self.turn = "active", turn
         self.counts["promotions"] += 1
         _LOG.info("active", extra={"facts": {"token": turn.token, "position": turn.cursor}})
+        part = edge_part("reader", self.settings.name, type(self.reader), handlers_of(type(self.reader)))
+        group = reader_group(part.name)
+        declaring = asyncio.create_task(declare(self._client, part, group=group, role_epoch=facts.role_epoch))
         try:
             await _until_one_ends(turn.keep(), turn.work(self.reader, self._attempt))
         finally:
+            declaring.cancel()
             self.state, self.turn = "warm", None
 
     async def _open_session(self) -> Session:

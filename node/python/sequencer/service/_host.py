@@ -30,6 +30,7 @@ from sequencer.hosting.uploads import Uploads
 from sequencer.service._bad_input_log import BadInputLog
 from sequencer.service._canary import Canary
 from sequencer.service._code_acceptance import has_passed
+from sequencer.service._declaration import Declaration
 from sequencer.service._exporter import Exporter
 from sequencer.service._follower import Follower, Listener
 from sequencer.service._history_request import HistoryRequest
@@ -53,6 +54,7 @@ from sequencer.service._steady_runs import SteadyRuns
 from sequencer.service._switches import Switches
 from sequencer.service._unread_parts import Ended, Part
 from sequencer.service.machine_loader import Machines, handled_schemas
+from sequencer.state_machine import Kernel
 from sequencer.types import Position, Term
 
 if TYPE_CHECKING:
@@ -129,6 +131,7 @@ class Host(ReplicaView):
         self._connection_errors = ConnectionErrors(settings.addresses)
         self.reads = handled_schemas(machines)
         self.records = RecordSender(native, settings)
+        self._declaration = Declaration(native, settings, machines, keeper.previous)
         archived = archived or ArchivedLog(
             [LogArchive(one, cluster=settings.cluster) for one in keeper.stores]
         )
@@ -285,6 +288,7 @@ class Host(ReplicaView):
         follower, reader = self._follower, self.reader
         follower.turn(now_s, is_current=reader.has_read_all and self.term > 0)
         mode = self.mode
+        self._declare(now_s)
         self._send(mode, now_s)
         if follower.stage.has_state and reader.is_confirmed:
             self._reports.turn(self.kernel, mode, follower.stage, now_s, has_read_all=reader.has_read_all)
@@ -374,6 +378,7 @@ class Host(ReplicaView):
                 self.term = term
                 self.sending.on_wanted(self._clock())
                 self.records.on_leader()
+                self._declaration.on_leader()
                 self._exporter.on_leader()
                 _LOG.info("a leader accepts outputs", extra={"facts": {"term": term}})
             case ("outputs_refused", k, why):
@@ -407,6 +412,7 @@ class Host(ReplicaView):
         now_s = self._clock()
         self._follower.on_answer(tag, answer)
         self.records.on_answer(tag, answer, now_s)
+        self._declaration.on_answer(tag, answer, now_s)
         self._exporter.on_answer(tag, answer, now_s)
 
     def _read_stored(self) -> None:
@@ -450,12 +456,16 @@ class Host(ReplicaView):
         now_s = self._clock()
         _LOG.debug("an output was refused", extra={"facts": {"k": k, "kind": kind}})
         if kind == "unknown_schema":
+            # So the description of a new output lies in front of its first frame.
+            self._declare(now_s)
             facts = facts_of(why)
             schema, version = facts.get("schema"), facts.get("version")
             if (
                 isinstance(schema, int)
                 and isinstance(version, int)
-                and self.requests.register_output(schema, version, now_s)
+                and self.requests.register_output(
+                    schema, version, now_s, has_owner=facts.get("newest") is not None
+                )
             ):
                 self.sending.retry_later(now_s)
                 return
@@ -520,6 +530,12 @@ class Host(ReplicaView):
 
     def _may_send(self, mode: Mode) -> bool:
         return mode.sends_outputs and self.reader.is_confirmed
+
+    def _declare(self, now_s: float) -> None:
+        kernel = self.kernel
+        is_running = self.reader.has_read_all and self.mode is Mode.RUNNING and self.term > 0
+        if is_running and isinstance(kernel, Kernel) and kernel.is_registered and kernel.is_in_charge:
+            self._declaration.turn(kernel, now_s)
 
     def _report_markers(self) -> None:
         """Report the digests at markers as soon as the mode allows it; uploads and canaries wait for them."""

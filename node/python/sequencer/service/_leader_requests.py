@@ -145,7 +145,7 @@ class LeaderRequests:
             )
             self._asked[tag] = (_Request.READER, 0)
         for schema_id in settings.client_schemas:
-            known, version = self.schemas.get(schema_id), self.handled.get(schema_id)
+            known, version = self._owner(schema_id), self.handled.get(schema_id)
             if version is None:
                 continue
             if known is None or (known.kind is OwnerKind.CLASS and known.version < version):
@@ -154,14 +154,19 @@ class LeaderRequests:
                 is_known = False
         return is_known
 
-    def register_output(self, schema_id: int, version: int, now_s: float) -> bool:
+    def register_output(self, schema_id: int, version: int, now_s: float, *, has_owner: bool = True) -> bool:
         """Register the schema of a refused output; return False if it belongs to another owner."""
-        known = self.schemas.get(schema_id)
+        # The leader knows best: this replica may not have read a release yet.
+        known = self._owner(schema_id) if has_owner else None
         service = self._settings.service
         if known is not None and (known.kind, known.owner) != (OwnerKind.SERVICE, service):
             return False
         self._register_schema(schema_id, version, OwnerKind.SERVICE, service, now_s)
         return True
+
+    def _owner(self, schema_id: int) -> SchemaOwner | None:
+        known = self.schemas.get(schema_id)
+        return None if known is None or known.is_released else known
 
     def tell_progress(self, progress: Progress) -> None:
         """Report the progress of the service."""

@@ -130,7 +130,10 @@ def _foreign_schema(facts: dict[str, object]) -> RejectedError:
             )
             step += f"; otherwise {own_id}"
         case _:
-            owner, step = "clients", f"No command releases a schema, so {own_id}"
+            owner, step = (
+                "clients",
+                f"If no client sends it, run `sequencer schema release {facts.get('schema')}`; otherwise {own_id}",
+            )
     text = f"This service cannot emit schema {facts.get('schema')}, which belongs to {owner} (not_owner). {step}."
     return RejectedError(text, kind="not_owner", facts=facts)
 

@@ -58,6 +58,10 @@ class MessageTypes:
         except Exception:  # noqa: BLE001  # upcasters and the checks of a class are the user's code
             return None
 
+    def table_class(self, schema: int) -> type[msgspec.Struct] | None:
+        """Return the class whose fields are the columns of an export; None for an unknown schema."""
+        return self.classes.get(schema)
+
     def show(self, schema_id: int, version: int, payload: bytes) -> str:
         """Format a payload: with its class, else as plain msgpack, else as bytes."""
         if (message := self.decode(schema_id, version, payload)) is not None:

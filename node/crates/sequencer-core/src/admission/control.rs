@@ -10,7 +10,7 @@ use super::sessions::check_range;
 use super::{Head, Ruling};
 use crate::core::Core;
 use crate::event::Now;
-use crate::ledger::{SCHEMA_ID_MAX, ServiceState};
+use crate::ledger::{NOBODY, SCHEMA_ID_MAX, ServiceState};
 use crate::refusal::Refusal;
 use crate::reply::Outcome;
 use crate::request::Request;
@@ -90,7 +90,9 @@ impl Core {
         if let SchemaOwner::Service(service) = schema.owner {
             self.known_service(service)?;
         }
-        if let Some((owner, newest)) = self.ledger.schemas.get(schema.id) {
+        if let Some((owner, newest)) =
+            self.ledger.schemas.get(schema.id).filter(|(owner, _)| *owner != NOBODY)
+        {
             check_range("schema version", u64::from(schema.version), u64::from(newest), u64::from(u16::MAX))?;
             if (owner, newest) == (schema.owner, schema.version) {
                 return Ok(Outcome::AlreadyAdmitted { last: u64::from(newest) });

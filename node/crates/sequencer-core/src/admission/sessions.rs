@@ -116,7 +116,7 @@ impl Core {
         if schema == 0 {
             return Ok(());
         }
-        match self.ledger.schemas.get(schema) {
+        match self.ledger.schemas.get(schema).filter(|(owner, _)| *owner != crate::ledger::NOBODY) {
             Some((owner, newest)) if version <= newest && (version > 0 || newest == 0) => {
                 if owner == user {
                     Ok(())

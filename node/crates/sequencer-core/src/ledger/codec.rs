@@ -8,7 +8,7 @@
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
-//! its `versions`. Since version 4, `stores` and `readers` follow the retention, and `starts` the services.
+//! its `versions`. Since version 4, `stores`, `readers` and the catalogue follow the retention, and `starts` the services.
 
 mod readers;
 mod starts;
@@ -27,6 +27,7 @@ use self::readers::{put_readers, take_readers};
 use self::starts::{put_starts, take_starts};
 use self::stores::{put_stores, take_stores};
 use self::versions::{put_versions, take_versions};
+use super::catalogue::{put_catalogue, take_catalogue};
 use super::groups::{GROUP_SESSIONS_MAX, Group};
 use super::retention::{PINS_MAX, Pin};
 use super::services::{REPORTS_MAX, SKIPS_MAX, SWITCHES_MAX, ServiceProgress, ServiceState, Switch};
@@ -126,6 +127,7 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
     if ledger.version >= ClusterVersion::STORES {
         put_stores(writer, &ledger.retention);
         put_readers(writer, ledger);
+        put_catalogue(writer, &ledger.catalogue);
     }
     let schemas: Vec<_> = ledger.schemas.iter().collect();
     writer.varint(schemas.len() as u64);
@@ -179,6 +181,7 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
     if version >= ClusterVersion::STORES {
         take_stores(reader, &mut ledger.retention)?;
         take_readers(reader, &mut ledger)?;
+        ledger.catalogue = take_catalogue(reader)?;
     }
     for _ in 0..reader.count(9)? {
         let (id, version) = (reader.u16()?, reader.u16()?);

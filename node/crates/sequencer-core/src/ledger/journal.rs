@@ -7,9 +7,11 @@
 //! Invariant: undoing all entries gives the committed state.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use sequencer_wire::{ClusterVersion, Membership, Position};
 
+use super::catalogue::Part;
 use super::groups::Group;
 use super::readers::ReaderEntry;
 use super::retention::Retention;
@@ -32,6 +34,8 @@ pub(crate) enum Before {
     Group { id: u32, group: Option<Box<Group>> },
     /// The whole reader; `None` if it did not exist.
     Reader { group: u32, reader: Option<Box<ReaderEntry>> },
+    /// A declaration in the catalogue; `None` if it did not exist.
+    Part { key: u64, part: Option<Arc<Part>> },
     /// A schema's owner and version.
     Schema { id: u16, entry: SchemaEntry },
     /// The member list, and the end of the frame that held it.

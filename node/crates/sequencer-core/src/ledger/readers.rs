@@ -113,6 +113,7 @@ impl Ledger {
             }
             OrderKind::Delete => {
                 self.readers.remove(&group);
+                self.set_part(at, super::part_key(sequencer_wire::PartKind::Reader, group), None);
             }
         }
     }

@@ -12,7 +12,7 @@ use super::versions::{
     Base, ExportRequest, OBJECTIONS_MAX, ObjectionEntry, PendingSwitch, REQUESTS_MAX, SwitchEntry,
     SwitchOutcome, Versions,
 };
-use super::{Ledger, push_bounded};
+use super::{Ledger, part_key, push_bounded};
 
 impl Ledger {
     /// Applies a `cluster_version` frame of version 0.
@@ -33,6 +33,10 @@ impl Ledger {
                 self.keep_retention(at);
                 return self.retention.apply_record(&record);
             }
+            Record::Declared(it) => return self.apply_declaration(at, fields.source_id, &it),
+            Record::Undeclared(it) => return self.set_part(at, part_key(it.part, fields.source_id), None),
+            // The registration behind it takes the schema from its owner.
+            Record::SchemaReleased(_) => return,
             Record::ReaderCursor(it) => {
                 return self.apply_cursor(fields.source_id, &it, at, fields.timestamp_ns);
             }

@@ -66,6 +66,9 @@ impl Ledger {
             Before::Service { id, service } => put_entry(&mut self.services, id, service),
             Before::Group { id, group } => put_entry(&mut self.groups, id, group),
             Before::Reader { group, reader } => put_entry(&mut self.readers, group, reader),
+            Before::Part { key, part } => {
+                self.replace_part(key, part);
+            }
             Before::Schema { id, entry } => {
                 self.schemas.set(id, entry);
             }

@@ -7,6 +7,7 @@ mod kit;
 mod abandonment;
 mod admission;
 mod archived_state;
+mod catalogue;
 mod claims;
 mod commit;
 mod config;

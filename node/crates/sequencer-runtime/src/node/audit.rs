@@ -34,6 +34,7 @@ impl Audit {
                         | Record::Exported(_)
                         | Record::Stored(_)
                         | Record::ReaderCursor(_)
+                        | Record::Declared(_)
                 )
             );
         let (outcome, position, limit) = match result {

@@ -19,7 +19,7 @@ use crate::node::audit::Audit;
 use crate::node::connections::{ClientLink, Link, Stage};
 use crate::node::egress::{self, Egress};
 use crate::node::pending_replies::{Answers, Asker};
-use crate::node::permissions::{is_of_readers, is_of_replicas};
+use crate::node::permissions::{declaring_part, is_of_readers, is_of_replicas};
 use crate::node::queries::{Place, Queries};
 use crate::node::replica_outputs::{Shares, Tally};
 use crate::node::samples::Samples;
@@ -397,7 +397,10 @@ fn as_request<'a>(ask: &Ask<'a>, client: &ClientLink) -> Result<Request<'a>, Ref
                 return Ok(request);
             }
             let is_record = kind == FrameKind::ClusterVersion && command.epoch == 0;
-            let is_for_all = is_record && (is_of_replicas(&command) || is_of_readers(&command));
+            let is_for_all = is_record
+                && (is_of_replicas(&command)
+                    || is_of_readers(&command)
+                    || declaring_part(&command).is_some());
             if client.role != Role::Operator && !is_for_all {
                 return Err(Refusal::ReservedKind { kind });
             }

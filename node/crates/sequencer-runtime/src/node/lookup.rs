@@ -30,6 +30,10 @@ pub(crate) fn answer(core: &Core, lookup: &Lookup<'_>) -> Result<Value, Refusal>
 fn find(core: &Core, topic: &str, key: &str) -> Result<Value, Refusal> {
     match topic {
         "reader" => reader_view::facts(core, key),
+        "catalogue" | "inputs" => {
+            let from = key.parse().map_err(|_| Refusal::UnknownTopic)?;
+            Ok(serde_json::json!(core.ledger().catalogue_page(topic == "inputs", from)))
+        }
         _ => Err(Refusal::UnknownTopic),
     }
 }

@@ -208,7 +208,8 @@ fn add_names(refusal: &Refusal, core: &Core, message: &mut String, facts: &mut M
                 facts.insert("reader".into(), (*reader.name).into());
             }
         }
-        Refusal::NotOwner { owner: SchemaOwner::Service(id), .. } => {
+        Refusal::NotOwner { owner: SchemaOwner::Service(id), .. }
+        | Refusal::SchemaInUse { service: id, .. } => {
             if let Some(owner) = core.ledger().service(id) {
                 *message = message.replace(&format!("service {id}"), &format!("service {}", owner.name));
                 facts.insert("owner_name".into(), (*owner.name).into());

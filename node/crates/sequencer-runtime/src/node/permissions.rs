@@ -2,7 +2,7 @@
 
 use sequencer_core::{Ledger, Refusal};
 use sequencer_protocol::{Ask, BatchKind, Command};
-use sequencer_wire::{Body, FrameFields, FrameKind, Lookup, Record, SchemaOwner, group_id};
+use sequencer_wire::{Body, FrameFields, FrameKind, Lookup, PartKind, Record, SchemaOwner, group_id};
 use serde::Deserialize;
 
 use crate::node::ingress::is_find_base;
@@ -49,6 +49,14 @@ pub(crate) fn is_of_replicas(command: &Command<'_>) -> bool {
 /// Whether the instances of readers send this typed record. Only administrators give orders.
 pub(crate) fn is_of_readers(command: &Command<'_>) -> bool {
     reporting_session(command).is_some()
+}
+
+/// Returns the kind of the sender, if the command is a declaration for the catalogue.
+pub(crate) fn declaring_part(command: &Command<'_>) -> Option<PartKind> {
+    match Record::of(&Body::ClusterVersion(command.body), command.epoch, 0)? {
+        Record::Declared(declared) if command.kind == FrameKind::ClusterVersion as u8 => Some(declared.part),
+        _ => None,
+    }
 }
 
 fn reporting_session(command: &Command<'_>) -> Option<u32> {
@@ -142,6 +150,8 @@ impl Permissions {
     fn check_lookup(&self, lookup: &Lookup<'_>) -> Result<(), Refusal> {
         match lookup.topic.0 {
             "reader" => self.check_group(group_id(lookup.key.0)),
+            "catalogue" => need(self.read.is_none(), "read", "the catalogue from key", 0),
+            "inputs" => need(self.has_sessions(), "publish", "the inputs of class", self.class.into()),
             _ => Ok(()),
         }
     }
@@ -152,6 +162,11 @@ impl Permissions {
         };
         if let Some(asked) = lookup::of(command) {
             return self.check_lookup(&asked);
+        }
+        match declaring_part(command) {
+            Some(PartKind::Service) => return self.check_run(command.source_id),
+            Some(PartKind::Reader | PartKind::Gateway) => return self.check_group(command.source_id),
+            None => {}
         }
         if command.kind == FrameKind::ClusterVersion as u8
             && let Some(session) = reporting_session(command)

@@ -62,6 +62,7 @@ class DirectCalls:
                 native is not None
                 and self._portal.serves_this_thread
                 and route.checked in self._state.checked
+                and route.kind in self._state.passed
             ):
                 self._was_used = True
                 answer = native.call_directly(route.native, payload, timeout_s, where is None, call)

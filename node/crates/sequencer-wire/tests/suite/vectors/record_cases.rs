@@ -6,6 +6,7 @@ use sequencer_wire::{
     RecordEnvelope, RestoreMode, RestoreRecord, Return, Service, ServiceName, StartState, StoreName, Stored,
     SwitchKind, SwitchMethod, SwitchRecord, Text, Void, VoidReason, Withdrawal,
 };
+use sequencer_wire::{Declared, PartKind, SchemaReleased, Undeclared};
 use sequencer_wire::{Lookup, OrderKind, ReaderCursor, ReaderOrder, ReaderState};
 use serde_json::{Value, json};
 
@@ -95,6 +96,15 @@ pub(crate) fn records() -> Vec<Record<'static>> {
             data: b"offsets",
         }),
         Record::ReaderOrder(ReaderOrder { position: request, kind: OrderKind::Skip, name: Text("report") }),
+        Record::Declared(Declared {
+            digest: 0x0123_4567_89ab_cdef,
+            epoch: 1,
+            part: PartKind::Service,
+            name: Text("bank"),
+            entries: b"\x07\0\x01\0\x01\x02\0\0\0{}",
+        }),
+        Record::Undeclared(Undeclared { part: PartKind::Gateway }),
+        Record::SchemaReleased(SchemaReleased { schema: 7 }),
         Record::ServicesExpected(sequencer_wire::Expectation {
             stored_to: at,
             has_history: 1,

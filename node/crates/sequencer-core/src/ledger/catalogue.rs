@@ -1,0 +1,235 @@
+//! The catalogue: the messages that each service, reader and gateway has declared. The ledger has it since cluster version 4.
+//!
+//! 1. A record with another digest replaces the entries of its sender, and one with the same digest adds to them.
+//! 2. A service keeps replaced entries as past ones, because the log has frames of these forms.
+//! 3. If a service exceeds its bounds, it loses its oldest past entries: first those of a version that has a newer form.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sequencer_wire::{Declared, DeclaredEntry, PartKind, Position, SchemaOwner, SessionOpen};
+
+use super::Ledger;
+use super::journal::Before;
+use crate::bytes::{Reader, Writer};
+
+/// Limit for the entries of one part, in bytes. An answer to a lookup must hold a whole part.
+pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
+/// Limit for the entries of all parts, in bytes. Every snapshot of the core contains them.
+pub(crate) const CATALOGUE_BYTES_MAX: usize = 8 << 20;
+/// Largest number of parts.
+pub(crate) const PARTS_MAX: usize = 4096;
+/// Number of forms that a service keeps of one version of a schema.
+const FORMS_MAX: usize = 8;
+/// An answer to a lookup takes no further part once it has this size.
+const PAGE_BYTES: usize = 128 << 10;
+const KINDS: [PartKind; 3] = [PartKind::Service, PartKind::Reader, PartKind::Gateway];
+
+/// Owner of a released schema. The sessions of this class are leases, which send no message with a schema.
+pub(crate) const NOBODY: SchemaOwner = SchemaOwner::Class(SessionOpen::LEASE_CLASS);
+
+/// Parts by [`part_key`].
+pub(crate) type Catalogue = BTreeMap<u64, Arc<Part>>;
+
+/// Declaration of a service, reader or gateway.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Part {
+    kind: PartKind,
+    name: Box<str>,
+    digest: u64,
+    /// Epoch of a service; 0 for the others, so that a change of roles adds nothing to the log.
+    epoch: u32,
+    /// Position of the newest record.
+    pub(crate) at: Position,
+    /// Encoded entries, the newest first.
+    pub(crate) entries: Vec<u8>,
+}
+
+/// Readers and gateways share the ids of role groups.
+pub(crate) fn part_key(kind: PartKind, id: u32) -> u64 {
+    u64::from(kind != PartKind::Service) << 32 | u64::from(id)
+}
+
+impl Part {
+    /// The part after a record, with the position of the one before; `None` if the entries are malformed.
+    pub(crate) fn after(known: Option<&Self>, record: &Declared<'_>) -> Option<Self> {
+        let is_service = record.part == PartKind::Service;
+        let is_addition = known.is_some_and(|known| known.digest == record.digest);
+        let mut old = known.filter(|_| is_addition || is_service).map_or_else(Vec::new, Self::entries);
+        if !is_addition {
+            old.iter_mut().for_each(|entry| entry.uses |= DeclaredEntry::PAST);
+        }
+        let identity = |it: &DeclaredEntry<'_>| (it.schema, it.version, it.form.to_vec());
+        let (mut entries, mut past) = (BTreeMap::new(), Vec::new());
+        for entry in DeclaredEntry::read_all(record.entries)?.into_iter().chain(old) {
+            if entry.uses & DeclaredEntry::PAST == 0 {
+                entries.entry(identity(&entry)).or_insert(entry).uses |= entry.uses;
+            } else if !entries.contains_key(&identity(&entry)) {
+                past.push(entry);
+            }
+        }
+        Some(Self {
+            kind: record.part,
+            name: record.name.0.into(),
+            digest: record.digest,
+            epoch: if is_service { record.epoch } else { 0 },
+            at: known.map_or(Position::START, |known| known.at),
+            entries: DeclaredEntry::encode_all(bounded(entries.into_values().collect(), &past)),
+        })
+    }
+
+    fn entries(&self) -> Vec<DeclaredEntry<'_>> {
+        DeclaredEntry::read_all(&self.entries).expect("the ledger has encoded or checked the entries")
+    }
+
+    /// Whether the newest code has one of these uses for a schema.
+    pub(crate) fn has_use(&self, schema: u16, uses: u8) -> bool {
+        let is_wanted = |it: &DeclaredEntry<'_>| it.uses & uses != 0 && it.uses & DeclaredEntry::PAST == 0;
+        self.entries().iter().any(|it| it.schema == schema && is_wanted(it))
+    }
+}
+
+/// Appends as many past entries as fit, in their order.
+fn bounded<'a>(mut entries: Vec<DeclaredEntry<'a>>, past: &[DeclaredEntry<'a>]) -> Vec<DeclaredEntry<'a>> {
+    let size = |it: &DeclaredEntry<'_>| DeclaredEntry::HEAD_BYTES + it.form.len();
+    let mut bytes: usize = entries.iter().map(size).sum();
+    let mut forms = BTreeMap::<_, usize>::new();
+    entries.iter().for_each(|it| *forms.entry((it.schema, it.version)).or_default() += 1);
+    let mut kept = BTreeSet::new();
+    for forms_max in [1, FORMS_MAX] {
+        for (index, entry) in past.iter().enumerate() {
+            let count = forms.entry((entry.schema, entry.version)).or_default();
+            if *count < forms_max && bytes + size(entry) <= PART_BYTES_MAX && kept.insert(index) {
+                *count += 1;
+                bytes += size(entry);
+            }
+        }
+    }
+    entries.extend(kept.into_iter().map(|index| past[index]));
+    entries
+}
+
+impl Ledger {
+    pub(super) fn apply_declaration(&mut self, at: Position, id: u32, declared: &Declared<'_>) {
+        let key = part_key(declared.part, id);
+        match Part::after(self.catalogue.get(&key).map(Arc::as_ref), declared) {
+            Some(part) => self.set_part(at, key, Some(Part { at, ..part })),
+            None => self.note_oddity(),
+        }
+    }
+
+    pub(super) fn set_part(&mut self, at: Position, key: u64, part: Option<Part>) {
+        let part = self.replace_part(key, part.map(Arc::new));
+        self.journal.push(at, Before::Part { key, part });
+    }
+
+    pub(super) fn replace_part(&mut self, key: u64, part: Option<Arc<Part>>) -> Option<Arc<Part>> {
+        match part {
+            Some(part) => self.catalogue.insert(key, part),
+            None => self.catalogue.remove(&key),
+        }
+    }
+
+    /// Size of all entries, in bytes.
+    pub(crate) fn catalogue_bytes(&self) -> usize {
+        self.catalogue.values().map(|part| part.entries.len()).sum()
+    }
+
+    /// The declaration of the version that answers; `None` if the service is deleted, or that version has declared nothing.
+    pub(crate) fn current_part(&self, service: u32) -> Option<&Part> {
+        let state = self.services.get(&service).filter(|state| !state.is_deleted())?;
+        let part = self.catalogue.get(&part_key(PartKind::Service, service))?;
+        (part.epoch == state.current.epoch).then_some(part)
+    }
+
+    /// Answers a lookup with the parts from the key `from` on. `only_inputs` selects the messages of clients, as the running services handle them.
+    pub fn catalogue_page(&self, only_inputs: bool, from: u64) -> CataloguePage<'_> {
+        let is_wanted = |id| !only_inputs || matches!(self.schemas.get(id), Some((SchemaOwner::Class(_), _)));
+        let is_handled =
+            |uses| uses & (DeclaredEntry::HANDLES | DeclaredEntry::PAST) == DeclaredEntry::HANDLES;
+        let (mut parts, mut bytes, mut next) = (Vec::new(), 0, None);
+        for (&key, part) in self.catalogue.range(from..) {
+            if bytes >= PAGE_BYTES {
+                next = Some(key);
+                break;
+            }
+            let is_service = part.kind == PartKind::Service;
+            let is_current = !is_service || self.current_part(key as u32).is_some();
+            if only_inputs && !(is_service && is_current) {
+                continue;
+            }
+            let wanted = part
+                .entries()
+                .into_iter()
+                .filter(|it| is_wanted(it.schema) && (!only_inputs || is_handled(it.uses)));
+            let entries: Vec<_> = wanted
+                .map(|it| (it.schema, it.version, it.uses, str::from_utf8(it.form).unwrap_or_default()))
+                .collect();
+            bytes += 256 + entries.iter().map(|it| DeclaredEntry::HEAD_BYTES + it.3.len()).sum::<usize>();
+            parts.push(PartView {
+                kind: part.kind.name(),
+                name: &part.name,
+                is_current,
+                position: part.at,
+                entries,
+            });
+        }
+        let owned = self.schemas().filter(|(id, owner, _)| is_wanted(*id) && *owner != NOBODY);
+        let schemas = owned.map(|(id, owner, version)| match owner {
+            SchemaOwner::Service(service) => (id, version, Some(service)),
+            SchemaOwner::Class(_) => (id, version, None),
+        });
+        let services = self.services().filter(|_| !only_inputs).map(|(id, it)| (id, &*it.name));
+        CataloguePage {
+            cluster_version: self.version.0,
+            schemas: schemas.collect(),
+            services: services.collect(),
+            parts,
+            next,
+        }
+    }
+}
+
+/// Answer to a lookup; `docs/reference/client-protocol.md` describes its fields.
+#[derive(Debug, serde::Serialize)]
+pub struct CataloguePage<'a> {
+    cluster_version: u8,
+    schemas: Vec<(u16, u16, Option<u32>)>,
+    services: Vec<(u32, &'a str)>,
+    parts: Vec<PartView<'a>>,
+    next: Option<u64>,
+}
+
+#[derive(Debug, serde::Serialize)]
+struct PartView<'a> {
+    kind: &'static str,
+    name: &'a str,
+    is_current: bool,
+    position: Position,
+    entries: Vec<(u16, u16, u8, &'a str)>,
+}
+
+/// Writes the catalogue into a snapshot of the core.
+pub(super) fn put_catalogue(writer: &mut Writer<'_>, catalogue: &Catalogue) {
+    writer.varint(catalogue.len() as u64);
+    for (key, part) in catalogue {
+        writer.u32(*key as u32);
+        writer.u8(part.kind as u8);
+        writer.bytes(part.name.as_bytes());
+        writer.u64(part.digest);
+        writer.u32(part.epoch);
+        writer.u64(part.at.0);
+        writer.bytes(&part.entries);
+    }
+}
+
+pub(super) fn take_catalogue(reader: &mut Reader<'_>) -> Option<Catalogue> {
+    let parts = (0..reader.count(27)?).map(|_| {
+        let (id, kind) = (reader.u32()?, *KINDS.get(usize::from(reader.u8()?))?);
+        let (name, digest, epoch) = (reader.text()?.into(), reader.u64()?, reader.u32()?);
+        let (at, entries) = (Position(reader.u64()?), reader.bytes()?);
+        DeclaredEntry::read_all(entries)?;
+        Some((part_key(kind, id), Arc::new(Part { kind, name, digest, epoch, at, entries: entries.into() })))
+    });
+    parts.collect()
+}

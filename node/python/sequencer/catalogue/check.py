@@ -1,0 +1,226 @@
+"""Compares the declarations of new code with a catalogue, and finds the changes that would break somebody.
+
+1. Each new reader of a message must read what the log may hold: all forms that its writers have declared so far. For a
+   message of clients, these are the forms that the services have accepted.
+2. Each reader must read what the new code writes. A reader that the new code replaces counts in its new form.
+3. Clients declare nothing. So the deployed class of an output or answer counts as a reader, too.
+4. A service may emit only schemas that nobody else owns.
+
+A break that the deployed code has as well is only a note: otherwise one accepted change would fail every later check.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+
+from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.values import READS, WRITES, Catalogue, Entry, Part, Use
+
+
+class Finding(Struct, frozen=True, kw_only=True):
+    """One result of a check.
+
+    Attributes:
+        message: Name of the message.
+        who: The program that would break.
+        field: Path of the field; empty if the finding concerns the whole message.
+        is_break: Whether the check fails; otherwise the finding is a note.
+    """
+
+    schema: int
+    message: str
+    who: str
+    field: str = ""
+    text: str
+    advice: str
+    is_break: bool = True
+
+
+class Report(Struct, frozen=True):
+    """The findings of a check, and the ids of the schemas that both the code and the catalogue have."""
+
+    findings: list[Finding]
+    compared: list[int]
+
+
+def check(new: Sequence[Part], catalogue: Catalogue) -> Report:
+    """Check the parts of a project, which replace those of the same names, against a catalogue."""
+    replaced = {(one.kind, one.name) for one in new}
+    deployed = {(one.kind, one.name): one for one in catalogue.parts}
+    others = [one for one in catalogue.parts if (one.kind, one.name) not in replaced]
+    findings: list[Finding] = []
+    for part in new:
+        before = deployed.get((part.kind, part.name), Part(part.kind, part.name))
+        findings += _old_frames(part, before, catalogue)
+        findings += _dropped_inputs(part, before, [*new, *others], catalogue)
+        for entry in part.current(WRITES):
+            if catalogue.is_writer(part, entry):
+                findings += _ownership(part, entry, catalogue)
+                findings += _clients(part, entry, before)
+                for reader in (*new, *others):
+                    findings += _reader(part, entry, reader, before, deployed.get((reader.kind, reader.name)))
+    known = {entry.schema for part in catalogue.parts for entry in part.entries}
+    compared = known & {entry.schema for part in new for entry in part.entries}
+    unique = {(one.schema, one.who, one.field, one.text): one for one in findings}
+    return Report(sorted(unique.values(), key=lambda one: (not one.is_break, one.schema)), sorted(compared))
+
+
+def _problems(written: Entry, reader: Part) -> list[tuple[str, str]]:
+    """Return field and reason for each failure of a part on a message; none if it does not read the schema."""
+    own = {one.version: one.form for one in reader.current(READS) if one.schema == written.schema}
+    if not own:
+        return []
+    if written.version in own:
+        return [
+            (one.field, f"`{one.field}` {one.text}")
+            for one in differences(written.form, own[written.version])
+        ]
+    if written.version > max(own):
+        return [("", f"it knows only version {max(own)}")]
+    return [("", f"it has no upcaster from version {written.version}")]
+
+
+def _advice(written: Entry, reader: Part, field: str) -> str:
+    newest = max(one.version for one in reader.current(READS) if one.schema == written.schema)
+    if written.version > newest:
+        return f"Give {reader} version {written.version} of the class, and deploy it before the writer."
+    if not field or written.version < newest:
+        return (
+            f"Keep the class of version {written.version} unchanged, and convert it with "
+            f"`@upcast(..., from_version={written.version})`."
+        )
+    return _new_version(newest)
+
+
+def _new_version(version: int) -> str:
+    return (
+        f"Undo the change, or give a new field a default. Otherwise make it version {version + 1}, with "
+        f"`@upcast(..., from_version={version})`."
+    )
+
+
+def _logged(catalogue: Catalogue) -> Iterator[Entry]:
+    """Return the forms that frames in the log, or running clients, may have."""
+    for part in catalogue.parts:
+        for entry in part.entries:
+            owner = catalogue.owners.get(entry.schema)
+            is_accepted = (
+                part.kind == "service" and entry.uses & READS and (owner is None or owner.service is None)
+            )
+            # Without a registration, no frame has the schema. But a query needs none.
+            is_sent = owner is not None and entry.version <= owner.version
+            if (is_accepted and (is_sent or Use.ANSWERS in entry.uses)) or (
+                is_sent and catalogue.is_writer(part, entry)
+            ):
+                yield entry
+
+
+def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Finding]:
+    reads_already = {one.schema for one in before.current(READS)}
+    own = [one for one in before.entries if one.uses & READS]
+    for written in _logged(catalogue):
+        # What another service accepts from clients tells less than what this one has accepted itself.
+        if (
+            not written.uses & WRITES
+            and written not in own
+            and any(one.schema == written.schema for one in own)
+        ):
+            continue
+        known = _problems(written, before)
+        for field, reason in _problems(written, part):
+            # No old frame reaches a part that begins to read a message now, unless it asks for history.
+            is_outdated = Use.PAST in written.uses and written.schema not in reads_already
+            yield Finding(
+                schema=written.schema,
+                message=written.form.name,
+                who=str(part),
+                field=field,
+                text=f"{part} would not read messages of version {written.version} as they have been sent: {reason}",
+                advice=_advice(written, part, field),
+                is_break=(field, reason) not in known and not is_outdated,
+            )
+
+
+def _reader(
+    writer: Part, entry: Entry, reader: Part, before: Part, deployed: Part | None
+) -> Iterator[Finding]:
+    is_changed = all(
+        (one.schema, one.version, one.form) != (entry.schema, entry.version, entry.form)
+        for one in before.current(WRITES)
+    )
+    known = [] if deployed is None else _problems(entry, deployed)
+    problems = _problems(entry, reader)
+    for field, reason in problems:
+        yield Finding(
+            schema=entry.schema,
+            message=entry.form.name,
+            who=str(reader),
+            field=field,
+            text=f"{reader} would not read version {entry.version} as {writer} sends it: {reason}",
+            advice=_advice(entry, reader, field),
+            is_break=is_changed or (field, reason) not in known,
+        )
+    if known and not problems and is_changed and reader is not writer:
+        yield Finding(
+            schema=entry.schema,
+            message=entry.form.name,
+            who=str(reader),
+            field=known[0][0],
+            text=f"the deployed code of {reader} would not read what {writer} sends: {known[0][1]}",
+            advice=f"Deploy {reader} before {writer}.",
+            is_break=False,
+        )
+
+
+def _clients(part: Part, entry: Entry, before: Part) -> Iterator[Finding]:
+    for old in before.current(WRITES) if part.kind == "service" else ():
+        if old.schema != entry.schema:
+            continue
+        facts = {"schema": entry.schema, "message": entry.form.name, "who": "clients"}
+        if old.version != entry.version:
+            yield Finding(
+                **facts,  # type: ignore[arg-type]  # by name
+                text=f"{part} will send version {entry.version} instead of {old.version}",
+                advice="Update the clients that decode this message first.",
+                is_break=False,
+            )
+            continue
+        advice = _new_version(entry.version)
+        for who, written, read in (
+            (f"clients with the deployed class would not read what {part} sends", entry.form, old.form),
+            ("clients with the new class would not read the messages in the log", old.form, entry.form),
+        ):
+            for one in differences(written, read):
+                text = f"{who}: `{one.field}` {one.text}"
+                yield Finding(**facts, field=one.field, text=text, advice=advice)  # type: ignore[arg-type]  # by name
+
+
+def _ownership(part: Part, entry: Entry, catalogue: Catalogue) -> Iterator[Finding]:
+    if Use.EMITS in entry.uses and not catalogue.may_send(part, entry.schema):
+        yield Finding(
+            schema=entry.schema,
+            message=entry.form.name,
+            who=str(part),
+            text=f"{part} sends it, but the schema belongs to {catalogue.owner_name(entry.schema)}",
+            advice=f"Use another schema id. If that owner is wrong, run `sequencer schema release {entry.schema}`.",
+        )
+
+
+def _dropped_inputs(
+    part: Part, before: Part, parts: Sequence[Part], catalogue: Catalogue
+) -> Iterator[Finding]:
+    answered = {one.schema for one in part.current(Use.ANSWERS)}
+    handled = {one.schema for other in parts for one in other.current(Use.HANDLES)}
+    for entry in before.current(READS) if part.kind == "service" else ():
+        is_query = Use.ANSWERS in entry.uses
+        if entry.schema not in (answered if is_query else handled):
+            yield Finding(
+                schema=entry.schema,
+                message=catalogue.names()[entry.schema],
+                who="clients",
+                text=f"{part} no longer answers this query"
+                if is_query
+                else "nobody will handle this message any more",
+                advice="Make sure that nobody still sends it.",
+                is_break=False,
+            )

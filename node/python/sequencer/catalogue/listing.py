@@ -1,0 +1,117 @@
+"""The catalogue by message, as `sequencer schema list` and `show` print it. `check` reads this JSON back."""
+
+from collections.abc import Collection
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from sequencer.catalogue.classes import json_schema
+from sequencer.catalogue.forms import Form, is_complete
+from sequencer.catalogue.values import READS, Catalogue, Entry, Owner, Part, PartKind, Use
+from sequencer.types import service_id
+
+
+class User(Struct, frozen=True):
+    """A program that has declared a form.
+
+    Attributes:
+        uses: Names of `Use`, in lower case. `past` marks code that no longer runs.
+    """
+
+    kind: PartKind
+    name: str
+    uses: list[str]
+
+
+class Variant(Struct, frozen=True):
+    """One form of one version of a message, with its JSON Schema; None if JSON cannot describe it."""
+
+    version: int
+    users: list[User]
+    json_schema: dict[str, Any] | None
+    form: Form
+
+
+class Message(Struct, frozen=True):
+    """A schema.
+
+    Attributes:
+        name: None if nobody has described the message.
+        owner: `clients`, or `service NAME`; None if the schema is not registered.
+        version: Newest version that the owner may send.
+        forms: The newest version first, and in each version the form of its writer.
+    """
+
+    schema: int
+    name: str | None
+    owner: str | None
+    version: int | None
+    forms: list[Variant]
+
+    def users(self, *uses: str) -> list[str]:
+        """Return the names of the running programs that have one of these uses."""
+        found = (user for one in self.forms for user in one.users if "past" not in user.uses)
+        return sorted({user.name for user in found if {*uses} & {*user.uses}})
+
+
+class Listing(Struct, frozen=True):
+    """Some or all messages of a catalogue."""
+
+    cluster_version: int
+    messages: list[Message]
+
+
+def to_listing(catalogue: Catalogue, schemas: Collection[int] | None = None) -> Listing:
+    """Order a catalogue by message."""
+    forms, names = catalogue.forms(), catalogue.names()
+    users: dict[tuple[int, int, str], list[User]] = {}
+    for part in catalogue.parts:
+        for entry in part.entries:
+            uses = entry.uses if part.is_current else entry.uses | Use.PAST
+            if not catalogue.is_writer(part, entry):
+                uses &= ~Use.MENTIONS
+            if uses & (READS | Use.EMITS | Use.REPLIES | Use.MENTIONS):
+                user = User(part.kind, part.name, [str(one.name).lower() for one in uses])
+                users.setdefault((entry.schema, entry.version, entry.form.to_text()), []).append(user)
+    messages = []
+    for schema in sorted({*forms, *catalogue.owners} if schemas is None else schemas):
+        variants = [
+            Variant(version, users.get((schema, version, form.to_text()), []), json_schema(form), form)
+            for version, known in sorted(forms.get(schema, {}).items(), reverse=True)
+            for form in known
+        ]
+        owner = catalogue.owners.get(schema)
+        messages.append(
+            Message(
+                schema, names.get(schema), catalogue.owner_name(schema), owner and owner.version, variants
+            )
+        )
+    return Listing(catalogue.cluster_version, messages)
+
+
+def read_listing(text: str) -> Catalogue:
+    """Decode the JSON of a `Listing`.
+
+    Raises:
+        ValueError: The text is something else.
+    """
+    listing = msgspec.json.decode(text, type=Listing)
+    entries: dict[tuple[PartKind, str], list[Entry]] = {}
+    owners: dict[int, Owner] = {}
+    services: dict[int, str] = {}
+    for message in listing.messages:
+        if message.owner is not None and message.version is not None:
+            name = message.owner.removeprefix("service ")
+            service = None if message.owner == "clients" else service_id(name)
+            owners[message.schema] = Owner(message.version, service)
+            services |= {} if service is None else {service: name}
+        for variant in message.forms:
+            if not is_complete(variant.form):
+                raise ValueError(f"a form of schema {message.schema} is incomplete")
+            for user in variant.users:
+                uses = Use(sum(one for one in Use if str(one.name).lower() in user.uses))
+                entry = Entry(message.schema, variant.version, uses, variant.form)
+                entries.setdefault((user.kind, user.name), []).append(entry)
+    parts = tuple(Part(kind, name, tuple(found)) for (kind, name), found in entries.items())
+    return Catalogue(parts, owners, services, listing.cluster_version)

@@ -1,0 +1,216 @@
+"""The catalogue as values, and its encodings: the record `declared`, and the answer to a lookup."""
+
+import hashlib
+import struct
+from collections.abc import Iterable, Iterator, Mapping
+from enum import IntFlag
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
+
+from msgspec import Struct
+
+from sequencer import _native
+from sequencer.catalogue.forms import Form, read_form
+from sequencer.errors import FailedError
+
+CATALOGUE_CLUSTER_VERSION: Final = 4
+PartKind: TypeAlias = Literal["service", "reader", "gateway"]
+
+_ENTRY = struct.Struct("<HHBI")
+
+
+class Use(IntFlag):
+    """What a program does with a message; the numbers are those on the wire."""
+
+    HANDLES = 1
+    """It decodes the message, or upcasts this version of it."""
+    ANSWERS = 2
+    """The same, for a query."""
+    EMITS = 4
+    """It has sent the message, or its source plainly does."""
+    REPLIES = 8
+    """It answers a query with the message."""
+    FROM_CLIENTS = 16
+    """The service registers the schema for clients."""
+    MENTIONS = 32
+    """Its code names the class, and does not handle it. Most such classes are outputs."""
+    PAST = 128
+    """Only earlier code of the service has declared this form."""
+
+
+READS: Final = Use.HANDLES | Use.ANSWERS
+WRITES: Final = Use.EMITS | Use.REPLIES | Use.MENTIONS
+
+
+class Entry(Struct, frozen=True):
+    """One version of a message, as one program has it."""
+
+    schema: int
+    version: int
+    uses: Use
+    form: Form
+
+
+class Part(Struct, frozen=True):
+    """The declaration of a service, reader or gateway.
+
+    Attributes:
+        entries: The current ones first, and then those of earlier code, the newest first.
+        is_current: False for a deleted service, and for one whose active version has declared nothing.
+    """
+
+    kind: PartKind
+    name: str
+    entries: tuple[Entry, ...] = ()
+    is_current: bool = True
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    def current(self, uses: Use) -> list[Entry]:
+        """Return the entries of the running code that have one of these uses."""
+        return [
+            one for one in self.entries if self.is_current and one.uses & uses and Use.PAST not in one.uses
+        ]
+
+
+class Owner(NamedTuple):
+    """Registration of a schema: the newest version, and the id of the service that emits it; None for clients."""
+
+    version: int
+    service: int | None
+
+
+class Catalogue(Struct, frozen=True):
+    """The catalogue of a cluster.
+
+    Attributes:
+        owners: Registered schemas, by id.
+        services: Names of all services, by id.
+        cluster_version: Version of the cluster; 0 if its leader is of a release without a catalogue.
+    """
+
+    parts: tuple[Part, ...] = ()
+    owners: dict[int, Owner] = {}
+    services: dict[int, str] = {}
+    cluster_version: int = 0
+
+    def owner_name(self, schema: int) -> str | None:
+        """Return `service NAME` or `clients`; None if the schema has no owner."""
+        if (owner := self.owners.get(schema)) is None:
+            return None
+        return (
+            "clients"
+            if owner.service is None
+            else f"service {self.services.get(owner.service, owner.service)}"
+        )
+
+    def is_writer(self, part: Part, entry: Entry) -> bool:
+        """Return whether a part sends the message. A mere mention counts unless somebody else owns the schema."""
+        if entry.uses & WRITES != Use.MENTIONS:
+            return bool(entry.uses & WRITES)
+        return self.may_send(part, entry.schema)
+
+    def may_send(self, part: Part, schema: int) -> bool:
+        """Return whether a schema belongs to a part, or to nobody. Gateways and readers send as clients."""
+        return self.owner_name(schema) in (None, str(part) if part.kind == "service" else "clients")
+
+    def forms(self) -> dict[int, dict[int, list[Form]]]:
+        """Return the known forms by schema and version. Those of writers come first, and then those of newer code."""
+        entries = [(part, entry) for part in self.parts for entry in part.entries]
+        entries.sort(
+            key=lambda it: (
+                not self.is_writer(*it),
+                it[0].kind != "service",
+                Use.PAST in it[1].uses or not it[0].is_current,
+                Use.FROM_CLIENTS not in it[1].uses,
+            )
+        )
+        found: dict[int, dict[int, list[Form]]] = {}
+        for _, entry in entries:
+            forms = found.setdefault(entry.schema, {}).setdefault(entry.version, [])
+            if entry.form not in forms:
+                forms.append(entry.form)
+        return found
+
+    def names(self) -> dict[int, str]:
+        """Return the name of each message, by schema id."""
+        return {schema: versions[max(versions)][0].name for schema, versions in self.forms().items()}
+
+    def find(self, name: str) -> int:
+        """Return the schema id for the name of a message, or for an id as text.
+
+        Raises:
+            FailedError: No message has this name, or several have.
+        """
+        names = self.names()
+        found = [
+            schema for schema in sorted({*names, *self.owners}) if name in (names.get(schema), str(schema))
+        ]
+        if len(found) > 1:
+            raise FailedError(
+                f"The schemas {', '.join(map(str, found))} have the name {name}. Use one of these ids."
+            )
+        if not found:
+            known = f"It has {', '.join(sorted(set(names.values())))}." if names else self.why_empty()
+            raise FailedError(f"The catalogue has no message {name!r}. {known}")
+        return found[0]
+
+    def why_empty(self) -> str:
+        """Return sentences that explain a catalogue without messages."""
+        if self.cluster_version < CATALOGUE_CLUSTER_VERSION:
+            return (
+                f"A catalogue needs cluster version {CATALOGUE_CLUSTER_VERSION}: upgrade all members, and run "
+                "`sequencer finalize`. Until then, name classes as MODULE:CLASS."
+            )
+        return "No service has declared its messages yet. Start one, or upgrade its replicas."
+
+
+def read_pages(pages: Iterable[Mapping[str, Any]]) -> Catalogue:
+    """Join the answers to a lookup. Entries that only a newer release understands are left out."""
+    found = Catalogue()
+    for page in pages:
+        parts = (
+            Part(one["kind"], one["name"], tuple(_entries(one["entries"])), one["is_current"])
+            for one in page["parts"]
+        )
+        found = Catalogue(
+            (*found.parts, *parts),
+            {schema: Owner(version, service) for schema, version, service in page["schemas"]},
+            dict(page["services"]),
+            page["cluster_version"],
+        )
+    return found
+
+
+def declaration_body(part: Part, *, epoch: int, additions: Iterable[Entry] = ()) -> bytes:
+    """Encode the record `declared`.
+
+    Args:
+        epoch: Epoch of the service, or of the role, in which the sender is active.
+        additions: Outputs that appeared only at run time. The digest leaves them out, so a restart does not undo them.
+    """
+    entries = _encode(part.entries)
+    digest = int.from_bytes(hashlib.sha256(entries).digest()[:8])
+    fields = {"digest": digest, "epoch": epoch, "part": part.kind, "name": part.name}
+    return _native.encode_record("declared", entries=entries + _encode(additions), **fields)[2]
+
+
+def read_declaration(fields: Mapping[str, Any]) -> Part:
+    """Decode the fields of a record `declared` in the log."""
+    rows, data, at = [], fields["entries"], 0
+    while at + _ENTRY.size <= len(data):
+        *head, size = _ENTRY.unpack_from(data, at)
+        at += _ENTRY.size + size
+        rows.append((*head, data[at - size : at].decode(errors="replace")))
+    return Part(fields["part"], fields["name"], tuple(_entries(rows)))
+
+
+def _entries(rows: Iterable[Any]) -> Iterator[Entry]:
+    for schema, version, uses, text in rows:
+        if (form := read_form(text)) is not None:
+            yield Entry(schema, version, Use(uses), form)
+
+
+def _encode(entries: Iterable[Entry]) -> bytes:
+    texts = ((one, one.form.to_text().encode()) for one in entries)
+    return b"".join(_ENTRY.pack(one.schema, one.version, one.uses, len(text)) + text for one, text in texts)

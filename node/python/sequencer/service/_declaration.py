@@ -1,0 +1,80 @@
+"""Sends the declaration of a service to the catalogue.
+
+Invariant: only a replica of the active version declares, and only when its epoch, its code or its known outputs have
+changed. It never reacts to the declaration of another replica, so two replicas with different code do not alternate.
+"""
+
+import logging
+import math
+from typing import Final
+
+from sequencer import _native
+from sequencer.catalogue.declaring import entries_of, service_part
+from sequencer.catalogue.values import Use, declaration_body
+from sequencer.service._record_sender import busy_pause_s, read_answer
+from sequencer.service._settings import ServiceSettings
+from sequencer.service.machine_loader import Machines, Previous, python_machines
+from sequencer.state_machine import Kernel
+from sequencer.types import FrameKind
+
+_LOG = logging.getLogger(__name__)
+_FINALIZED_S: Final = 10.0
+"""Pause after the refusal of a cluster that is not finalized yet."""
+_OF_OLD_LEADERS: Final = frozenset({"reserved_kind", "not_permitted", "malformed", "epoch_over"})
+
+
+class Declaration:
+    """The declaration of one replica. Times are in seconds of a monotonic clock."""
+
+    def __init__(
+        self, native: _native.Client, settings: ServiceSettings, machines: Machines, previous: Previous
+    ) -> None:
+        self._native, self._settings = native, settings
+        codes = {**previous, settings.version: python_machines(machines)}
+        self._parts = {
+            version: service_part(settings.name, code, settings.client_schemas)
+            for version, code in codes.items()
+        }
+        self._sent: tuple[int, int, int] | None = None
+        self._tag: int | None = None
+        self._again_s = math.inf
+        self._repeats = 0
+        self._is_refused = False
+
+    def turn(self, kernel: Kernel, now_s: float) -> None:
+        """Declare, if there is news. The kernel must be that of the active version, at the end of the log."""
+        if kernel.awaited is not None:
+            # The epoch before has not ended yet.
+            return
+        emitted = kernel.emitted_schemas
+        state = kernel.epoch, kernel.acting.version, len(emitted)
+        if (state == self._sent and now_s < self._again_s) or kernel.acting.version not in self._parts:
+            return
+        self._repeats = self._repeats if state == self._sent else 0
+        part = self._parts[kernel.acting.version]
+        known = {(one.schema, one.version) for one in part.current(Use.EMITS | Use.REPLIES)}
+        additions = [one for key in emitted.keys() - known for one in entries_of(emitted[key], Use.EMITS)]
+        body = declaration_body(part, epoch=kernel.epoch, additions=additions)
+        self._sent, self._again_s = state, math.inf
+        self._tag = self._native.command(FrameKind.CLUSTER_VERSION, body, source_id=self._settings.service)
+
+    def on_leader(self) -> None:
+        """Try again at a new leader, which may be of a newer release."""
+        if self._is_refused:
+            self._sent, self._is_refused = None, False
+
+    def on_answer(self, tag: int, answer: bytes | None, now_s: float) -> None:
+        """Process an answer; None if it was lost. No refusal stops the service."""
+        if tag != self._tag:
+            return
+        reply = {"is_retryable": True} if answer is None else read_answer(answer)
+        if reply.get("refusal") == "not_finalized":
+            self._again_s = now_s + _FINALIZED_S
+        elif reply.get("is_retryable"):
+            self._again_s = now_s + busy_pause_s(self._repeats)
+            self._repeats += 1
+        elif "refusal" in reply:
+            self._is_refused = True
+            level = logging.DEBUG if reply["refusal"] in _OF_OLD_LEADERS else logging.WARNING
+            facts = {"why": reply.get("message")}
+            _LOG.log(level, "the catalogue lacks the messages of this service", extra={"facts": facts})

@@ -1,0 +1,214 @@
+"""Forms of messages against `msgspec` itself.
+
+In: random message classes, random changes of them, and random values. Checked: a class that the rules call compatible
+decodes every value; a class that is built from a form accepts the same payloads as the original.
+Real: classes, encoder and decoders. The generator here shares no code with the catalogue.
+"""
+
+import datetime
+import decimal
+import enum
+import uuid
+from collections import Counter
+from random import Random
+from typing import Annotated, Any, Literal
+
+import msgspec
+import pytest
+from sequencer.catalogue.classes import build_class
+from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.forms import describe, read_form
+
+Side = enum.Enum("Side", {"BUY": "buy", "SELL": "sell"})
+Sides = enum.Enum("Sides", {"BUY": "buy", "SELL": "sell", "SHORT": "short"})
+Level = enum.IntEnum("Level", {"LOW": 0, "HIGH": 7})
+UTC = datetime.UTC
+NAIVE = datetime.datetime.fromisoformat("2030-01-02")
+
+
+def limited(kind, **limits):
+    return Annotated[kind, msgspec.Meta(**limits)]
+
+
+# Each family lists types that are easily changed into each other, with their values at the edges.
+FAMILIES = [
+    [
+        (int, [-1, 0, 1, 2**63]),
+        (limited(int, ge=0), [0, 2**63]),
+        (limited(int, gt=0, lt=8), [1, 7]),
+        (limited(int, ge=1, le=7), [1, 7]),
+        (limited(int, multiple_of=7), [0, -7]),
+        (float, [-0.5, 0.0, 1e300]),
+        (limited(float, gt=0), [0.5]),
+        (bool, [True, False]),
+        (Level, list(Level)),
+        (Literal[0, 1], [0, 1]),
+        (decimal.Decimal, [decimal.Decimal("1.50")]),
+    ],
+    [
+        (str, ["", "buy", "x" * 9]),
+        (limited(str, max_length=4), ["", "sell"]),
+        (limited(str, min_length=4), ["sell", "x" * 9]),
+        (limited(str, pattern="^s"), ["s"]),
+        (Side, list(Side)),
+        (Sides, list(Sides)),
+        (Literal["buy"], ["buy"]),
+        (bytes, [b"", b"\xff"]),
+        (uuid.UUID, [uuid.UUID(int=5)]),
+        (Any, [None, 1, "x", [1]]),
+    ],
+    [
+        (datetime.datetime, [NAIVE, datetime.datetime(2030, 1, 2, tzinfo=UTC)]),
+        (limited(datetime.datetime, tz=True), [datetime.datetime(2030, 1, 2, tzinfo=UTC)]),
+        (limited(datetime.datetime, tz=False), [NAIVE]),
+        (datetime.date, [datetime.date(2030, 1, 2)]),
+        (datetime.time, [datetime.time(3)]),
+        (datetime.timedelta, [datetime.timedelta(seconds=90)]),
+    ],
+]
+FLAGS = ("array_like", "omit_defaults", "forbid_unknown_fields")
+
+
+def scalar(random):
+    family = random.randrange(len(FAMILIES))
+    return "scalar", family, random.randrange(len(FAMILIES[family]))
+
+
+def record(random, depth, tags=(None, None, "a", 1)):
+    names = random.sample("wxyz", random.randint(0, 3))
+    fields = tuple((name, any_shape(random, depth - 1), random.random() < 0.4) for name in names)
+    return "record", fields, frozenset(one for one in FLAGS if random.random() < 0.3), random.choice(tags)
+
+
+def any_shape(random, depth):
+    kind = random.choice(["scalar"] * 4 + ["list", "dict", "optional", "pair", "union", "record", "tagged"])
+    if kind == "scalar" or depth <= 0:
+        return scalar(random)
+    if kind == "tagged":
+        return "union", record(random, depth, "a"), record(random, depth, "b")
+    if kind == "record":
+        return record(random, depth)
+    return kind, *(any_shape(random, depth - 1) for _ in range(2 if kind in ("pair", "union") else 1))
+
+
+def changed(random, shape):
+    """Change one place of a shape."""
+    kind = shape[0]
+    if kind == "record":
+        _, fields, flags, tag = shape
+        how = random.choice(["inner"] * 6 + ["add", "remove", "default", "order", "flag", "tag"])
+        at = random.randrange(len(fields) or 1)
+        if how == "add" or not fields:
+            fields += (("v", scalar(random), random.random() < 0.5),)
+        elif how in ("inner", "default"):
+            name, inner, has_default = fields[at]
+            one = (
+                (name, changed(random, inner), has_default)
+                if how == "inner"
+                else (name, inner, not has_default)
+            )
+            fields = (*fields[:at], one, *fields[at + 1 :])
+        elif how in ("remove", "order"):
+            fields = fields[::-1] if how == "order" else fields[:at] + fields[at + 1 :]
+        elif how == "flag":
+            flags ^= {random.choice(FLAGS)}
+        else:
+            tag = random.choice([None, "a", "c", 1])
+        return kind, fields, flags, tag
+    if random.random() < 0.25:
+        inner = [] if kind == "scalar" else [shape[1]]
+        return random.choice([("optional", shape), ("union", shape, scalar(random)), scalar(random), *inner])
+    if kind == "scalar":
+        return kind, shape[1], random.randrange(len(FAMILIES[shape[1]]))
+    return (*shape[:-1], changed(random, shape[-1]))
+
+
+def realize(shape):
+    """Return the type of a shape, and values that reach each of its alternatives."""
+    kind, *parts = shape
+    if kind == "scalar":
+        return FAMILIES[parts[0]][parts[1]]
+    if kind == "record":
+        return realize_record(*parts)
+    kinds, values = zip(*map(realize, parts), strict=True)
+    if kind == "union":
+        if "Meta(" in repr(kinds) and any(one[0] != "scalar" for one in parts):
+            raise TypeError("`msgspec` 0.22 corrupts its memory with some unions of containers and limits")
+        # `msgspec` merges the constraints of two members of one type, instead of accepting the values of both.
+        members = [type(one) for one in getattr(msgspec.inspect.type_info(kinds[0] | kinds[1]), "types", ())]
+        if any(members.count(one) > 1 and one is not msgspec.inspect.StructType for one in members):
+            raise TypeError("two members of one type")
+    return {
+        "list": lambda: (list[kinds[0]], [[], values[0]]),
+        "dict": lambda: (dict[str, kinds[0]], [{"k": one} for one in values[0]]),
+        "optional": lambda: (kinds[0] | None, [*values[0], None]),
+        "union": lambda: (kinds[0] | kinds[1], [*values[0], *values[1]]),
+        "pair": lambda: (tuple[kinds], rows(values)),
+    }[kind]()
+
+
+def realize_record(fields, flags, tag):
+    realized = [realize(inner) for _, inner, _ in fields]
+    specs = [
+        (
+            name,
+            kind,
+            msgspec.field(default_factory=lambda one=values[0]: one)
+            if isinstance(values[0], list | dict | msgspec.Struct)
+            else values[0],
+        )
+        if has_default
+        else (name, kind)
+        for (name, _, has_default), (kind, values) in zip(fields, realized, strict=True)
+    ]
+    struct = msgspec.defstruct(
+        "Thing", specs, kw_only=True, frozen=True, tag=tag, **dict.fromkeys(flags, True)
+    )
+    names = [one[0] for one in fields]
+    return struct, [
+        struct(**dict(zip(names, row, strict=True))) for row in rows([one for _, one in realized])
+    ]
+
+
+def rows(columns):
+    return [
+        tuple(one[index % len(one)] for one in columns) for index in range(max(map(len, columns), default=1))
+    ]
+
+
+def decodes(struct, payload):
+    try:
+        msgspec.msgpack.decode(payload, type=struct)
+    except msgspec.ValidationError:
+        return False
+    return True
+
+
+def compare(shape, other):
+    """Check one pair of shapes, and return what the rules and `msgspec` have said."""
+    try:
+        (writer, values), (reader, _) = realize(shape), realize(other)
+        msgspec.msgpack.Decoder(writer), msgspec.msgpack.Decoder(reader)
+    except TypeError:
+        return "unsupported"
+    payloads = [one for one in map(msgspec.msgpack.encode, values) if decodes(writer, one)]
+    form = read_form(describe(reader).to_text())
+    assert form == describe(reader)
+    assert differences(form, msgspec.structs.replace(form, records=form.records | {"": form.root})) == []
+    built, accepted = build_class(form), [decodes(reader, one) for one in payloads]
+    assert [decodes(built, one) for one in payloads] == accepted, other
+    if all(one.is_silent for one in differences(describe(writer), form)):
+        assert all(accepted), (shape, other)
+        return "compatible"
+    return "cautious" if all(accepted) else "broken"
+
+
+@pytest.mark.parametrize("pairs", [300, pytest.param(20_000, marks=pytest.mark.soak)])
+def test_a_compatible_class_decodes_everything_and_a_built_one_decodes_the_same(pairs):
+    results = Counter()
+    for random in map(Random, range(pairs)):
+        shape = record(random, 3)
+        other = changed(random, shape)
+        results.update([compare(shape, other), compare(other, shape)])
+    # Rules that refused every change would pass the checks above.
+    assert min(results["compatible"], results["broken"]) > 3 * results["cautious"], results

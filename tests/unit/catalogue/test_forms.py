@@ -1,0 +1,169 @@
+"""Forms of message classes: what they keep, which changes are compatible, and the classes that are built from them."""
+
+import dataclasses
+import enum
+import uuid
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Annotated, Generic, Literal, NamedTuple, TypedDict, TypeVar
+
+import msgspec
+import pytest
+from msgspec import UNSET, Struct, UnsetType, defstruct
+from sequencer.catalogue.classes import build_class, json_schema
+from sequencer.catalogue.compatibility import differences
+from sequencer.catalogue.forms import describe, read_form
+from sequencer.state_machine.json_values import json_fields
+
+T = TypeVar("T")
+Side = enum.Enum("Side", {"BUY": "buy", "SELL": "sell"})
+Rights = enum.IntFlag("Rights", ["READ", "WRITE"])
+
+
+class Card(Struct, frozen=True, tag=True):
+    number: bytes
+
+
+class Cash(Struct, frozen=True, tag=True):
+    pass
+
+
+class Line(Struct, frozen=True, array_like=True):
+    price: Decimal
+    side: Side = Side.BUY
+
+
+class Box(Struct, Generic[T], frozen=True):
+    item: T
+
+
+@dataclasses.dataclass
+class Place:
+    city: str
+
+
+class Point(NamedTuple):
+    x: int
+
+
+class Extra(TypedDict):
+    note: str
+
+
+class Order(Struct, frozen=True, array_like=True, rename="camel"):
+    order_id: uuid.UUID
+    at: datetime
+    lines: list[Line]
+    means: Card | Cash | None
+    others: tuple[Box[int], Box[str], Place, Point, Extra, Rights]
+    parent: "Order | None" = None
+    fee: Decimal = Decimal("0.10")
+    note: str | UnsetType = ""
+    token: uuid.UUID = msgspec.field(default_factory=uuid.uuid4)
+
+
+def order(parent=None):
+    others = (Box(1), Box("a"), Place("Bern"), Point(1), {"note": "n"}, Rights.READ | Rights.WRITE)
+    at = datetime(2030, 1, 2, tzinfo=UTC)
+    return Order(uuid.UUID(int=1), at, [Line(Decimal("1.50"), Side.SELL)], Card(b"\xff"), others, parent)
+
+
+def test_a_built_class_decodes_every_kind_of_field():
+    message = order(order())
+    built = build_class(read_form(describe(Order).to_text()))
+    decoded = msgspec.msgpack.decode(msgspec.msgpack.encode(message), type=built)
+    assert msgspec.json.encode(json_fields(decoded)) == msgspec.json.encode(json_fields(message))
+    assert msgspec.msgpack.encode(decoded) == msgspec.msgpack.encode(message)
+    assert repr(decoded.lines) == "[Line(price=Decimal('1.50'), side=<Side.SELL: 'sell'>)]"
+    assert (decoded.at, decoded.means.number) == (message.at, b"\xff")
+
+
+def test_a_default_is_kept_unless_code_computes_it():
+    short = msgspec.msgpack.encode(msgspec.structs.astuple(order())[:5])
+    decoded = msgspec.msgpack.decode(short, type=build_class(describe(Order)))
+    assert (decoded.fee, decoded.token) == (Decimal("0.10"), UNSET)
+
+
+def test_the_json_schema_names_the_fields_of_an_array():
+    schema = json_schema(describe(Order))
+    assert (schema["title"], schema["type"]) == ("Order", "object")
+    assert schema["required"] == ["orderId", "at", "lines", "means", "others"]
+    assert schema["properties"]["fee"] == {"type": "string", "format": "decimal", "default": "0.10"}
+    assert schema["$defs"]["Side"]["enum"] == ["buy", "sell"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        "[]",
+        '{"name":"A","records":{}}',
+        '{"name":"A","records":{"A":{"fields":[{"name":"x","shape":{"kind":"list"}}]}}}',
+    ],
+)
+def test_a_damaged_form_is_none(text):
+    assert read_form(text) is None
+
+
+def form(*fields, **options):
+    return describe(defstruct("M", fields, **options))
+
+
+X, Y = ("x", int), ("y", int)
+ARRAY = {"array_like": True}
+
+
+@pytest.mark.parametrize(
+    ("written", "read", "expected"),
+    [
+        (form(X), form(X, (*Y, 0)), None),
+        (form(X, Y), form(Y), None),
+        (form(X, Y), form(Y, X), None),
+        (form(X, **ARRAY), form(X, (*Y, 0), **ARRAY), None),
+        (form(X, **ARRAY), form(Y, **ARRAY), None),
+        (form(X), form(("x", float | None)), None),
+        (form(("x", Side)), form(("x", str)), None),
+        (form(("x", Card)), form(("x", Card | Cash)), None),
+        (form(("x", list[int])), form(("x", tuple[int, ...])), None),
+        (form(X), form(X, Y), "M.y is required, but not written"),
+        (form(X), form((*Y, 0)), "M.y is written as `x`, so it would always have its default"),
+        (form(X, Y, **ARRAY), form(Y, X, **ARRAY), "M.y has the place in the array where `x` is written"),
+        (form(X), form(X, **ARRAY), "M is written as a map, but read as an array"),
+        (
+            form(X, Y),
+            form(X, forbid_unknown_fields=True),
+            "M.y is written, but the class forbids such a field",
+        ),
+        (form((*X, 0), omit_defaults=True), form(X), "M.x is required, but not always written"),
+        (
+            form((*X, 0), omit_defaults=True),
+            form((*X, 1)),
+            "M.x has another default than 0, which is not written",
+        ),
+        (form(("x", int | UnsetType, UNSET)), form(X), "M.x is required, but not always written"),
+        (form(("x", int | None)), form(X), "M.x is written as None, but read as int"),
+        (form(("x", Decimal)), form(("x", float)), "M.x is written as Decimal, but read as float"),
+        (
+            form(("x", Side)),
+            form(("x", Literal["buy"])),
+            "M.x may be 'sell', which Literal['buy'] does not allow",
+        ),
+        (
+            form(("x", Card | Cash)),
+            form(("x", Card)),
+            "M.x is written with the tag type='Cash', but read with the tag type='Card'",
+        ),
+        (
+            form(X),
+            form(("x", Annotated[int, msgspec.Meta(ge=0)])),
+            "M.x is written as int, but read as int (ge=0)",
+        ),
+        (
+            form(("x", list[Box[int]])),
+            form(("x", list[Box[str]])),
+            "M.x[].item is written as int, but read as str",
+        ),
+    ],
+)
+def test_a_change_is_compatible_or_names_its_field(written, read, expected):
+    assert next((f"{one.field} {one.text}" for one in differences(written, read)), None) == expected
