@@ -104,6 +104,12 @@ def test_a_missing_library_names_the_extra(cls, monkeypatch):
     assert produced().topic == "payments"
 
 
+@pytest.mark.parametrize(("base", "wrong"), [(Forwarder, SourceSettings), (Receiver, None)])
+def test_a_configuration_of_its_own_must_derive_from_the_settings(base, wrong):
+    with pytest.raises(ConfigError, match="config_type must derive from"):
+        type("Own", (base,), {"config_type": wrong})()
+
+
 def test_a_source_needs_a_plain_method():
     class Waiting(KafkaSource):
         async def command(self, record):

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from sequencer.errors import ConfigError
+from sequencer.reader import Reader
 
 TOPIC_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
 TOPIC_RULE: Final = "use 1 to 249 letters, digits, dots, hyphens and underscores"
@@ -92,6 +93,18 @@ class SourceSettings(KafkaSettings, frozen=True, kw_only=True):
         for topic in self.topics:
             if not TOPIC_NAME.fullmatch(topic):
                 raise ValueError(f"{topic!r} in `topics` is no name of a topic; {TOPIC_RULE}")
+
+
+def check_config_type(cls: type[Reader], base: type[KafkaSettings]) -> None:
+    """Check that the configuration of a connector has the fields of `base`.
+
+    Raises:
+        ConfigError: It lacks them.
+    """
+    if not (isinstance(cls.config_type, type) and issubclass(cls.config_type, base)):
+        raise ConfigError(
+            f"{cls.__qualname__}.config_type must derive from {base.__name__}.", path="config_type"
+        )
 
 
 def require_library() -> None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 import msgspec
 
 from sequencer.connectors.kafka._record import Record
-from sequencer.connectors.kafka._settings import SinkSettings, require_library
+from sequencer.connectors.kafka._settings import SinkSettings, check_config_type, require_library
 from sequencer.reader import Checkpoint, Sink
 
 if TYPE_CHECKING:
@@ -32,6 +32,7 @@ class KafkaSink(Sink[Record]):
     _checkpoint_in_memory: Checkpoint | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
+        check_config_type(type(self), SinkSettings)
         if not self._is_in_memory:
             require_library()
         super().__init__(config)

@@ -8,7 +8,7 @@ import msgspec
 
 from sequencer.connectors.kafka._obstacles import Obstacle
 from sequencer.connectors.kafka._publisher import Publisher
-from sequencer.connectors.kafka._settings import SourceSettings, require_library
+from sequencer.connectors.kafka._settings import SourceSettings, check_config_type, require_library
 from sequencer.errors import ConfigError
 from sequencer.reading import Source, Turn
 
@@ -36,6 +36,7 @@ class KafkaSource(Source):
     _stopped: tuple[Turn, Obstacle] | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
+        check_config_type(type(self), SourceSettings)
         require_library()
         name, command = type(self).__qualname__, type(self).command
         if command is KafkaSource.command or asyncio.iscoroutinefunction(command):
