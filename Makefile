@@ -225,6 +225,7 @@ soak: setup  ## Run the long tests: SOAK_SEEDS=50000, mutations from five first 
 	GATEWAY_ROUNDS=20 $(BIN)/pytest -s tests/process/exchange/test_gateway.py
 	$(BIN)/pytest -m soak tests --ignore=tests/released
 	$(BIN)/python -m bench backup transfer --mib 2048
+	$(BIN)/python -m bench connectors outage --outage 600
 	$(BIN)/python -m bench verdicts healthy slowing stuck growing
 	for seed in $(SOAK_CHAOS); do "$(MAKE)" chaos CHAOS="--seconds 300 --seed $$seed" || exit 1; done
 	"$(MAKE)" released-builds

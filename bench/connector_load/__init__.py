@@ -1,0 +1,1 @@
+"""The parts of `python -m bench connectors`: the connectors, the loops beside them, and an outage of their targets."""
