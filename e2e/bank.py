@@ -89,7 +89,7 @@ class Bank:
 
         wait(self.resource, f"only version {version} runs, and answers", look)
         self.balance -= cost(version)
-        assert asyncio.run(self._pay()) == self.balance
+        assert asyncio.run(self.pay()) == self.balance
 
     def halt(self) -> str:
         """Send the payment at which faulty code raises, and return the message of the condition that reports it."""
@@ -129,7 +129,8 @@ class Bank:
         )
         return [one["spec"] for one in found["items"]]
 
-    async def _pay(self) -> int:
+    async def pay(self) -> int:
+        """Pay once, and return the new balance."""
         async with self.cluster.client() as client:
             session = await client.open_session(_session())
             return (await session.call("bank", Pay(CENTS), Paid, timeout_s=STEP_S)).balance

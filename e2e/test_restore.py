@@ -1,7 +1,7 @@
 """Tests the loss of a whole cluster with all its data, and its restore from object storage.
 
 The S3 server, the operator and the members are real. The test checks the conditions about the copies, and that every
-acknowledged message is in the restored log.
+acknowledged message is in the restored log. Before the loss, two services and a reader are deployed together.
 """
 
 import asyncio
@@ -9,9 +9,10 @@ import json
 from collections.abc import Callable
 
 import pytest
+from support.operator.bank_code import AUDIT, OPENING, REPORT, SPEC, TOGETHER
 from support.processes.load import Load
 
-from e2e.bank import Bank, load_banks
+from e2e.bank import SMALL, Bank, cost, load_banks
 from e2e.cluster import Provider, until
 from e2e.namespaces import POD_WAIT_S, Namespace
 from e2e.object_store import SECRET, ObjectStorage
@@ -19,12 +20,23 @@ from e2e.operated_cluster import KIND, OperatedCluster, Resource, new_cluster
 
 pytestmark = pytest.mark.usefixtures("operator")
 
+ROWS = """
+import sqlite3
+database = sqlite3.connect("/var/lib/sequencer/state/projection.db")
+has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'counted'").fetchall()
+print(has_table and database.execute("SELECT * FROM counted").fetchall())
+"""
+
 
 def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
-    namespace: Namespace, storage: ObjectStorage
+    namespace: Namespace, storage: ObjectStorage, provider: Provider
 ) -> None:
+    load_banks(provider, 1)
     storage.grant(namespace)
-    lost = new_cluster(namespace, "lost", backup=storage.backup, deletionPolicy="SnapshotThenDelete")
+    bank, report = deploy(namespace, "bank", SPEC), deploy(namespace, "report", REPORT)
+    # `test_exchange.py` restores three members.
+    lost = new_cluster(namespace, replicas=1, backup=storage.backup, deletionPolicy="SnapshotThenDelete")
+    check_application(lost, bank, report)
     with Load(lost, rate_per_s=100, client=lost.client) as load:
         lost.resource.wait_for_condition("BackupReady", "True")
         load.finish("while the log is copied")
@@ -34,6 +46,7 @@ def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
     found = new_cluster(
         namespace,
         "found",
+        replicas=1,
         backup=storage.backup,
         bootstrap=restore,
     )
@@ -43,6 +56,32 @@ def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
         one.told.publisher: one.told.published for one in load.publishers
     }
     found.resource.wait_for_condition("BackupReady", "True")
+    report = deploy(namespace, "report", REPORT | {"clusterRef": "found", "replicas": 0, "startsWith": None})
+    assert report.wait_for_condition("KeepingUp", "False")["reason"] == "ReaderOff"
+
+
+def deploy(namespace: Namespace, name: str, spec: dict) -> Resource:
+    """Apply a part of the application, with one pod."""
+    resource = Resource(namespace, "statemachineservice", name)
+    resource.apply(SMALL | TOGETHER | {"image": "localhost/bank:1", "replicas": 1} | spec)
+    return resource
+
+
+def check_application(cluster: OperatedCluster, bank: Resource, report: Resource) -> None:
+    """A service that comes late counts an earlier payment, the reader stores that, and its deletion ends its hold."""
+    namespace = cluster.namespace
+    bank.wait_for("Ready", limit_s=2 * POD_WAIT_S)
+    assert asyncio.run(Bank(cluster).pay()) == OPENING - cost(1)
+    audit = deploy(namespace, "audit", AUDIT)
+    for one in (audit, report):
+        one.wait_for("Ready", limit_s=2 * POD_WAIT_S)
+    report.wait_for_condition("KeepingUp", "True")
+    rows = ("exec", "report-0", "--", "python", "-c", ROWS)
+    wait(report, "the row", lambda: namespace.run(*rows).strip() == str([(1, OPENING - cost(1))]))
+    assert [one.name for one in cluster.admin(1).status().readers] == ["report"]
+    namespace.run("delete", "statemachineservices", "--all", "--wait=false")
+    wait(report, "the deletion", lambda: not report.is_there())
+    assert not cluster.admin(1).status().readers
 
 
 @pytest.mark.soak
@@ -127,7 +166,7 @@ def test_corrected_credentials_reach_all_pods_and_a_removed_backup_holds_no_log(
 
 def wait(resource: Resource, what: str, look: Callable[[], bool]) -> None:
     """Wait for a step of the operator."""
-    where = f"See `kubectl --namespace {resource.namespace.name} describe {KIND} {resource.name}`."
+    where = f"See `kubectl --namespace {resource.namespace.name} describe {resource.kind} {resource.name}`."
     until(what, look, limit_s=2 * POD_WAIT_S, look=where)
 
 
