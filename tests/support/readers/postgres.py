@@ -16,7 +16,7 @@ import asyncpg
 import pytest
 from sequencer.local import free_ports
 from support.processes.dev_cluster import WAIT_S, wait_for
-from support.processes.needs import need
+from support.processes.needs import cannot_run, need
 
 PASSWORD = "never-in-a-log"  # noqa: S105  # of a server that the tests own
 
@@ -27,6 +27,8 @@ def programs() -> Path:
         return Path(initdb).resolve().parent
     if not _debian_programs():
         need("pg_createcluster", package="postgresql")
+    if not _debian_programs():
+        cannot_run("the server of PostgreSQL is missing: `apt-get install postgresql`")
     return max(_debian_programs(), key=lambda path: float(path.parts[-3])).parent
 
 
