@@ -14,10 +14,10 @@ from sequencer.client.blocking import Client
 from sequencer.errors import RejectedError
 from sequencer.local import ClusterSettings, Process, run_cluster
 from support.machines.loose_shop import LooseOrder
-from support.machines.shop import Filled, Held, Order, Side
+from support.machines.typed_shop import Filled, Held, Order, Side
 from support.processes.dev_cluster import WAIT_S, wait_for
 
-SHOP = "support.machines.shop"
+SHOP = "support.machines.typed_shop"
 LOOSE = "support.machines.loose_shop:LooseCash"
 PRICE = Decimal("1.50")
 

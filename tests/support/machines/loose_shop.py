@@ -4,7 +4,7 @@ from decimal import Decimal
 
 from msgspec import Struct
 from sequencer.state_machine import Context, StateMachine, handles, message
-from support.machines.shop import Held
+from support.machines.typed_shop import Held
 
 
 @message(schema=701)

@@ -1,74 +1,52 @@
-"""A shop whose messages cannot be read without their classes, and programs that read them."""
+"""A chain of two services: the shop answers an order, and the ledger books the sale."""
 
-import enum
-from decimal import Decimal
-
-from msgspec import Struct
-from sequencer.gateway import Gateway
-from sequencer.reader import Delivery, Reader
+import msgspec
 from sequencer.state_machine import Context, StateMachine, handles, message
 
 
-class Side(enum.Enum):
-    """Side of an order."""
+@message(schema=101)
+class Order(msgspec.Struct, frozen=True):
+    """Message of a client."""
 
-    BUY = 1
-    SELL = 2
-
-
-@message(schema=701)
-class Order(Struct, frozen=True, array_like=True):
-    """Message of clients."""
-
-    price: Decimal
-    side: Side
+    customer: str
+    item: str
+    cents: int
 
 
-@message(schema=702)
-class Held(Struct, frozen=True, array_like=True):
-    """Output of `Cash`."""
+@message(schema=102)
+class Sold(msgspec.Struct, frozen=True):
+    """Answer of the shop."""
 
-    price: Decimal
-
-
-@message(schema=703)
-class Filled(Struct, frozen=True, array_like=True):
-    """Output of `Book`."""
-
-    price: Decimal
+    customer: str
+    cents: int
 
 
-class Cash(StateMachine):
-    """Answers orders, and handles an output of `Book`."""
+@message(schema=103)
+class Booked(msgspec.Struct, frozen=True):
+    """Answer of the ledger."""
+
+    total_cents: int
+
+
+class Shop(StateMachine):
+    """Has no state."""
 
     @handles(Order)
     def order(self, order: Order, ctx: Context) -> None:
-        """Hold the price."""
-        ctx.emit(Held(order.price))
-
-    @handles(Filled)
-    def filled(self, filled: Filled, ctx: Context) -> None:
-        """Do nothing."""
+        """Sell the item."""
+        ctx.emit(Sold(order.customer, order.cents))
 
 
-class Book(StateMachine):
-    """Continues the chain."""
+class Ledger(StateMachine):
+    """Adds up the sales."""
 
-    @handles(Held)
-    def held(self, held: Held, ctx: Context) -> None:
-        """Fill the order."""
-        ctx.emit(Filled(held.price))
+    cents: int
 
+    def __init__(self) -> None:
+        self.cents = 0
 
-class Desk(Gateway):
-    """Reads an output."""
-
-    messages = (Held,)
-
-
-class Mail(Reader):
-    """Reads the same output."""
-
-    @handles(Held)
-    async def send(self, held: Held, delivery: Delivery) -> None:
-        """Do nothing."""
+    @handles(Sold)
+    def book(self, sold: Sold, ctx: Context) -> None:
+        """Book a sale."""
+        self.cents += sold.cents
+        ctx.emit(Booked(self.cents))
