@@ -5,7 +5,7 @@ from sequencer.testing import MemoryLog
 
 
 def test_an_order_passes_all_services(project_log: MemoryLog) -> None:
-    project_log.publish(Order("cups", 3))
-    assert project_log.service("orders").take()[-1] == Confirmed(1, 2700)
-    project_log.publish(Order("cups", 3))
-    assert project_log.service("orders").take()[-1] == Refused("sold out")
+    orders = project_log.service("orders")
+    others = [project_log.service("stock"), project_log.service("billing")]
+    assert project_log.call(orders, Order("cups", 3), Confirmed, through=others) == Confirmed(1, 2700)
+    assert project_log.call(orders, Order("cups", 3), Refused, through=others) == Refused("sold out")

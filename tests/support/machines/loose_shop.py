@@ -1,4 +1,4 @@
-"""Later code of `shop`, with another class for the same message."""
+"""Later code of `typed_shop`, with another class for the same message."""
 
 from decimal import Decimal
 

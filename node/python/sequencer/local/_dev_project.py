@@ -111,7 +111,7 @@ class ProjectSupervisor:
     def _held_files(self) -> set[str] | None:
         """Return the files with which a service does not run; None while services are about to answer."""
         services = self._services.values()
-        if all(one.is_ready or one.has_failed for one in services):
+        if all(one.is_steady for one in services):
             self._settled_s = time.monotonic()
         elif time.monotonic() - self._settled_s < _START_PATIENCE_S:
             return None
@@ -189,12 +189,12 @@ class ProjectSupervisor:
         """Report the state of the whole project each time that it has settled."""
         parts: dict[str, ServiceSupervisor | EdgeSupervisor[Any]] = {**self._services, **self._edges}
         failed = [name for name, one in parts.items() if one.has_failed]
-        is_settled = all(one.is_ready or one.has_failed for one in self._services.values())
+        is_settled = all(one.is_steady for one in self._services.values())
         if failed and is_settled and not any(one.is_starting for one in self._edges.values()):
             notice = ProjectNotice(
                 kind="not_ready", text=f"Not ready: {', '.join(failed)}. The rest goes on."
             )
-        elif all(one.is_ready for one in parts.values()):
+        elif all(one.is_ready for one in parts.values()) and not self._schemas.is_releasing:
             notice = ProjectNotice(kind="ready", text=f"Ready: {', '.join(parts)}. Ctrl-C stops the cluster.")
         else:
             self._reported = None

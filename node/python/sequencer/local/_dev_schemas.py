@@ -1,14 +1,24 @@
-"""Keeps the client schemas of `sequencer dev` in step with the code of all services."""
+"""Keeps the owners of schemas in step with the code of all services, for `sequencer dev`.
 
-from collections.abc import Callable, Sequence
+Replicas register the schemas. A schema with a wrong owner is released here, which the cluster refuses until that owner
+runs without it.
+"""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
 from sequencer._project import PROJECT_FILE
+from sequencer.errors import RejectedError
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas, shared_outputs
 from sequencer.local._dev_service import ServiceSupervisor
 from sequencer.local._dev_settings import RunOptions
 from sequencer.local._running import RunningCluster
-from sequencer.local.events import DevEvent, NoticeKind
+from sequencer.local.events import DevEvent, NoticeKind, ProjectNotice
 from sequencer.local.project import emitters, project_files
+from sequencer.types import service_id
+
+_RELEASE_EVERY_S: Final = 1.0
 
 
 class SchemaKeeper:
@@ -20,34 +30,82 @@ class SchemaKeeper:
         self._cluster, self._options, self._report = cluster, options, report
         self._basis: object = None
         self._chosen: dict[str, list[int]] = {}
+        self._taken: dict[int, str] = {}
+        """Class names of the outputs whose schemas have another owner."""
+        self._release_due_s = 0.0
         self._said: set[str] = set()
 
+    @property
+    def is_releasing(self) -> bool:
+        """Whether a service cannot emit one of its outputs yet."""
+        return bool(self._taken)
+
     def settle(self, services: Sequence[ServiceSupervisor]) -> dict[str, list[int]]:
-        """Return the client schemas of each service whose code is known. Replicas with other ones are stopped."""
+        """Take the next steps, and return the client schemas of each service whose code is known.
+
+        Raises:
+            RetryableError: The cluster has no leader.
+        """
         known = {one.code.name: one for one in services if one.code.outputs is not None}
-        basis = [(one.code, one.entry) for one in services]
-        if basis != self._basis:
-            uses = {
-                name: SchemaUse(one.code.inputs, one.code.outputs or {}, one.entry.client_schemas)
-                for name, one in known.items()
-            }
-            files = project_files(file for one in services for file in one.code.files)
-            choices = choose_client_schemas(uses, emitters(files))
-            for name, text in shared_outputs(uses).items():
-                self._say_once(known[name], "left_to_service", str(known[name].entry.error(text)))
-            for name, choice in choices.items():
-                self._explain(known[name], choice)
-                known[name].stop_if_changed(choice.chosen)
-            self._basis, self._chosen = basis, {name: one.chosen for name, one in choices.items()}
+        if (basis := [(one.code, one.entry) for one in services]) != self._basis and known:
+            self._choose(known, is_whole=len(known) == len(services))
+            self._basis = basis
+        elif self._taken and time.monotonic() >= self._release_due_s:
+            self._release_due_s = time.monotonic() + _RELEASE_EVERY_S
+            self._release(services)
         return self._chosen
 
-    def _explain(self, service: ServiceSupervisor, choice: SchemaChoice) -> None:
+    def _choose(self, services: Mapping[str, ServiceSupervisor], *, is_whole: bool) -> None:
+        owners = self._cluster.admin.schemas.catalogue().owners
+        uses = {
+            name: SchemaUse(one.code.inputs, one.code.outputs or {}, one.entry.client_schemas)
+            for name, one in services.items()
+        }
+        files = project_files(file for one in services.values() for file in one.code.files)
+        choices = choose_client_schemas(uses, emitters(files))
+        self._chosen = {name: one.chosen for name, one in choices.items()}
+        shared = shared_outputs(uses)
+        for name, text in shared.items():
+            self._say_once(services[name], "left_to_service", str(services[name].entry.error(text)))
+        self._taken = {}
+        proved = {schema for schema, owner in owners.items() if owner.service is not None}
+        free = {schema for chosen in self._chosen.values() for schema in chosen}
+        for name, use in uses.items():
+            # The unknown code of another service may remove the doubts.
+            if is_whole:
+                self._explain(services[name], choices[name], proved)
+            doubtful = choices[name].doubtful.keys() - proved - free
+            self._taken |= {schema: use.inputs[schema] for schema in doubtful if schema in owners}
+            for schema in () if shared else use.outputs.keys() & owners.keys():
+                if owners[schema].service != service_id(name):
+                    self._taken[schema] = use.outputs[schema]
+
+    def _release(self, services: Sequence[ServiceSupervisor]) -> None:
+        for schema, message in list(self._taken.items()):
+            try:
+                self._cluster.admin.schemas.release(schema)
+            except RejectedError as error:
+                # Its owner may be about to restart without it.
+                if error.kind == "schema_in_use" and not all(one.is_steady for one in services):
+                    continue
+                text = (
+                    f"{message} (schema {schema}) has another owner, so its service cannot emit it: {error}"
+                )
+                self._report(ProjectNotice(kind="not_released", text=text))
+            else:
+                text = f"{message} (schema {schema}) was released, so that the service that emits it gets it."
+                self._report(ProjectNotice(kind="released", text=text))
+                for one in services:
+                    one.start_again_if_given_up()
+            del self._taken[schema]
+
+    def _explain(self, service: ServiceSupervisor, choice: SchemaChoice, proved: set[int]) -> None:
         for schema, why in choice.refused.items():
             text = f"--client-schema {schema} has no effect: the code has no such input."
             if self._options.is_listed:
                 text = str(service.entry.error(f"{why}. Remove it from clientSchemas."))
             self._say_once(service, "not_handled", text)
-        for schema, emitter in choice.doubtful.items():
+        for schema in sorted(choice.doubtful.keys() - proved):
             schemas = sorted([*choice.chosen, schema])
             step = "restart with " + " ".join(f"--client-schema {one}" for one in schemas)
             if self._options.is_listed:
@@ -55,8 +113,8 @@ class SchemaKeeper:
             self._say_once(
                 service,
                 "left_to_service",
-                f"{service.code.inputs[schema]} is not registered for clients, because {emitter} seems to emit it. "
-                f"If clients send it, {step}.",
+                f"{service.code.inputs[schema]} is not registered for clients, because {choice.doubtful[schema]} "
+                f"seems to emit it. If clients send it, {step}.",
             )
 
     def _say_once(self, service: ServiceSupervisor, kind: NoticeKind, text: str) -> None:

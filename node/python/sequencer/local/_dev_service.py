@@ -85,6 +85,11 @@ class ServiceSupervisor:
         is_given_up = any(one.is_given_up for one in self._replicas.values())
         return self._check is None and (self.is_rejected or is_stuck or is_given_up)
 
+    @property
+    def is_steady(self) -> bool:
+        """Whether the service is ready or has failed, so that waiting for it changes nothing."""
+        return self.is_ready or self.has_failed
+
     def look(self, leader: NodeStatus, *, may_be_edited: bool) -> None:
         """Check changed code, and record it as the next version if it can run.
 
@@ -107,16 +112,18 @@ class ServiceSupervisor:
         else:
             self._begin_check(leader)
 
-    def stop_if_changed(self, client_schemas: Sequence[int]) -> None:
-        """Stop the replicas if their options are outdated; `turn` then starts them again."""
-        if self._replicas and self._words != self._options_for(client_schemas) and self._is_current():
-            stop_all(one.process for one in self._replicas.values())
-            self._replicas = {}
+    def start_again_if_given_up(self) -> None:
+        """Let the next turn start replicas that kept ending, because the reason may have gone."""
+        if any(one.is_given_up for one in self._replicas.values()):
+            self._stop_replicas()
 
     def turn(self, leader: NodeStatus, client_schemas: Sequence[int] | None) -> None:
         """Start, restart and promote the replicas. With None for the schemas, new replicas have to wait."""
-        if not self._replicas and client_schemas is not None and self._is_current():
-            self._start(leader, client_schemas)
+        if client_schemas is not None:
+            is_outdated = not self._replicas or self._words != self._options_for(client_schemas)
+            if is_outdated and self._is_current():
+                self._stop_replicas()
+                self._start(leader, client_schemas)
         for number, one in self._replicas.items():
             # A connected replica may not have registered its schemas yet.
             if any("ready: " in line for line in one.new_lines()):
@@ -144,6 +151,10 @@ class ServiceSupervisor:
     def notify(self, kind: NoticeKind, text: str) -> None:
         """Report something about this service."""
         self._report(ServiceNotice(kind=kind, service=self.code.name, version=self.code.version, text=text))
+
+    def _stop_replicas(self) -> None:
+        stop_all(one.process for one in self._replicas.values())
+        self._unready, self._replicas = set(self._replicas), {}
 
     def _own(self, leader: NodeStatus) -> list[ServiceStatus]:
         return [one for one in leader.services if one.name == self.code.name]

@@ -145,15 +145,13 @@ ProjectNoticeKind = Literal[
     "left_out",
     "removed",
     "released",
+    "not_released",
     "restarting",
     "waiting",
     "inactive",
     "output",
     "reader_active",
     "reader_ended",
-    "reader_running",
-    "reader_retrying",
-    "reader_stopped",
     "program_started",
     "program_ended",
 ]
@@ -167,9 +165,9 @@ class ProjectNotice:
         kind: `ready`: everything runs the present code, and answers. `not_ready`: something has failed, and the rest
             runs. `list_rejected`: the edited pyproject.toml is invalid. `not_announced`: the cluster cannot give the
             services one start. `left_out`: a variable of `needs` is not set. `removed`: the name has left the list.
-            `released`: clients no longer own a schema. `restarting`, `waiting`: after an edit, a gateway, reader or
-            program restarts, or cannot run. `output`: lines that a reader or program has printed.
-            `inactive`: a gateway or reader waits for the activation of a restored copy, and counts as ready.
+            `released`, `not_released`: the schema of an output had another owner, or still has. `restarting`,
+            `waiting`: a gateway, reader or program restarts after an edit, or cannot run. `inactive`: it waits for the
+            activation of a restored copy, and counts as ready. `output`: lines that it has printed.
         name: Name in the list; empty for the whole project.
         pid: Process id; 0 if the notice is not about one process.
         text: Sentences for people, in one or more lines.

@@ -1,0 +1,204 @@
+"""`sequencer dev` runs the list of a project: the three services of examples/shop, a reader, a gateway and a program.
+
+Input: edits of the files, and signals. All processes are real. Checked: the events, and the answers in the log.
+"""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+from pathlib import Path
+
+import pytest
+from sequencer.cli.exits import ExitCode
+from sequencer.local import free_ports
+from support.processes.dev_cluster import is_running, running, sequencer, wait_for
+from support.shown_output import ROOT
+
+EDGES = """
+[tool.sequencer.gateways.door]
+entrypoint = "door:Door"
+config = { title = "shop" }
+
+[tool.sequencer.readers.export]
+entrypoint = "export:Missing"
+needs = ["NO_SUCH_BROKERS"]
+
+[tool.sequencer.programs.web]
+command = ["python", "web.py"]
+env = { LISTEN = "${WEB_PORT}" }
+port = "${WEB_PORT}"
+"""
+DOOR = """
+import msgspec
+from sequencer.gateway import Gateway
+class Settings(msgspec.Struct):
+    title: str
+class Door(Gateway):
+    config_type, messages = Settings, ()
+"""
+WEB = """
+import os, socket, time
+import pages
+server = socket.create_server(("127.0.0.1", int(os.environ["LISTEN"])))
+if worker := os.fork():
+    print("worker", worker, os.path.exists(os.environ["SEQUENCER_DIR"] + "/dev.lock"))
+time.sleep(600)
+"""
+BILLING = '[tool.sequencer.services.billing]\nentrypoints = ["billing:Billing"]\n'
+
+
+@pytest.fixture(autouse=True)
+def shop(tmp_path, monkeypatch):
+    shutil.copytree(ROOT / "examples/shop", tmp_path, dirs_exist_ok=True)
+    monkeypatch.chdir(tmp_path)
+
+
+def save(name, text):
+    Path("edited").write_text(text)
+    Path("edited").replace(name)
+
+
+def edit(name, old, new):
+    text = Path(name).read_text()
+    assert old in text
+    save(name, text.replace(old, new))
+
+
+def dev(*options):
+    return running(Path(".sequencer"), "--nodes=1", "--durability=memory", *options)
+
+
+def until(cluster, name):
+    """Return the events up to the next one of this name, without the verdicts of a busy host."""
+    return [one for one in cluster.events_until(name) if not one["event"].startswith("verdict")]
+
+
+def named(events, kind):
+    return sorted(one.get("service") or one["name"] for one in events if one["event"] == kind)
+
+
+def order(item):
+    done = sequencer("publish", "--type", "messages:Order", json.dumps({"item": item, "count": 1}))
+    assert done.returncode == 0, done.stderr
+
+
+def receipt(cluster):
+    return cluster.event("output")["text"].removeprefix("From shop@example.com: ")
+
+
+def test_edits_restart_only_what_they_concern_and_nothing_outlives_dev(monkeypatch):
+    (port,) = free_ports(1)
+    monkeypatch.setenv("WEB_PORT", str(port))
+    for name, text in {"door.py": DOOR, "web.py": WEB, "pages.py": ""}.items():
+        save(name, text)
+    save("pyproject.toml", Path("pyproject.toml").read_text() + EDGES)
+    with dev("--reload") as cluster:
+        start = until(cluster, "ready")
+        assert start[-1]["text"].startswith("Ready: orders, stock, billing, door, receipts, web.")
+        assert named(start, "serving") == ["billing", "orders", "stock"]
+        assert named(start, "left_out") == ["export"]
+        (program,) = (one["pid"] for one in start if one["event"] == "program_started")
+        printed = [one["text"] for one in start if one["event"] == "output"] or [receipt(cluster)]
+        _, worker, finds_cluster = printed[0].split()
+        assert finds_cluster == "True"
+
+        # A service that is broken keeps its old version, and holds up no other one.
+        save("stock.py", (stock := Path("stock.py").read_text()) + "missing\n")
+        assert "NameError" in cluster.event("rejected")["text"]
+        edit("billing.py", "350", "400")
+        events = until(cluster, "serving")
+        assert (named(events, "serving"), named(events, "restarting")) == (["billing"], [])
+        order("tea")
+        assert receipt(cluster) == "order 1 costs 400 cents."
+        save("stock.py", stock)
+        assert named(until(cluster, "ready"), "serving") == []
+
+        save("pages.py", "def\n")
+        assert "pages.py, line 1" in cluster.event("waiting")["text"]
+        assert is_running(program)
+        save("pages.py", "TITLE = 'shop'\n")
+        events = until(cluster, "ready")
+        assert (named(events, "restarting"), named(events, "serving")) == (["web"], [])
+        assert not is_running(int(worker))
+
+        edit("pyproject.toml", "config = { title", "confg = { title")
+        assert "Did you mean config?" in cluster.event("list_rejected")["text"]
+        edit("pyproject.toml", 'confg = { title = "shop"', 'config = { title = "store"')
+        assert named(until(cluster, "ready"), "restarting") == ["door"]
+        assert cluster.stop(signal.SIGKILL) == -signal.SIGKILL
+
+    def is_free():
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return True
+
+    wait_for(is_free, "the end of the program and of its worker")
+
+
+def replica_of(cluster, service):
+    children = Path(f"/proc/{cluster.process.pid}/task").glob("*/children")
+    pids = [int(pid) for one in children for pid in one.read_text().split()]
+    (found,) = (pid for pid in pids if f"--name={service}\0" in Path(f"/proc/{pid}/cmdline").read_text())
+    return found
+
+
+def test_a_service_that_begins_broken_misses_nothing_and_a_second_start_continues():
+    save("stock.py", (stock := Path("stock.py").read_text()) + "def\n")
+    with dev() as cluster:
+        events = until(cluster, "not_ready")
+        assert (named(events, "rejected"), named(events, "serving")) == (["stock"], ["billing", "orders"])
+        order("tea")
+        # Its schemas are not the clients', although its code is unknown.
+        assert sequencer("publish", "--type", "messages:SoldOut", '{"number": 1}').returncode != 0
+    save("stock.py", stock)
+    with dev() as cluster:
+        assert cluster.events("output", "ready")[0]["text"].endswith("order 1 costs 350 cents.")
+        for name in ("billing", "receipts"):
+            os.kill(replica_of(cluster, name), signal.SIGKILL)
+        order("cups")
+        events = until(cluster, "ready")
+        assert (named(events, "replica_ended"), named(events, "reader_ended")) == (["billing"], ["receipts"])
+        # The killed reader may repeat the first receipt.
+        while not any("order 2 costs 900" in one.get("text", "") for one in events):
+            events = until(cluster, "output")
+        assert {one["version"] for one in cluster.ask("service", "status")} == {1}
+    edit("billing.py", "900", "950")
+    done = sequencer("replay", "-ojson")
+    results = {one["name"]: one["result"] for one in json.loads(done.stdout)["services"]}
+    assert results == {"orders": "equal", "stock": "equal", "billing": "different"}
+    assert done.returncode == ExitCode.DIFFERENT
+
+
+def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
+    Path("billing.py").rename("billing.txt")
+    edit("pyproject.toml", BILLING, "")
+    with dev("--reload") as cluster:
+        cluster.event("ready")
+        forged = ("publish", "--type", "messages:Billed", '{"number": 0, "cents": 1}')
+        assert sequencer(*forged).returncode == 0
+        assert receipt(cluster) == "order 0 costs 1 cents."
+        Path("billing.txt").rename("billing.py")
+        save("pyproject.toml", Path("pyproject.toml").read_text() + BILLING)
+        assert "Billed (schema 305)" in cluster.event("released")["text"]
+        cluster.event("ready")
+        order("tea")
+        assert receipt(cluster) == "order 1 costs 350 cents."
+        assert sequencer(*forged).returncode != 0
+
+        edit("receipts.py", "print(", "1 / 0; print(")
+        cluster.event("restarting")
+        cluster.event("ready")
+        order("tea")
+        while "receipts" not in (text := cluster.event("verdict")["verdict"]["text"]):
+            pass
+        assert "ZeroDivisionError" in text
+        edit("receipts.py", "1 / 0; ", "")
+        assert receipt(cluster) == "order 2 costs 350 cents."
+
+        billing = replica_of(cluster, "billing")
+        edit("pyproject.toml", BILLING, "")
+        advice = cluster.event("removed")["text"].rpartition("sequencer ")[2]
+        assert not is_running(billing)
+        assert sequencer(*advice.split()).returncode == 0
