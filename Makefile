@@ -36,6 +36,8 @@ NATIVE_CRATES := wire protocol names sockets core storage runtime client load an
 NATIVE_SOURCES := $(foreach crate,$(NATIVE_CRATES),$(wildcard $(addprefix node/crates/sequencer-$(crate)/,\
 	Cargo.toml src/*.rs src/*/*.rs src/*/*/*.rs)))
 
+PAYMENTS := node/python/sequencer/local/payments
+
 SEEDS ?= 1000
 # The commit determines the first seed: each commit tests new seeds, and a repeated run tests the same ones.
 COMMIT_SEED = $(or $(shell git rev-parse --short=7 HEAD 2>/dev/null | "$(PYTHON)" -c 'print(int(input(), 16) * 100_000)' 2>/dev/null),1)
@@ -116,6 +118,7 @@ check: setup  ## Check format, lint, types and import order of Python and Rust; 
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
+	MYPYPATH=$(PAYMENTS) $(BIN)/mypy $(filter-out $(PAYMENTS)/test_%,$(wildcard $(PAYMENTS)/*.py))
 	$(BIN)/lint-imports --no-cache --no-logo
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --features sequencer-sim/mutations --all-targets --locked -- -D warnings

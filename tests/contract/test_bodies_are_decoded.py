@@ -12,6 +12,7 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "node/python/sequencer"
 OWN_FORMATS = {
+    "connectors/kafka/_marks.py": {"payload[len(_MARK):]"},
     "gateway/_decoding.py": {"found[PAYLOAD][len(prefix):]"},
     "gateway/_evidence.py": {"payload[len(MAGIC):]"},
     "gateway/_requests.py": {"payload[len(_MAGIC):]"},

@@ -29,7 +29,7 @@ def test_the_shop_is_run_extended_tested_and_replayed_as_it_is_printed(tmp_path,
         command, variables = [sys.executable, "-m", "sequencer.cli", *start], os.environ | {"COLUMNS": "200"}
         dev = subprocess.Popen(command, stdout=file, stderr=file, env=variables)
     try:
-        with Guide(PAGE) as guide:
+        with Guide("docs/guides/several-services.md") as guide:
             shows("Ready:")
             guide.run("Call through a chain", shop)
             shows("sold out")

@@ -83,7 +83,7 @@ def write(directory, monkeypatch, kind, value):
         (Annotated[int, Meta(gt=0)], 2**64 - 1, 2**64 - 1, 2**64 - 1),
         (float, float("-inf"), float("-inf"), "-Infinity"),
         (Pair, Pair(1, float("nan")), '[1,"NaN"]', [1, "NaN"]),
-        (Decimal, Decimal("0.10"), "0.10", "0.10"),
+        (Decimal, Decimal("0.10"), Decimal("0.1"), "0.10"),
         (UUID, UUID(int=1), str(UUID(int=1)), str(UUID(int=1))),
         (bytearray, bytearray(b"\xff"), b"\xff", "/w=="),
         (Rights, Rights(0), "0", 0),

@@ -28,7 +28,7 @@ def decode_frames(case, data):
 
 def fields_of(case):
     """Return the fields of a case; JSON has opaque bytes as hexadecimal digits."""
-    opaque = {"bytes", "request", "body", "schemas", "data"}
+    opaque = {"bytes", "request", "body", "schemas", "data", "entries", "ids"}
     return {
         name: bytes.fromhex(value) if name in opaque and isinstance(value, str) else value
         for name, value in case["decoded"].items()

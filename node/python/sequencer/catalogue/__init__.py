@@ -3,3 +3,5 @@
 This package holds values and pure functions. Replicas, clients and tools send and fetch them. It has no public names;
 docs/internals/catalogue.md explains the design.
 """
+
+__all__: list[str] = []
