@@ -114,6 +114,13 @@ def test_dev_reports_a_recovery_only_with_evidence():
     ]
 
 
+def test_dev_advises_for_its_own_directory_and_not_about_readers_that_it_starts():
+    watch = VerdictWatch(" --dir copy")
+    (stopped,) = watch.changes(cluster(state="stopped"))
+    assert "`sequencer reader retry report --dir copy`" in stopped.verdict.advice
+    assert not watch.changes(cluster(is_off=True, retention=COPY))
+
+
 def test_the_status_says_that_a_cluster_is_a_copy_or_a_drill():
     assert "is a restored copy of cluster old." in headlines(cluster(retention=COPY))[1]
     assert "is a drill" in headlines(cluster(retention=DRILL))[1]

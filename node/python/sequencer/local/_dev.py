@@ -9,6 +9,7 @@ from typing import Final
 
 from sequencer.errors import FailedError
 from sequencer.local._dev_project import ProjectSupervisor
+from sequencer.local._dev_service import directory_option
 from sequencer.local._dev_settings import DevGateway, DevProject, DevService, plan_run
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import LEADER_WAIT_S, RunningCluster, no_leader_error, run_cluster
@@ -93,7 +94,7 @@ class _NodeSupervisor:
         self._restart = restart
         self._leader: tuple[int, int] | None = None
         self._deadline_s = time.monotonic() + LEADER_WAIT_S
-        self._verdicts = VerdictWatch()
+        self._verdicts = VerdictWatch(directory_option(cluster.directory))
         self._verdicts_due_s = 0.0
 
     @property

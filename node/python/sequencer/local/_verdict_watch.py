@@ -1,14 +1,20 @@
 """Notices when verdicts begin and end, for `sequencer dev`."""
 
+from typing import Final
+
 from sequencer.admin import ClusterStatus
 from sequencer.local.events import VerdictChanged
-from sequencer.performance.values import UNKNOWN, PerformanceVerdict, VerdictIdentity
+from sequencer.performance.values import UNKNOWN, PerformanceVerdict, VerdictIdentity, VerdictKind
+
+_SUPERVISED: Final = (VerdictKind.READER_ABSENT, VerdictKind.READER_OFF)
+"""`sequencer dev` starts the readers, and says itself why one does not run."""
 
 
 class VerdictWatch:
-    """Remembers the verdicts that hold."""
+    """Remembers the verdicts that hold. `options` select the cluster in the commands of their advice."""
 
-    def __init__(self) -> None:
+    def __init__(self, options: str = "") -> None:
+        self._options = options
         self._holding: dict[VerdictIdentity, PerformanceVerdict] = {}
 
     def changes(self, cluster: ClusterStatus) -> list[VerdictChanged]:
@@ -16,9 +22,9 @@ class VerdictWatch:
         if cluster.judge is None:
             return []
         # The nodes of a local cluster share their disk, so their verdicts on it count as one.
-        now = {one.identity: one for one in cluster.verdicts()}
+        now = {one.identity: one for one in cluster.verdicts(self._options) if one.kind not in _SUPERVISED}
         unknown = {(one.name, "") for one in cluster.figures if one.state == UNKNOWN}
-        unknown |= {("", one.name) for one in cluster.readers() if one.state == UNKNOWN}
+        unknown |= {("", one.name) for one in cluster.readers() if one.state in (UNKNOWN, *_SUPERVISED)}
         ended = [
             key
             for key, one in self._holding.items()
