@@ -206,8 +206,12 @@ def test_two_readers_share_a_database_but_no_table(start, url):
         third.commit(clear=True)
     sql(url, "DROP TABLE other")
     third.commit()
-    with pytest.raises(StopReading, match="Table other is missing in"):
-        start(url, other, name="second").commit()
+    second = start(url, other, name="second")
+    with pytest.raises(StopReading, match=r"belongs to the reader third.*drop the table.*rebuild second`"):
+        second.commit()
+    sql(url, "DROP TABLE other")
+    second.commit(("INSERT INTO other VALUES (2)",), clear=True)
+    assert sql(url, "SELECT * FROM other") == [(2,)]
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,8 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """The same for the newest message that was delivered."""
     counts: tuple[tuple[int, int, int], ...] = ()
     """For each schema: its id, the cause of its newest output, and the number of that output within the cause."""
+    schemas: tuple[int, ...] = ()
+    """Ids of the messages that the reader has handled; empty if it cannot remove its effects."""
 
     def to_text(self) -> str:
         """Encode it as JSON. Equal checkpoints have equal texts."""

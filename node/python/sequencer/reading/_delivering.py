@@ -23,7 +23,7 @@ from sequencer.errors import SubscriptionEndedError, UndecodableError
 from sequencer.reader import Checkpoint, EffectRefused, Reader, Sink, StopReading
 from sequencer.reader.dispatch import Dispatcher, Pass
 from sequencer.reading._backlog import Backlog
-from sequencer.reading._resume import lost_history, resume
+from sequencer.reading._resume import lost_history, resume, with_schemas
 from sequencer.reading._turn import IDLE_REPORT_S, POLL_S, REPORT_S, Turn, TurnOver, describe, is_outage
 from sequencer.state_machine import Input
 from sequencer.state_machine.inputs import AT, SCHEMA_ID, TIMESTAMP_NS
@@ -91,6 +91,8 @@ class Deliverer:
         checkpoint, clears = resume(
             reader, stored, turn.facts, cluster=cluster, token=turn.token, cursor=turn.cursor
         )
+        if sink is not None and sink.can_clear:
+            checkpoint = with_schemas(checkpoint, stored, self.dispatcher.decoders.classes, turn.facts)
         if stored is None or clears:
             # Begin, and above all remove effects, only if the log can be read.
             try:
@@ -121,9 +123,10 @@ class Deliverer:
                 turn.waiting_ns, behind = 0, backlog.end - checkpoint.position
                 if turn.problem_at < max(backlog.end, checkpoint.position) or not turn.problem_at:
                     turn.recover()
-                is_due = behind >= _IDLE_BYTES or (
-                    behind > 0 and now() - moved_s >= IDLE_REPORT_S - 2 * REPORT_S
-                )
+                # `sequencer reader skip` waits until the cursor has passed its position.
+                is_awaited = any(at >= checkpoint.position for at in turn.facts.skips)
+                is_old = now() - moved_s >= IDLE_REPORT_S - 2 * REPORT_S
+                is_due = behind >= _IDLE_BYTES or (behind > 0 and (is_old or is_awaited))
                 if not is_due or (newest := backlog.anchor) is None:
                     continue
                 anchor = newest.at, newest.end, newest.time_ns

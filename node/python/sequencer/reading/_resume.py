@@ -4,6 +4,7 @@ Invariant: a reader continues only from a checkpoint whose effects all belong to
 In any other case it stops, and never takes "the first position that is available".
 """
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -65,6 +66,28 @@ def resume(
             )
     continued = msgspec.structs.replace(stored, cluster=cluster, token=token, rewind=facts.rewind)
     return Resumption(_over_gaps(continued, facts), clears=False)
+
+
+def with_schemas(
+    checkpoint: Checkpoint, stored: Checkpoint | None, handled: Mapping[int, type], facts: ReaderFacts
+) -> Checkpoint:
+    """Note in the first checkpoint of an attempt which messages a sink handles.
+
+    Raises:
+        StopReading: The effects so far are those of other messages, so a rebuild would give another result. The
+            position is the stored token, which names no message, and changes once the sink has gone on.
+    """
+    known = checkpoint.schemas
+    if stored is not None and known and set(known) != set(handled) and stored.token not in facts.skips:
+        changes = [f"now handles {cls.__qualname__}" for one, cls in handled.items() if one not in known]
+        changes += [f"no longer handles schema {one}" for one in known if one not in handled]
+        raise StopReading(
+            f"The reader {' and '.join(changes)[:500]}, so its target may differ from what this code makes of the log. "
+            f"Run {_rebuild(facts)}, which replaces all its effects, or `sequencer reader skip {facts.name} "
+            f"{stored.token}` to keep them and apply the change only from position {checkpoint.position} on.",
+            position=stored.token,
+        )
+    return msgspec.structs.replace(checkpoint, schemas=tuple(sorted(handled)))
 
 
 def lost_history(reader: Reader, facts: ReaderFacts, position: int) -> StopReading:

@@ -36,7 +36,8 @@ class Projection(Sink[Effect]):
     """A reader that keeps SQL tables up to date. Its handlers are plain functions that call `execute`.
 
     Attributes:
-        tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`.
+        tables: The tables that it creates and owns. After a change, it stops until `sequencer reader rebuild`. It
+            also stops if it gains or loses a handler.
     """
 
     tables: ClassVar[Sequence[Table]] = ()
@@ -168,11 +169,7 @@ class Projection(Sink[Effect]):
         for name in sorted(names):
             if await database.has_table(name):
                 if owners.get(name, self.name) != self.name:
-                    raise StopReading(
-                        f"Table {name} in {database.place} belongs to the reader {owners[name]}. Rename the table in "
-                        f"{type(self).__name__}.tables, and restart the reader. If {owners[name]} is no longer in use, "
-                        f"drop the table, and run `sequencer reader retry {self.name}`."
-                    )
+                    raise self._foreign(database, name, owners[name], "retry")
                 if not may_drop:
                     raise StopReading(
                         f"Table {name} exists in {database.place}, but no checkpoint says which messages it contains. "
@@ -189,11 +186,14 @@ class Projection(Sink[Effect]):
             )
 
     async def _check_tables(self, database: Database) -> None:
-        rows = await database.fetch(
-            "SELECT name, declaration FROM sequencer_tables WHERE reader = $1", self.name
-        )
-        stored = {row[0]: f"({row[1]})" for row in rows if await database.has_table(row[0])}
-        declared = {table.name: f"({declaration(table)})" for table in self.tables}
+        stored, declared = {}, {table.name: f"({declaration(table)})" for table in self.tables}
+        for name, owner, form in await database.fetch(
+            "SELECT name, reader, declaration FROM sequencer_tables"
+        ):
+            if (owner == self.name or name in declared) and await database.has_table(name):
+                if owner != self.name:
+                    raise self._foreign(database, name, owner, "rebuild")
+                stored[name] = f"({form})"
         for name in sorted(stored.keys() | declared.keys()):
             if stored.get(name) != declared.get(name):
                 raise StopReading(
@@ -201,3 +201,10 @@ class Projection(Sink[Effect]):
                     f"{declared.get(name, 'missing')} in {type(self).__name__}.tables. To create the tables again and "
                     f"fill them from the log, run `sequencer reader rebuild {self.name}`."
                 )
+
+    def _foreign(self, database: Database, table: str, owner: str, verb: str) -> StopReading:
+        return StopReading(
+            f"Table {table} in {database.place} belongs to the reader {owner}. Rename the table in "
+            f"{type(self).__name__}.tables, and restart the reader. If {owner} is no longer in use, drop the table, "
+            f"and run `sequencer reader {verb} {self.name}`."
+        )

@@ -1,0 +1,56 @@
+"""A projection whose handlers change, in its host on a real node, with SQLite and the real commands."""
+
+import contextlib
+import sqlite3
+
+from sequencer.connectors.sql import Projection, Table
+from sequencer.reader import handles
+from support.kafka.connectors import Received, Sent
+from support.kafka.scene import running_scene
+from support.processes.dev_cluster import wait_for
+
+
+class Old(Projection):
+    tables = (Table("numbers", {"n": int}),)
+
+    @handles(Sent)
+    def sent(self, message, delivery):
+        self.execute("INSERT INTO numbers VALUES ($1)", message.number)
+
+
+class New(Old):
+    @handles(Received)
+    def received(self, message, delivery):
+        self.sent(message, delivery)
+
+
+def test_a_projection_that_gains_or_loses_a_handler_stops_until_a_person_decides(tmp_path):
+    path = tmp_path / "report.db"
+
+    def wait_for_rows(*numbers):
+        def look():
+            with (
+                contextlib.suppress(sqlite3.OperationalError),
+                contextlib.closing(sqlite3.connect(path)) as db,
+            ):
+                return db.execute("SELECT n FROM numbers").fetchall() == [(one,) for one in numbers] or None
+
+        wait_for(look, f"the rows {numbers}")
+
+    with running_scene(tmp_path / "cluster") as scene:
+        scene.allow(3701, 3702)
+        scene.publish([Received(1), Sent(2)])
+        with scene.reader(Old, "report", database=f"sqlite:///{path}"):
+            wait_for_rows(2)
+        with scene.reader(New, "report", database=f"sqlite:///{path}"):
+            scene.follow(scene.problem("report", "now handles Received"), "rebuild", "--yes")
+            wait_for_rows(1, 2)
+        with scene.reader(Old, "report", database=f"sqlite:///{path}"):
+            scene.follow(scene.problem("report", "no longer handles schema 3702"), "skip")
+        # An order covers one change.
+        scene.publish([Received(3), Sent(4)])
+        with scene.reader(New, "report", database=f"sqlite:///{path}"):
+            problem = scene.problem("report", "now handles Received")
+            wait_for_rows(1, 2)
+            scene.follow(problem, "skip")
+            wait_for_rows(1, 2, 3, 4)
