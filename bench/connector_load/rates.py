@@ -203,16 +203,20 @@ def to_kafka(cluster: RunningCluster, broker: Broker, count: int) -> Comparison:
 
 def from_kafka(cluster: RunningCluster, broker: Broker, count: int) -> Comparison:
     """Compare a source with a consumer that publishes each batch."""
-    topic = broker.create_topic(next(_names), PARTITIONS)
-    feed(broker.producer(), topic, range(count))
+
+    def backlog() -> str:
+        """Fill a topic for one run, because a source stops at the topic of another."""
+        topic = broker.create_topic(next(_names), PARTITIONS)
+        feed(broker.producer(), topic, range(count))
+        return topic
 
     async def connector(meter: Meter) -> None:
-        source = Commands(SourceSettings(brokers=broker.address, topics=(topic,)))
+        source = Commands(SourceSettings(brokers=broker.address, topics=(backlog(),)))
         await _connector(cluster, source, next(_names), meter)
 
     async def loop(meter: Meter) -> None:
         settings = {"bootstrap.servers": broker.address, "group.id": "bench", "enable.auto.commit": False}
-        total = 0
+        topic, total = backlog(), 0
         with contextlib.closing(Consumer({**CONSUMER_DEFAULTS, **settings})) as consumer:
             consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
             async with (

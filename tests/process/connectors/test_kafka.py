@@ -291,6 +291,16 @@ class TestSinkInItsHost:
             scene.follow(problem, "rebuild", "--yes", *re.search(r"`(--from) (\d+)`", problem).groups())
             wait_for_all(lambda: numbers_in(broker, topic), [1])
 
+    def test_a_renamed_sink_continues_with_its_transactional_id(self, broker, scene, name):
+        config = {"brokers": broker.address, "topic": (topic := broker.create_topic())}
+        with scene.reader(Forwarder, name, **config):
+            scene.publish([Sent(0)])
+            wait_for_all(lambda: numbers_in(broker, topic), [0])
+        scene.publish([Sent(1)])
+        with scene.reader(Forwarder, f"{name}-2", transactional_id=f"sequencer.{name}", **config):
+            scene.publish([Sent(2)])
+            wait_for_all(lambda: numbers_in(broker, topic), [0, 1, 2])
+
 
 def numbers_of(frames):
     return [
@@ -426,6 +436,49 @@ class TestSource:
             wait_for_all(commands, range(10))
         refused = sequencer("reader", "rebuild", name, "--yes", "--dir", scene.cluster.directory)
         assert refused.returncode and "is a source" in refused.stderr
+
+    def test_a_renamed_source_stops_until_it_may_continue_at_the_old_offsets(
+        self, broker, scene, name, commands
+    ):
+        topic, new = broker.create_topic(partitions=2), f"{name}-2"
+        config = {"brokers": broker.address, "topics": [topic]}
+        broker.send(topic, texts([0]), partition=1)
+        with contextlib.ExitStack() as old:
+            old.enter_context(scene.reader(Receiver, name, **config))
+            wait_for_all(commands, [0])
+            with scene.reader(Receiver, new, **config):
+                problem = scene.problem(new, f"The source {name} already reads topic {topic}")
+                retried = sequencer("reader", "retry", new, "--dir", scene.cluster.directory)
+                assert retried.returncode and "already reads" in retried.stdout + retried.stderr
+                broker.send(topic, texts([1]), partition=0)
+                wait_for_all(commands, [0, 1])
+                old.close()
+                broker.send(topic, texts([2]), partition=1)
+                scene.follow(problem, "delete", "--yes")
+                scene.follow(problem, "retry")
+                wait_for_all(commands, [0, 1, 2])
+        # The way back must not use the offsets that the old name once had.
+        scene.cluster.admin.reader(new).delete()
+        broker.send(topic, texts([3]), partition=1)
+        with scene.reader(Receiver, name, **config):
+            scene.problem(name, f"The deleted source {new} has read topic {topic}")
+            scene.cluster.admin.reader(name).retry()
+            wait_for_all(commands, [0, 1, 2, 3])
+
+    def test_of_two_new_sources_one_waits_for_an_order_to_repeat_the_topic(
+        self, broker, scene, name, commands
+    ):
+        topic, names = broker.create_topic(), (name, f"{name}-2")
+        with contextlib.ExitStack() as stack:
+            for one in names:
+                stack.enter_context(scene.reader(Receiver, one, brokers=broker.address, topics=[topic]))
+            broker.send(topic, texts([0]))
+            wait_for_all(commands, [0])
+            (second,) = wait_for(
+                lambda: [one for one in names if scene.facts(one).problem_at] or None, "a stop"
+            )
+            scene.follow(scene.problem(second, "already reads topic"), "skip")
+            wait_for_all(commands, [0, 0])
 
     def test_a_restore_into_the_middle_of_a_batch_loses_and_doubles_nothing(self, broker, name, tmp_path):
         topic, store = broker.create_topic(partitions=2), tmp_path / "store"

@@ -90,7 +90,7 @@ class ReaderAdmin:
         if reader.status.is_source:
             raise FailedError(
                 f"{self.name} is a source: a rebuild would publish all its commands a second time. To do that on "
-                "purpose, run it under a new name."
+                "purpose, run it under a new name, and follow the advice with which it stops."
             )
         if position > commit:
             raise FailedError(

@@ -111,8 +111,8 @@ def delete(
     found = reader.status().status
     if found.is_source and not yes and not found.holder_name:
         _confirm(
-            f"{name} is a source, and the cluster will forget its offsets. If it runs again, it may publish its "
-            "commands a second time.",
+            f"{name} is a source, and the cluster will forget its offsets. A new source of its topics can continue "
+            "at them only until the log is trimmed; later it may publish the commands a second time.",
             f"Delete {name}?",
         )
     with printing_refusal(output):

@@ -11,7 +11,7 @@ from confluent_kafka.admin import OffsetSpec
 
 from sequencer.connectors.kafka import _obstacles
 from sequencer.connectors.kafka._connection import SLICE_S, Connection, Topic
-from sequencer.connectors.kafka._marks import Mark, Offsets, Run
+from sequencer.connectors.kafka._marks import Mark, Offsets, Run, TopicOffsets
 from sequencer.connectors.kafka._settings import SourceSettings
 from sequencer.reader import Retry, StopReading
 from sequencer.reading._turn import describe, is_outage
@@ -57,8 +57,8 @@ class Records(Connection):
         self._topics: dict[str, Topic] = {}
         self._check_due = 0.0
 
-    def assign(self, offsets: Offsets) -> list[Mark]:
-        """Begin to read at these offsets. If topics are new, only return the marks that say where they begin.
+    def assign(self, offsets: Offsets) -> Offsets:
+        """Begin to read at these offsets. If topics are new, only return where `begin` starts in them.
 
         Raises:
             Obstacle: A topic was created again, or lacks an offset.
@@ -73,12 +73,12 @@ class Records(Connection):
                 f"The offsets of {sum(counts.values())} partitions in {len(counts)} topics do not fit into one cursor "
                 "record. Give the topics that this source has not read yet to another source."
             )
-        beginnings, places = [], []
+        beginnings, places = {}, []
         for name, topic in topics.items():
             earliest = self._offsets(name, OffsetSpec.earliest())
             if (known := offsets.get(name)) is None:
                 first = earliest if self._begin == "earliest" else self._offsets(name, OffsetSpec.latest())
-                beginnings.append(_obstacles.begin_at(name, topic.id, first))
+                beginnings[name] = TopicOffsets(topic.id, first)
                 continue
             if known.id != topic.id:
                 raise _obstacles.recreated(name, topic.id, earliest)

@@ -64,11 +64,13 @@ class Summary(msgspec.Struct, frozen=True):
         writer: Session and role epoch of the instance that was active at the cursor.
         offsets: They include all marks in front of the cursor, and nothing that is not committed.
         tickets: For recent obstacles, the position that `sequencer reader skip` takes.
+        claims: Ids of the topics that the source is about to read for the first time.
     """
 
     writer: tuple[int, int] = (0, 0)
     offsets: dict[str, TopicOffsets] = {}
     tickets: dict[str, int] = {}
+    claims: list[str] = []
 
     def encode(self) -> bytes:
         """Return the data."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from sequencer.connectors.kafka._marks import Mark, Run, TopicOffsets
+from sequencer.connectors.kafka._marks import Mark, Offsets, Run, TopicOffsets
 
 
 class Obstacle(Exception):
@@ -53,7 +53,7 @@ def recreated(name: str, topic_id: str, earliest: Sequence[int]) -> Obstacle:
         "another Kafka cluster. Unread records of the old topic may be lost, and the new one may repeat old records.",
         retry="if Kafka has the old topic again",
         skip="read the new topic from its beginning",
-        remedy=begin_at(name, topic_id, earliest),
+        remedy=begin_at({name: TopicOffsets(topic_id, list(earliest))}),
     )
 
 
@@ -82,8 +82,27 @@ def missing_offsets(
     )
 
 
-def begin_at(name: str, topic_id: str, offsets: Sequence[int]) -> Mark:
-    """Return the mark that sets all offsets of a topic."""
-    return Mark(
-        [(name, topic_id)], [Run(0, partition, [], offset) for partition, offset in enumerate(offsets)]
+def shared(beginnings: Mark, why: str, *, retry: str) -> Obstacle:
+    """Return the obstacle for new topics of a source, if another source has read one of them."""
+    return Obstacle(
+        shared_subject(beginnings),
+        f"{why}, so this source could publish the same commands a second time.",
+        retry=retry,
+        skip="begin where `begin` says, which repeats (earliest) or leaves out (latest) records",
+        remedy=beginnings,
     )
+
+
+def shared_subject(beginnings: Mark) -> str:
+    """Return the subject of that obstacle."""
+    return f"shared {beginnings.topics[0][1]}"
+
+
+def begin_at(offsets: Offsets) -> Mark:
+    """Return the mark that sets all offsets of these topics."""
+    runs = [
+        Run(index, partition, [], offset)
+        for index, topic in enumerate(offsets.values())
+        for partition, offset in enumerate(topic.next)
+    ]
+    return Mark([(name, topic.id) for name, topic in offsets.items()], runs)

@@ -5,17 +5,16 @@ follows a refused message, but would admit a later batch, whose mark would then 
 publisher takes its offsets from the log.
 """
 
-import contextlib
 from collections.abc import Sequence
 from typing import Final, Self
 
 import msgspec
 
 from sequencer.client import Positions
-from sequencer.connectors.kafka._marks import Fold, Mark, Summary, TopicOffsets, apply_mark
-from sequencer.connectors.kafka._obstacles import Obstacle, bad_record
-from sequencer.errors import ConfigError, RejectedError, SessionClosedError, SubscriptionEndedError
-from sequencer.gateway._settings import group_id
+from sequencer.connectors.kafka._history import find_sources, read_offsets
+from sequencer.connectors.kafka._marks import Mark, Offsets, Summary, TopicOffsets, apply_mark
+from sequencer.connectors.kafka._obstacles import Obstacle, bad_record, begin_at, shared, shared_subject
+from sequencer.errors import ConfigError, RejectedError, SessionClosedError
 from sequencer.reader import Retry, StopReading
 from sequencer.reading import Turn
 from sequencer.types import Position
@@ -39,6 +38,7 @@ class Publisher:
     ) -> None:
         self._turn, self.offsets, self._tickets, self._recovered_at = turn, offsets, tickets, at
         self._noted_ns = 0
+        self._claims: list[str] = []
 
     @classmethod
     async def recover(cls, turn: Turn) -> Self:
@@ -54,21 +54,48 @@ class Publisher:
             )
         await turn.session.flush()
         end = await turn.store()
-        fold = Fold(summary, group_id(name))
-        try:
-            async with contextlib.aclosing(turn.client.subscribe(_readable(turn))) as frames:
-                async for frame in frames:
-                    if frame.at >= end:
-                        break
-                    fold.add(frame)
-        except SubscriptionEndedError as error:
-            raise StopReading(
-                f"The offsets of this source are in the log from position {turn.cursor} on, which it cannot read "
-                f"({error.reason}). Give it the stores of the cluster with --store."
-            ) from error
-        publisher = cls(turn, fold.offsets(), summary.tickets, end)
+        publisher = cls(turn, await read_offsets(turn, name, summary, turn.cursor, end), summary.tickets, end)
         publisher._note(end)
         return publisher
+
+    async def begin(self, new: Offsets) -> None:
+        """Set the first offsets of new topics: these, or after an order those of a deleted source.
+
+        The claim enters the log before the search. So the later of two new sources finds the other.
+
+        Raises:
+            Obstacle: Another source has read one of the topics.
+        """
+        turn, mark = self._turn, begin_at(new)
+        self._claims = [topic.id for topic in new.values()]
+        self._note(turn.cursor)
+        inherited: dict[str, TopicOffsets] = {}
+        why = ""
+        for other in await find_sources(turn, new, await turn.store()):
+            if not other.deleted_at:
+                raise shared(
+                    mark,
+                    f"The source {other.name} already reads topic {other.topic}",
+                    retry=f"to continue at the offsets of {other.name}, once you have stopped that source and run "
+                    f"`sequencer reader delete {other.name}`",
+                )
+            offsets = await read_offsets(turn, other.name, other.summary, other.cursor, other.deleted_at)
+            for topic in new.keys() & offsets.keys():
+                if offsets[topic].id == new[topic].id:
+                    inherited[topic], why = (
+                        offsets[topic],
+                        f"The deleted source {other.name} has read topic {topic}",
+                    )
+        ticket = self._tickets.get(shared_subject(mark))
+        if ticket is not None and not inherited:
+            why = f"Another source was found for topic {', '.join(new)[:300]}, but the nodes no longer have its offsets"
+            raise shared(mark, why, retry="to look again")
+        if inherited and (ticket is None or ticket > turn.facts.ordered or ticket in turn.facts.skips):
+            raise shared(mark, why, retry="to continue at its offsets")
+        await self.publish(begin_at({**new, **inherited}))
+        self._tickets.pop(shared_subject(mark), None)
+        self._claims = []
+        self._note(turn.cursor)
 
     async def publish(self, mark: Mark, commands: Sequence[msgspec.Struct] = ()) -> None:
         """Publish a mark and its commands, and wait until all are committed. A mark that changes nothing is left out.
@@ -114,18 +141,9 @@ class Publisher:
     def _note(self, cursor: Position) -> None:
         """Give the turn the offsets as of a position, in front of which no batch is unfinished."""
         turn = self._turn
-        summary = Summary((turn.session.id, turn.facts.role_epoch), self.offsets, self._tickets)
+        summary = Summary((turn.session.id, turn.facts.role_epoch), self.offsets, self._tickets, self._claims)
         turn.cursor, turn.data = max(turn.cursor, cursor), summary.encode()
         self._noted_ns = turn.facts.now_ns
-
-
-def _readable(turn: Turn) -> int:
-    """Return the cursor, moved over the positions that a restore has left out."""
-    cursor = turn.cursor
-    for restore in turn.facts.restores:
-        if restore.position <= cursor <= restore.start:
-            cursor = restore.start
-    return cursor
 
 
 def _refusal(mark: Mark, index: int, error: RejectedError | ConfigError) -> Exception:

@@ -82,8 +82,7 @@ class KafkaSource(Source):
 
 async def _pump(turn: Turn, records: "Records", publisher: Publisher) -> None:
     while beginnings := await records.call(records.assign, publisher.offsets):
-        for mark in beginnings:
-            await publisher.publish(mark)
+        await publisher.begin(beginnings)
     caught_up_ns, upcoming = 0, records.call(records.fetch)
     try:
         while True:
