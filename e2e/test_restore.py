@@ -39,7 +39,7 @@ def test_a_lost_cluster_is_restored_with_every_acknowledged_message(
     check_application(lost, bank, report)
     with Load(lost, rate_per_s=100, client=lost.client) as load:
         lost.resource.wait_for_condition("BackupReady", "True")
-        load.finish("while the log is copied")
+        load.finish("while the log is copied", with_others=True)
     # The operator deletes the data as soon as all of it is stored.
     lost.resource.delete()
     restore = {"restore": {"cluster": lost.name}}

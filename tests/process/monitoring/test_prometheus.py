@@ -122,9 +122,9 @@ def check(directory: Path, operator: Scrape) -> None:
                 re.sub(r"\b(?:on|by) \([^)]*\)|\"sequencer_\w+\"", "", rule["expr"])
             ):
                 # A healthy system has other reasons; a test of the operator compares them with its code.
-                # It also has no verdicts, which test_slow_handler.py causes, and no FIX gateway, whose series
-                # fix/test_operation.py compares with the alerts.
-                if not selector.startswith(("sequencer_verdict{", "sequencer_fix_")):
+                # It also has no verdicts, which test_slow_handler.py causes; no reader, for which see
+                # readers/test_orders.py; and no FIX gateway, for which see fix/test_operation.py.
+                if not selector.startswith(("sequencer_verdict{", "sequencer_reader_", "sequencer_fix_")):
                     prometheus.wait_for_values(ANY_REASON.sub("", selector))
 
         def firing() -> set[str] | None:

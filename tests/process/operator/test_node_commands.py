@@ -31,7 +31,14 @@ def test_all_commands_go_on_under_one_lease_whoever_leads(tmp_path: Path) -> Non
                 order = ChangeMember(
                     change=what, leader=leader, member=member, data=data[member], reason=Reason.CHANGED
                 )
-                await orders.change_member(order)
+                async with asyncio.timeout(WAIT_S):
+                    # A leader changes the membership itself when it first hears from a founding member.
+                    while True:
+                        try:
+                            return await orders.change_member(order)
+                        except OrderRefusedError as error:
+                            if error.kind != "change_pending":
+                                raise
 
             async def transfer(to: int) -> None:
                 loop = asyncio.get_running_loop()
