@@ -612,6 +612,8 @@ class CoreState:
         """Return the restores that the ledger keeps, oldest first."""
     def groups(self) -> dict[int, list[str]]:
         """Return the names of the live sessions of each role group, by the id of the group."""
+    def cursors(self) -> dict[int, Position]:
+        """Return the cursor of each named reader, by the id of its role group."""
     def services(self) -> list[tuple[int, str, Position]]:
         """Return id, name and position of the registration of each service that is not deleted."""
     def bases(self) -> dict[int, tuple[Position, int, int]]:

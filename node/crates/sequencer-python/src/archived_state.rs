@@ -129,6 +129,11 @@ impl CoreState {
         })
     }
 
+    /// Return the cursor of each named reader, by the id of its role group.
+    fn cursors(&self) -> BTreeMap<u32, u64> {
+        self.with(|state| state.ledger.readers().map(|(group, reader)| (group, reader.cursor.0)).collect())
+    }
+
     /// Return id, name and the first position that the state depends on, for each service that is announced, or registered and not deleted.
     fn services(&self) -> Vec<(u32, String, u64)> {
         self.with(|state| {

@@ -130,7 +130,9 @@ class Readers:
 
     def _gateways(self, state: CoreState, position: Position) -> Iterator[Reader]:
         """Yield the gateway groups that run in a state, or have stored a snapshot up to a position."""
-        groups = state.groups()
+        # Named readers have role groups too, but no state to compute.
+        named = state.cursors()
+        groups = {group: sessions for group, sessions in state.groups().items() if group not in named}
         # The session of a gateway is named GROUP/NAME, and the id of its group derives from GROUP.
         running = {
             group: session[:at]

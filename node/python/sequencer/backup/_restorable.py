@@ -125,6 +125,8 @@ class StoredCluster:
     def needed_from(self, position: Position, *, reads_all: bool) -> Position:
         """Return the oldest position of the log, of a state or of a snapshot that a restore to a position uses.
 
+        That includes the log from which its named readers continue.
+
         Args:
             reads_all: See `state_at`.
 
@@ -142,7 +144,8 @@ class StoredCluster:
             raise StorageError(why)
         if reads_all:
             self._read_behind(starts, read_from, no_progress)
-        return min((read_from, *(start for start in starts.values() if start is not None)))
+        cursors = state.cursors().values()
+        return min((read_from, *cursors, *(start for start in starts.values() if start is not None)))
 
     def has_core(self, position: Position) -> bool:
         """Return whether the stores list everything from which the state of the core at a position follows."""

@@ -2,7 +2,7 @@
 
 1. The *point* is the newest stored state of the core that is older than the window. The window ends at the earlier one
    of the archiver's time and the log's, so that one wrong clock deletes nothing.
-2. The *start* is the oldest position that a restore to the point uses, or that a reader has pinned.
+2. The *start* is the oldest position that a restore to the point uses, or that a reader holds by a pin or a cursor.
 3. Retention notes both as a cut. From then on, restores refuse earlier points.
 4. A day later, or after one window if that is shorter, the restores that had begun before have written their origins.
    Retention now decides again, and reads everything that a restore to the point uses. Then it deletes the log, states
@@ -155,4 +155,4 @@ def _now_ns(now_s: float, newest: CoreState) -> int:
 
 
 def _pinned(newest: CoreState) -> Position:
-    return min(newest.pins().values(), default=newest.position)
+    return min((*newest.pins().values(), *newest.cursors().values()), default=newest.position)
