@@ -68,6 +68,8 @@ def findings(new, deployed=DEPLOYED):
             [("note", "clients", ""), ("note", "reader report", "")],
         ),
         ([part("audit", reads=[struct(2, TEXT)])], [("break", "reader audit", "Out.n")]),
+        ([part("bank", reads=[IN], emits=[struct(3, N)])], [("break", "service bank", "")]),
+        ([part("report", reads=[struct(3, N)])], [("break", "reader report", "")]),
         ([part("shop", emits=[OUT])], [("break", "service shop", "")]),
         ([part("bank", emits=[OUT])], [("note", "clients", "")]),
     ],

@@ -51,6 +51,7 @@ def check(new: Sequence[Part], catalogue: Catalogue) -> Report:
     findings: list[Finding] = []
     for part in new:
         before = deployed.get((part.kind, part.name), Part(part.kind, part.name))
+        findings += _renumbered(part, before)
         findings += _old_frames(part, before, catalogue)
         findings += _dropped_inputs(part, before, [*new, *others], catalogue)
         for entry in part.current(WRITES):
@@ -113,6 +114,21 @@ def _logged(catalogue: Catalogue) -> Iterator[Entry]:
                 is_sent and catalogue.is_writer(part, entry)
             ):
                 yield entry
+
+
+def _renumbered(part: Part, before: Part) -> Iterator[Finding]:
+    """Find classes with another schema id, which all other rules would take for one dropped and one new message."""
+    old, new = ({one.schema: one.form.name for one in it.current(READS | WRITES)} for it in (before, part))
+    added = {name: schema for schema, name in new.items() if schema not in old}
+    for schema, name in old.items():
+        if schema not in new and name in added:
+            yield Finding(
+                schema=schema,
+                message=name,
+                who=str(part),
+                text=f"{part} gives it the schema id {added[name]}, but the log and running programs have {schema}",
+                advice="Undo the change. If this is a new message, give its class another name.",
+            )
 
 
 def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Finding]:
