@@ -192,7 +192,7 @@ def only_cluster(stores: Sequence[ObjectStore], *, but: str = "") -> str:
     if not found:
         raise ConfigError(f"There is no log of a cluster in {places}.", path="source")
     raise ConfigError(
-        f"There are logs of several clusters in {places}. Select one of them: {', '.join(found)}.",
+        f"There are logs of several clusters in {places}. Select one, in a command with --cluster: {', '.join(found)}.",
         path="source",
     )
 
