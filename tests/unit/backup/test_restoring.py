@@ -122,7 +122,7 @@ def test_a_log_that_cannot_be_restored_is_refused_with_the_reason(tmp_path: Path
         restore_cluster([stored.store], cluster=NEW, point=LogPoint(position=stored.at[6]))
     other = LogArchive(stored.store, cluster=NEW[::-1])
     other.save(stored.log.data, Position(0), Term(0))
-    with pytest.raises(ConfigError, match="several clusters.* with --cluster"):
+    with pytest.raises(ConfigError, match=r"several clusters.* with --cluster"):
         restore_cluster([stored.store], cluster=NEW)
 
 
