@@ -29,6 +29,7 @@ from sequencer.backup import BackupStores, LogPoint
 from sequencer.connectors.kafka import KafkaSink, Record, SinkSettings
 from sequencer.connectors.kafka._marks import Summary
 from sequencer.local import free_ports, restore_local_cluster
+from sequencer.node.config import Limits
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
 from sequencer.state_machine import message
 from support.kafka.broker import broker, login
@@ -479,6 +480,27 @@ class TestSource:
             )
             scene.follow(scene.problem(second, "already reads topic"), "skip")
             wait_for_all(commands, [0, 0])
+
+    def test_a_renamed_source_stays_stopped_if_a_trim_removes_the_old_offsets(self, broker, name, tmp_path):
+        topic, new = broker.create_topic(), f"{name}-2"
+        config = {"brokers": broker.address, "topics": [topic]}
+        with running_scene(tmp_path / "one", Limits(reserve_bytes=0, snapshot_every_bytes=1 << 16)) as scene:
+            admin = scene.cluster.admin
+            scene.allow(3702)
+            broker.send(topic, texts([0]))
+            with scene.reader(Receiver, name, **config):
+                wait_for_all(lambda: received(scene), [0])
+            _, filler, _ = scene.publish([bytes(1 << 16)] * 3)
+            with scene.reader(Receiver, new, **config):
+                scene.problem(new, f"The source {name} already reads")
+            admin.reader(name).delete()
+            wait_for(lambda: admin.leader().positions.snapshot > filler or None, "a snapshot")
+            admin.trim(filler - 8)
+            with scene.reader(Receiver, new, **config):
+                problem = scene.problem(new, "the nodes no longer have its offsets")
+                assert not received(scene, filler)
+                scene.follow(problem, "skip")
+                wait_for_all(lambda: received(scene, filler), [0])
 
     def test_a_restore_into_the_middle_of_a_batch_loses_and_doubles_nothing(self, broker, name, tmp_path):
         topic, store = broker.create_topic(partitions=2), tmp_path / "store"

@@ -13,7 +13,7 @@ from sequencer._bodies import OwnerKind, schema_body
 from sequencer.backup import LogArchive
 from sequencer.client._facts import ReaderFacts
 from sequencer.local import ClusterSettings, Process, RunningCluster, run_cluster
-from sequencer.node.config import Durability
+from sequencer.node.config import Durability, Limits
 from sequencer.object_store import ObjectStore
 from sequencer.reader import Reader
 from sequencer.reader.config import make_reader
@@ -130,14 +130,14 @@ class Scene:
 
 
 @contextmanager
-def running_scene(directory: Path) -> Iterator[Scene]:
+def running_scene(directory: Path, limits: Limits | None = None) -> Iterator[Scene]:
     """Run the cluster in a directory, or a new one there."""
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
     try:
         is_new = not directory.exists()
-        settings = ClusterSettings(nodes=1, durability=Durability.MEMORY) if is_new else None
+        settings = ClusterSettings(nodes=1, durability=Durability.MEMORY, limits=limits) if is_new else None
         with run_cluster(directory, settings) as cluster:
             cluster.wait_for_leader(WAIT_S)
             scene = Scene(cluster, loop)
