@@ -4,7 +4,9 @@ from uuid import UUID
 
 import msgspec
 import pytest
-from sequencer.admin import Admin, ClusterStatus, Connection, NodeReport
+from sequencer.admin import Admin, ClusterStatus, Connection, NodeReport, Reaction
+from sequencer.cli.output import Output
+from sequencer.cli.reader import orders
 from sequencer.cli.status import headlines
 from sequencer.errors import FailedError
 from sequencer.local._verdict_watch import VerdictWatch
@@ -125,6 +127,13 @@ def test_the_status_says_that_a_cluster_is_a_copy_or_a_drill():
     assert "is a restored copy of cluster old." in headlines(cluster(retention=COPY))[1]
     assert "is a drill" in headlines(cluster(retention=DRILL))[1]
     assert len(headlines(cluster())) == 1
+
+
+def test_an_order_in_a_drill_promises_no_instance(capsys):
+    (reader,) = cluster(retention=DRILL).readers()
+    orders._print(Reaction(order=88, outcome="inactive", reader=reader), "", None, 1, Output.TEXT)
+    text = capsys.readouterr().out
+    assert "does not run in a drill" in text and "the next one" not in text
 
 
 def test_a_source_is_never_rebuilt():

@@ -28,7 +28,7 @@ _FINISH_S: Final = 10.0
 """Longest wait for the current delivery after a stop request."""
 _WAITS: Final = {
     "unfinalized": "waiting: readers need cluster version 4; upgrade all members, and run `sequencer finalize`",
-    "off": "waiting: this cluster is a restored copy or was replaced; `sequencer backup activate` starts its readers",
+    "off": "waiting: this cluster is a copy or a drill, or was replaced; `sequencer status` says what can be done",
     "warm": "ready: in line for the role",
 }
 

@@ -150,6 +150,9 @@ def _print(
         print_json({"ok": is_ok, "order": reaction.order, "outcome": outcome, "reader": reaction.reader})
     elif outcome == "running":
         print_text(f"Reader {name} {success}")
+    elif outcome == "inactive" and reaction.reader.status.is_off:
+        print_text(f"{placed}, but no instance can carry it out.")
+        print_problems([reaction.reader])
     elif outcome == "inactive":
         print_text(f"{placed}. Reader {name} has no active instance; the next one carries it out.")
     elif outcome == "pending":
