@@ -484,23 +484,28 @@ class TestSource:
     def test_a_renamed_source_stays_stopped_if_a_trim_removes_the_old_offsets(self, broker, name, tmp_path):
         topic, new = broker.create_topic(), f"{name}-2"
         config = {"brokers": broker.address, "topics": [topic]}
-        with running_scene(tmp_path / "one", Limits(reserve_bytes=0, snapshot_every_bytes=1 << 16)) as scene:
+        limits = Limits(reserve_bytes=0, segment_bytes=2 << 20, snapshot_every_bytes=1 << 20)
+        with running_scene(tmp_path / "one", limits) as scene:
             admin = scene.cluster.admin
             scene.allow(3702)
             broker.send(topic, texts([0]))
             with scene.reader(Receiver, name, **config):
                 wait_for_all(lambda: received(scene), [0])
-            _, filler, _ = scene.publish([bytes(1 << 16)] * 3)
+            # A node removes only whole segments, in front of a snapshot that is not behind the floor.
+            beyond = scene.publish([bytes(1 << 16)] * 52)[32]
+            floor = wait_for(
+                lambda: at if (at := admin.leader().positions.snapshot) > beyond else None, "a snapshot"
+            )
             with scene.reader(Receiver, new, **config):
                 scene.problem(new, f"The source {name} already reads")
             admin.reader(name).delete()
-            wait_for(lambda: admin.leader().positions.snapshot > filler or None, "a snapshot")
-            admin.trim(filler - 8)
+            admin.trim(floor)
+            start = wait_for(lambda: admin.leader().positions.start or None, "the trim")
             with scene.reader(Receiver, new, **config):
                 problem = scene.problem(new, "the nodes no longer have its offsets")
-                assert not received(scene, filler)
+                assert not received(scene, start)
                 scene.follow(problem, "skip")
-                wait_for_all(lambda: received(scene, filler), [0])
+                wait_for_all(lambda: received(scene, start), [0])
 
     def test_a_restore_into_the_middle_of_a_batch_loses_and_doubles_nothing(self, broker, name, tmp_path):
         topic, store = broker.create_topic(partitions=2), tmp_path / "store"

@@ -295,6 +295,7 @@ def _recover(directory: Path, sinks: Sequence[Target], first_lost: int, publishe
             for sink in sinks:
                 problem = run.wait_for_state(sink, "stopped").problem
                 assert "ahead of the restored cluster" in problem, problem
+                assert ("with new keys" in problem) != sink.can_clear, problem
                 audit(sink, range(1, published + 1))
                 (advice,) = re.findall(r"`sequencer (reader [^`]*)`", problem)
                 result = sequencer(*shlex.split(advice), "--yes", "--dir", directory)

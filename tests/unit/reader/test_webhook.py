@@ -1,5 +1,6 @@
 """Webhooks reach a real HTTP server, and the reference library of Standard Webhooks accepts their signatures."""
 
+import asyncio
 import base64
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -77,6 +78,26 @@ def test_both_secrets_verify_and_a_repeat_has_the_same_id(server, hangs_up):
         standardwebhooks.Webhook(OTHER).verify(body, headers)
     ids = [headers["webhook-id"] for *_, headers in server.requests]
     assert ids[:2] == ids[2:] and ids[0] != ids[1] and "." not in "".join(ids)
+
+
+def test_a_business_key_gives_the_same_id_at_another_position(server):
+    class Keyed(Webhook):
+        @handles(Paid)
+        def paid(self, paid, delivery):
+            self.post("payment.made", paid, delivery, key=paid.to)
+            self.post("balance.changed", None, delivery, key=paid.to)
+
+    server.hangs_up, log = True, MemoryLog()
+    log.read(keyed := Keyed(server.hooks.config))
+    for to in ("zoë. \r\n", "ann", "zoë. \r\n"):
+        log.publish(Paid(to))
+    with pytest.raises(ValueError, match="is empty"):
+        log.publish(Paid(""))
+    asyncio.run(keyed.close())
+    for _, body, headers in server.requests:
+        standardwebhooks.Webhook(NEW).verify(body, headers)
+    ids = [headers["webhook-id"] for *_, headers in server.requests]
+    assert ids[:2] == ids[4:] and len(set(ids)) == 4 and "." not in "".join(ids)
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ lets the receiver drop those. See docs/guides/readers.md.
 
 import base64
 import binascii
+import hashlib
 import hmac
 import http.client
 import time
@@ -68,22 +69,30 @@ class Webhook(Reader):
         self._url = urlsplit(config.url)
         self._connection: http.client.HTTPConnection | None = None
 
-    def post(self, kind: str, data: object, delivery: Delivery) -> None:
+    def post(self, kind: str, data: object, delivery: Delivery, *, key: str | None = None) -> None:
         """Send `{"type": kind, "timestamp": ..., "data": data}` as JSON, and wait for a status of 2xx.
 
         Args:
             kind: Type of the event, such as `payment.settled`. A handler may post several kinds, but each only once.
             data: Any value that msgspec can encode, such as the message itself.
+            key: Names the event in place of `Delivery.key`, such as the id of a payment. The receiver drops all later
+                events of this kind and key, also if a restore has given their messages another `Delivery.key`.
 
         Raises:
+            ValueError: The key is empty.
             EffectRefused: The endpoint refuses this message (400, 413, 422). If it keeps doing so, the reader stops.
             Retry, OSError: Any other failure. The host repeats the message until it succeeds.
         """
+        if key == "":
+            raise ValueError(
+                "The key of a webhook is empty. Pass a text that names this event alone, or None."
+            )
         body = msgspec.json.encode({"type": kind, "timestamp": delivery.time, "data": data})
         # The specification keeps full stops out of ids, because they separate the signed parts.
-        identifier, now = f"msg_{delivery.key}_{zlib.crc32(kind.encode()):08x}", str(int(time.time()))
+        event = delivery.key if key is None else hashlib.sha256(key.encode()).hexdigest()[:32]
+        identifier, now = f"msg_{event}_{zlib.crc32(kind.encode()):08x}", str(int(time.time()))
         signed = f"{identifier}.{now}.".encode() + body
-        signatures = (base64.b64encode(hmac.digest(key, signed, "sha256")).decode() for key in self._keys)
+        signatures = (base64.b64encode(hmac.digest(one, signed, "sha256")).decode() for one in self._keys)
         headers = {
             "content-type": "application/json",
             "webhook-id": identifier,

@@ -45,7 +45,8 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     def key(self) -> str:
         """Idempotency key for the receiver: the same in each repeat of this message, and different for any other.
 
-        The key of an output names its cause. So it stays the same if a restored cluster emits a lost output again.
+        The key of an output names the position of its cause. So it stays the same if a restore has lost the output but
+        kept the cause. A lost command that is published again, or a lost timer, gives new keys.
         """
         if self.number:
             return f"{self.source_id}-{self.cause}-{self.schema_id}-{self.number}"

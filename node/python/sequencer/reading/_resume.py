@@ -59,10 +59,13 @@ def resume(
         raise lost_history(reader, facts, stored.position)
     for restore in facts.restores:
         if stored.last is not None and restore.position < stored.last[1] <= restore.start:
+            repeats = (
+                ": a source or a client may publish their commands again, which repeats them with new keys"
+            )
             raise StopReading(
                 f"The target is ahead of the restored cluster: it has the effects of a message at position "
                 f"{stored.last[0]}, but the backup ended at {restore.position}. Check the effects of the lost "
-                f"messages. Then {advice(reader, facts, restore.start)}"
+                f"messages{'' if _can_clear(reader) else repeats}. Then {advice(reader, facts, restore.start)}"
             )
     continued = msgspec.structs.replace(stored, cluster=cluster, token=token, rewind=facts.rewind)
     return Resumption(_over_gaps(continued, facts), clears=False)
