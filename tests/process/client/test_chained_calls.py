@@ -68,10 +68,10 @@ def test_any_named_service_may_answer(session):
 
 
 def test_a_call_without_an_answer_says_where_its_chain_has_ended(session):
-    with pytest.raises(NoAnswerError, match=r"with schema 812\..*name it in `through`"):
+    with pytest.raises(NoAnswerError, match=r"with schema 812 \(Reserved\)\..*name it in `through`"):
         bid(session, 1, 5, through=[])
     with pytest.raises(
-        NoAnswerError, match=r"ends with schema 812 of accounts at \d+\. If another"
+        NoAnswerError, match=r"ends with schema 812 \(Reserved\) of accounts at \d+\. If another"
     ) as raised:
         bid(session, 2, IGNORED, timeout_s=None)
     assert raised.value.position > 0

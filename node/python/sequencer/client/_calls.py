@@ -135,16 +135,20 @@ class Route:
         return NoAnswerError(text, position=position)
 
     def chain_ended(
-        self, reason: str, timeout_s: float | None, position: Position, newest: "Link | None", behind: int
+        self,
+        reason: str,
+        timeout_s: float | None,
+        position: Position,
+        newest: "Link | None",
+        behind: int,
+        describe: Callable[[int], str],
     ) -> SequencerError:
         """Return the error for a chain without the answer; the arguments are those of the event `chain_ended`."""
         names = {_id_of(service): str(service) for service in reversed(self.services)}
         if newest is None:
             end = f"The message at {position} has caused no output in {', '.join(reversed(names.values()))}"
         else:
-            end = (
-                f"The chain from {position} ends with schema {newest[2]} of {names[newest[1]]} at {newest[0]}"
-            )
+            end = f"The chain from {position} ends with {describe(newest[2])} of {names[newest[1]]} at {newest[0]}"
         if reason == "timed_out":
             late = dict.fromkeys(str(one) for index, one in enumerate(self.services) if behind >> index & 1)
             text = (
@@ -207,13 +211,14 @@ Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"
 
 
 class Calls:
-    """The waiting calls of one session.
+    """The waiting calls of one session. `describe` words a schema id for an error.
 
     Attributes:
         waiting: By the number of the message.
     """
 
-    def __init__(self, native: NativeClient) -> None:
+    def __init__(self, native: NativeClient, describe: Callable[[int], str]) -> None:
+        self._describe = describe
         self._native: NativeClient | None = native
         self.waiting: dict[int, Waiter] = {}
 
@@ -255,7 +260,8 @@ class Calls:
         elif reason == "position_unknown":
             future.set_exception(route.position_unknown())
         else:
-            error = _error_of(reason, position, last_schema, is_query=route.is_query)
+            last = None if last_schema is None else self._describe(last_schema)
+            error = _error_of(reason, position, last, is_query=route.is_query)
             future.set_exception(route.unanswered(error, position))
 
     def on_chain_ended(
@@ -264,7 +270,9 @@ class Calls:
         """Handle the event `chain_ended`."""
         if (waiter := self.waiting.pop(number, None)) is not None and not waiter[0].done():
             future, route, _, timeout_s = waiter
-            future.set_exception(route.chain_ended(reason, timeout_s, position, newest, behind))
+            future.set_exception(
+                route.chain_ended(reason, timeout_s, position, newest, behind, self._describe)
+            )
 
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
@@ -285,7 +293,7 @@ class Calls:
 
 
 def _error_of(
-    reason: str, position: Position | None, last_schema: int | None, *, is_query: bool
+    reason: str, position: Position | None, last_schema: str | None, *, is_query: bool
 ) -> SequencerError:
     match reason:
         case "passed" if last_schema is None and not is_query:
@@ -302,14 +310,14 @@ def _error_of(
             return RejectedError(text, kind="unknown_query")
         case "passed" if not is_query:
             text = (
-                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
+                f"The service answered the input at {position} with {last_schema}. Request the class of that "
                 "schema, or a union that contains it, such as `Has | NotFound`. If another service continues from "
                 "there, name it in `through`."
             )
             return RejectedError(text, kind="unexpected_answer")
         case "passed":
             text = (
-                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
+                f"The service answered the input at {position} with {last_schema}. Request the class of that "
                 "schema, or a union that contains it, such as `Has | NotFound`."
             )
             return RejectedError(text, kind="unexpected_answer")

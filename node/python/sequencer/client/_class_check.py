@@ -97,6 +97,14 @@ class ClassCheck:
                 kind="invalid_message",
             )
 
+    def describe(self, schema: int) -> str:
+        """Return a schema id for an error, with its name if the last answer has it."""
+        from sequencer.catalogue.forms import read_form
+
+        rows = (row for page in self._pages for part in page["parts"] for row in part["entries"])
+        form = next(filter(None, (read_form(row[3]) for row in rows if row[0] == schema)), None)
+        return f"schema {schema}" + ("" if form is None else f" ({form.name})")
+
     def _is_old(self) -> bool:
         return asyncio.get_running_loop().time() - self._asked_s > _FRESH_S
 

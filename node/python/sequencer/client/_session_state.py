@@ -65,9 +65,9 @@ class SessionState:
     ) -> None:
         self.name = name
         self.pending = Pending()
-        self.calls = Calls(native)
         self.room = WindowQueue()
         self.classes = classes or ClassCheck(is_on=False)
+        self.calls = Calls(native, self.classes.describe)
         self.passed = self.classes.passed
         self.checked: set[int | tuple[int, ...]] = {NO_CHECK}
         self.lent: NativeClient | None = None
