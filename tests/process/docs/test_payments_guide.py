@@ -89,6 +89,10 @@ def check_refusals(port, receiver_port):
     assert post(url, json=BODY).status_code == 422
     for change in ({"cents": -1}, {"cents": 1.5}, {"cents": 2**64}, {"payee": "Ann"}, {"payee": "acct-2\n"}):
         assert post(url, json=BODY | change, headers=key).status_code == 422
+    not_a_number = '{"payer": "acct-1", "payee": "acct-2", "cents": NaN}'
+    assert (
+        post(url, content=not_a_number, headers=key | {"Content-Type": "application/json"}).status_code == 422
+    )
     declined = post(url, json=BODY | {"cents": 60_000}, headers=key)
     assert (declined.status_code, declined.json()["reason"]) == (402, "daily limit")
     unsigned = {"webhook-id": "a", "webhook-timestamp": str(int(time.time())), "webhook-signature": "v1,AAAA"}

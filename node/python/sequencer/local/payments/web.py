@@ -13,6 +13,7 @@ from uuid import uuid4
 
 import holders
 from fastapi import FastAPI, Header, HTTPException, Path, Request
+from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse
 from messages import ACCOUNT_PATTERN, CENTS_MAX, Balance, GetBalance, Outcome, Pay
 from pydantic import BaseModel, Field
@@ -109,6 +110,12 @@ async def put_holder(account: AccountInPath, body: HolderBody, request: Request)
 async def delete_holder(account: AccountInPath) -> None:
     """Erase the personal data of an account."""
     await asyncio.to_thread(holders.erase, account)
+
+
+@app.exception_handler(RequestValidationError)
+async def invalid(request: Request, error: RequestValidationError) -> JSONResponse:
+    """Name the wrong fields. FastAPI's own answer repeats their values, and fails for one such as NaN."""
+    return JSONResponse({"detail": [{"loc": one["loc"], "msg": one["msg"]} for one in error.errors()]}, 422)
 
 
 @app.exception_handler(SequencerError)
