@@ -87,6 +87,18 @@ def test_a_field_cannot_return_with_another_type():
 def test_a_break_that_is_deployed_already_is_a_note():
     deployed = (DEPLOYED[0], part("report", reads=[struct(2, TEXT)]))
     assert findings(deployed, deployed) == [("note", "reader report", "Out.n")]
+    (note,) = check(deployed, Catalogue(deployed)).findings
+    assert note.is_deployed
+
+
+def test_a_release_is_advised_only_after_the_step_that_allows_it():
+    catalogue, shop = Catalogue(DEPLOYED, {2: Owner(1, BANK)}, {BANK: "bank"}, 4), part("shop", emits=[OUT])
+    (renamed,) = check([shop], catalogue).findings
+    assert "delete service bank, or deploy it without this output; then run" in renamed.advice
+    (shared,) = check([DEPLOYED[0], shop], catalogue).findings
+    assert "so does service bank" in shared.text and "release" not in shared.advice
+    unowned = check([DEPLOYED[0], shop], Catalogue(DEPLOYED)).findings
+    assert [one.who for one in unowned if one.is_break] == ["service bank", "service shop"]
 
 
 def test_tools_lose_no_field_of_an_earlier_form():

@@ -4,7 +4,7 @@
    message of clients, these are the forms that the services have accepted.
 2. Each reader must read what the new code writes. A reader that the new code replaces counts in its new form.
 3. Clients declare nothing. So the deployed class of an output or answer counts as a reader, too.
-4. A service may emit only schemas that nobody else owns.
+4. A service may emit only schemas that nobody else owns or emits.
 
 A break that the deployed code has as well is only a note: otherwise one accepted change would fail every later check.
 """
@@ -25,6 +25,7 @@ class Finding(Struct, frozen=True, kw_only=True):
         who: The program that would break.
         field: Path of the field; empty if the finding concerns the whole message.
         is_break: Whether the check fails; otherwise the finding is a note.
+        is_deployed: Whether it is a note only because the deployed code has this break too.
     """
 
     schema: int
@@ -34,6 +35,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     text: str
     advice: str
     is_break: bool = True
+    is_deployed: bool = False
 
 
 class Report(Struct, frozen=True):
@@ -56,7 +58,7 @@ def check(new: Sequence[Part], catalogue: Catalogue) -> Report:
         findings += _dropped_inputs(part, before, [*new, *others], catalogue)
         for entry in part.current(WRITES):
             if catalogue.is_writer(part, entry):
-                findings += _ownership(part, entry, catalogue)
+                findings += _ownership(part, entry, new, catalogue)
                 findings += _clients(part, entry, before)
                 for reader in (*new, *others):
                     findings += _reader(part, entry, reader, before, deployed.get((reader.kind, reader.name)))
@@ -154,6 +156,7 @@ def _old_frames(part: Part, before: Part, catalogue: Catalogue) -> Iterator[Find
                 text=f"{part} would not read messages of version {written.version} as they have been sent: {reason}",
                 advice=_advice(written, part, field),
                 is_break=(field, reason) not in known and not is_outdated,
+                is_deployed=(field, reason) in known,
             )
 
 
@@ -175,6 +178,7 @@ def _reader(
             text=f"{reader} would not read version {entry.version} as {writer} sends it: {reason}",
             advice=_advice(entry, reader, field),
             is_break=is_changed or (field, reason) not in known,
+            is_deployed=not is_changed and (field, reason) in known,
         )
     if known and not problems and is_changed and reader is not writer:
         yield Finding(
@@ -211,15 +215,28 @@ def _clients(part: Part, entry: Entry, before: Part) -> Iterator[Finding]:
                 yield Finding(**facts, field=one.field, text=text, advice=advice)  # type: ignore[arg-type]  # by name
 
 
-def _ownership(part: Part, entry: Entry, catalogue: Catalogue) -> Iterator[Finding]:
-    if Use.EMITS in entry.uses and not catalogue.may_send(part, entry.schema):
-        yield Finding(
-            schema=entry.schema,
-            message=entry.form.name,
-            who=str(part),
-            text=f"{part} sends it, but the schema belongs to {catalogue.owner_name(entry.schema)}",
-            advice=f"Use another schema id. If that owner is wrong, run `sequencer schema release {entry.schema}`.",
-        )
+def _ownership(part: Part, entry: Entry, new: Sequence[Part], catalogue: Catalogue) -> Iterator[Finding]:
+    if Use.EMITS not in entry.uses:
+        return
+    owner, release = catalogue.owner_name(entry.schema), f"run `sequencer schema release {entry.schema}`"
+    rivals = [
+        str(other)
+        for other in new
+        if other is not part
+        and "service" in (part.kind, other.kind)
+        and any(one.schema == entry.schema for one in other.current(Use.EMITS))
+    ]
+    if rivals and owner != str(part):
+        text, advice = f"{part} sends it, and so does {rivals[0]}", "Give each its own class and schema id."
+    elif not catalogue.may_send(part, entry.schema):
+        step = "deploy the services without it in `clientSchemas`"
+        if owner != "clients":
+            step = f"delete {owner}, or deploy it without this output"
+        text = f"{part} sends it, but the schema belongs to {owner}"
+        advice = f"Use another schema id. If that owner is wrong, {step}; then {release}."
+    else:
+        return
+    yield Finding(schema=entry.schema, message=entry.form.name, who=str(part), text=text, advice=advice)
 
 
 def _dropped_inputs(

@@ -157,6 +157,10 @@ def check(
         for one in findings:
             _print_finding(one)
         result = f"{_count(breaks, 'break')}" if breaks else "no break"
+        if deployed := sum(one.is_deployed and one.schema not in allowed for one in findings):
+            result = (
+                f"{_count(breaks, 'new break')}, and {_count(deployed, 'break')} in the deployed code too"
+            )
         print_text(f"Compared {_count(len(report.compared), 'message')} with the catalogue: {result}.")
     if breaks:
         raise typer.Exit(ExitCode.FAILED)
@@ -253,7 +257,8 @@ def _form_lines(form: Form) -> list[str]:
 
 def _print_finding(finding: Finding) -> None:
     word, color = ("break", "red") if finding.is_break else ("note", "yellow")
-    print_text(f"{word}: {finding.message} (schema {finding.schema}): {finding.text}.", color=color)
+    too = " The deployed code has this break too." if finding.is_deployed else ""
+    print_text(f"{word}: {finding.message} (schema {finding.schema}): {finding.text}.{too}", color=color)
     print_text(f"  {finding.advice}")
 
 
