@@ -258,3 +258,19 @@ def test_a_version_with_its_own_state_is_followed_across_a_transfer_and_a_rewind
         fails_at = 5
 
     assert replay(log, {3: Fragile}).difference.what is What.STOP
+
+
+def test_the_summary_does_not_call_a_version_without_outputs_equal(tmp_path, monkeypatch, capsys):
+    with Switched(tmp_path) as till:
+        till.deposit(5)
+        till.start(2, standby=True)
+        assert till.switch(2) == "Converted"
+        till.cluster.run(6)
+        log = till.recorded()
+    report = replay(log, [2])
+    assert (report.outputs, bool(report.digests)) == (0, True)
+    monkeypatch.chdir(tmp_path)
+    table = "[tool.sequencer.services.till]\nentrypoints = ['support.logs.switched:Two']\nversion = 2\n"
+    (tmp_path / "pyproject.toml").write_text(table)
+    assert run(["replay", "--log", str(log.path)]) == ExitCode.FAILED
+    assert "0 of 1 services are equal" in capsys.readouterr().out

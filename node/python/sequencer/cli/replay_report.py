@@ -36,6 +36,7 @@ def print_replays(replays: Mapping[str, Callable[[], "ServiceReplay"]], output: 
             found = replay()
             facts |= report_facts(found.report, name)
             found.check_compared()
+            _check_outputs_compared(found.report, name)
         except SequencerError as error:
             facts |= {"is_equal": False, "error": str(error)}
             if output is Output.TEXT:
@@ -67,6 +68,17 @@ def print_replays(replays: Mapping[str, Callable[[], "ServiceReplay"]], output: 
             else ""
         )
         raise FailedError(f"Not compared: {', '.join(names['not compared'])}.{others}")
+
+
+def _check_outputs_compared(report: "ReplayReport", name: str) -> None:
+    """Raise a `FailedError` if only other versions have outputs. A digest then proves nothing about the answers."""
+    others = any(one.outputs for one in report.epochs if one.omission not in (None, "out_of_range"))
+    is_shadowed = report.shadow is not None and report.shadow.causes and not report.shadow.differing
+    if report.is_equal and not report.outputs and others and not is_shadowed:
+        raise FailedError(
+            f"No output was compared, because version {report.version} has sent none yet. To compare this code with "
+            f"the outputs of earlier versions: sequencer replay {name} --shadow"
+        )
 
 
 def _needs_details(report: "ReplayReport") -> bool:
