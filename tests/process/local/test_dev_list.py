@@ -197,8 +197,56 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
         edit("receipts.py", "1 / 0; ", "")
         assert receipt(cluster) == "order 2 costs 350 cents."
 
+        billing = Path("billing.py").read_text()
+        save("billing.py", billing.replace("Billed", "Placed").replace("reserved.number,", "1, 'tea',"))
+        assert "Placed (schema 302), and so does orders" in until(cluster, "rejected")[-1]["text"]
+        assert "billing" in until(cluster, "not_ready")[-1]["text"]
+        save("billing.py", billing)
+        assert not named(until(cluster, "ready"), "serving")
+
         billing = replica_of(cluster, "billing")
-        edit("pyproject.toml", BILLING, "")
+        edit("pyproject.toml", "services.billing]", "services.prices]")
         advice = cluster.event("removed")["text"].rpartition("sequencer ")[2]
         assert not is_running(billing)
+        assert until(cluster, "not_released")[-1]["text"].endswith(advice)
+        assert "prices" in until(cluster, "not_ready")[-1]["text"]
         assert sequencer(*advice.split()).returncode == 0
+        assert any(one["event"] == "released" for one in until(cluster, "ready"))
+
+
+COUNTING_DOOR = """
+from messages import Confirmed
+from sequencer.gateway import Gateway, State
+class Door(Gateway):
+    messages = (Confirmed,)
+    seen: State[int]
+    def __init__(self, config=None):
+        super().__init__(config)
+        self.seen = 0
+"""
+
+
+@pytest.mark.soak
+def test_a_gateway_computes_its_new_state_and_skipped_inputs_are_reported():
+    save("door.py", COUNTING_DOOR)
+    tables = '[tool.sequencer.services.orders]\nentrypoints = ["orders:Orders"]\n' + BILLING
+    save("pyproject.toml", tables + '[tool.sequencer.gateways.door]\nentrypoint = "door:Door"\n')
+    with dev("--reload") as cluster:
+        until(cluster, "ready")
+        order("tea")
+
+        # The first restart stores a snapshot, which does not fit the state after the second one.
+        door = COUNTING_DOOR
+        for name in ("more", "most"):
+            door = door.replace("    seen:", f"    {name}: State[int]\n    seen:")
+            save("door.py", door := door.replace("self.seen =", f"self.{name} = self.seen ="))
+            assert not named(until(cluster, "gateway_active"), "gateway_ended")
+            until(cluster, "ready")
+
+        added = "@message(schema=301, version=2)\nclass Order(Struct, frozen=True):\n    count: int\n    item: str\n"
+        edit("orders.py", "class Orders", f"from messages import Struct, message\n{added}class Orders")
+        assert "cannot decode 1 of the inputs" in (text := until(cluster, "replayed")[-1]["text"])
+        assert "Order, version 1" in text
+        until(cluster, "ready")
+        done = sequencer("replay", "orders", "billing", "-ojson")
+        assert json.loads(done.stdout)["services"][0]["result"] == "not compared"

@@ -4,20 +4,28 @@ import shutil
 import sys
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sequencer._project import SPEC_FIELDS, expand_variables, read_project, read_types
+from sequencer._project import SPEC_FIELDS, EdgeEntry, expand_variables, read_project, read_types
 from sequencer._toml_text import toml_text
+from sequencer.backup import SnapshotFacts, SnapshotStore
 from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
-from sequencer.errors import ConfigError
+from sequencer.errors import ConfigError, RejectedError
+from sequencer.gateway._settings import group_id
+from sequencer.local._dev_edges import GatewaySupervisor, why_inactive
 from sequencer.local._imports import imported_sources, named_modules
+from sequencer.node.status import Restore, Retention
+from sequencer.object_store import ObjectStore
 from sequencer.state_machine import MisuseError
+from sequencer.state_machine.sent_messages import sent_schemas
 from sequencer.testing import MemoryLog
 from sequencer.types import service_id
 from sequencer_operator.api.service import StateMachineServiceSpec
+from support.machines import chain
 from support.shown_output import ROOT
 
 OPENING = """
@@ -173,3 +181,69 @@ def test_the_files_of_a_program_are_found_without_an_import(shop, command):
         "messages.py",
     }
     assert (found.error, "front" in sys.modules) == ("", False)
+
+
+def refusing(emission):
+    """Make `billing` emit `Refused`, which `orders` emits too."""
+    text = Path("billing.py").read_text().replace("import Billed,", "import Billed, Refused,")
+    Path("billing.py").write_text(f"{text}        {emission}\n")
+
+
+def test_every_tool_refuses_two_services_with_one_output(shop, capsys):
+    refusing("refused = Refused('poor'); ctx.emit(refused)")
+    says = "it emits Refused (schema 307), and so does orders"
+    for command in (["lint"], ["manifests", "--image=shop:1"]):
+        assert run(command) == ExitCode.CONFIGURATION
+        assert says in " ".join(capsys.readouterr().err.split())
+    with pytest.raises(ConfigError, match="and so does orders"):
+        MemoryLog.from_project()
+
+
+def test_the_log_of_a_project_takes_a_schema_only_from_its_owner(shop):
+    refusing("ctx.emit(*[Refused('poor')])")
+    log, messages = MemoryLog.from_project(), sys.modules["messages"]
+    with pytest.raises(RejectedError, match=r"a client cannot send Billed .* leave out billing"):
+        log.publish(messages.Billed(1, 1))
+    with pytest.raises(RejectedError, match=r"billing cannot send Refused .* belongs to service orders"):
+        log.publish(messages.Order("tea", 1))
+
+
+def test_outputs_are_followed_through_variables():
+    class Code:
+        def run(self, ctx, is_low):
+            checked = chain.Bid(1, 1)
+            checked = chain.Placed(1, 1)
+            if is_low:
+                answer = chain.TooLow(1)
+            elif ctx:
+                answer = chain.Reserved(1, 1)
+                return
+            else:
+                answer = checked if ctx else chain.Accepted(1)
+            ctx.emit(answer)
+
+    assert set(sent_schemas([Code]).values()) == {"chain.Placed", "chain.TooLow", "chain.Accepted"}
+
+
+@pytest.mark.parametrize(("mode", "can_activate"), [("copy", True), ("drill", False)])
+def test_dev_advises_an_activation_only_where_it_works(mode, can_activate):
+    retention = Retention(restores=(Restore(ancestor="a", position=8, start=16, mode=mode),))
+    assert ("backup activate --dir dr" in why_inactive(retention, Path("dr"))) == can_activate
+
+
+def test_a_gateway_with_new_code_finds_no_stored_snapshot(shop):
+    store = ObjectStore((shop / "store").as_uri())
+    stored = SnapshotStore(store, cluster="c", service=group_id("door"), is_gateway=True)
+    cluster = SimpleNamespace(directory=shop, description=SimpleNamespace(cluster="c"))
+    cluster.start_gateway = lambda *_, **__: SimpleNamespace(log=Path("door.py"))
+    leader = SimpleNamespace(positions=SimpleNamespace(start=0))
+    sys.path.insert(0, str(shop))
+
+    def snapshots_after_start(code):
+        Path("door.py").write_text(code)
+        stored.save(Path("door.py"), SnapshotFacts("door", 1, 64, 0, 0))
+        entry, options = EdgeEntry(name="door", entrypoint="door:Door"), SimpleNamespace(instances=1)
+        GatewaySupervisor(cluster, entry, options, print).look(leader, may_be_edited=False, held=())
+        return len(list(stored.newest()))
+
+    assert [snapshots_after_start(code) for code in ("a = 1", "a = 1", "a = 2")] == [0, 1, 0]

@@ -13,6 +13,7 @@ from sequencer.cli.app import run
 from sequencer.cli.dev_events import EventPrinter
 from sequencer.cli.output import Output, print_table
 from sequencer.cli.top_view import to_view
+from sequencer.local import ProjectNotice, ReplicasStarted
 from sequencer.local._verdict_watch import VerdictWatch
 from sequencer.monitoring import Check
 from sequencer.monitoring.doctor import judge
@@ -197,6 +198,15 @@ def test_dev_reports_the_beginning_and_the_end_of_a_verdict():
     ]
     for tree, expected in steps:
         assert [(one.verdict.kind, one.holds) for one in watch.changes(cluster(tree))] == expected
+
+
+def test_dev_does_not_miss_a_service_that_it_has_stopped():
+    watch = VerdictWatch()
+    (event,) = watch.changes(cluster(slowing()))
+    name = event.verdict.service
+    assert watch.is_news(ProjectNotice(kind="removed", name=name, text="")) and not watch.is_news(event)
+    watch.is_news(ReplicasStarted(service=name, version=1, machines=(), position=0))
+    assert watch.is_news(event)
 
 
 def test_texts_of_other_processes_stay_text(monkeypatch, capsys, tmp_path):

@@ -15,9 +15,19 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, CorruptionError, FailedError, StorageError
 from sequencer.hosting.snapshots import SnapshotDirectory, SnapshotHead
+from sequencer.local._code_check import check
 from sequencer.replay import RecordedLog, Replayer, ReplayReport, What, choose_snapshot
 from sequencer.service import load_python_machines
-from sequencer.state_machine import Context, Kernel, PoisonError, StateMachine, handles, message, on_timer
+from sequencer.state_machine import (
+    BadInputPolicy,
+    Context,
+    Kernel,
+    PoisonError,
+    StateMachine,
+    handles,
+    message,
+    on_timer,
+)
 from sequencer.testing import Incident, MemoryLog
 from sequencer.testing._frames import LoggedFrame
 from sequencer.types import FrameKind, Position, service_id
@@ -141,6 +151,18 @@ def test_the_same_code_gives_the_same_answers(recorded: LogWriter) -> None:
     fill(log)
     assert found.outputs == sum(frame.kind is FrameKind.OUTPUT for frame in log.frames)
     assert [(share.epoch, share.is_own) for share in found.epochs] == [(1, True)]
+
+
+def test_a_reload_names_the_inputs_that_the_code_cannot_decode(tmp_path: Path) -> None:
+    log, machines = MemoryLog(), [f"{__name__}:Shop"]
+    log.start(Shop, bad_input=BadInputPolicy.SKIP)
+    log.publish(Order("tea", 1))
+    at = log.publish_raw(msgspec.msgpack.encode({"item": "tea"}), schema=(180, 1))
+    record(log.frames, tmp_path)
+    warning = check(tmp_path, "shop", "skip", machines)[-1]
+    assert "cannot decode 1 of the inputs" in warning and f"Order, version 1, at {at}" in warning
+    with pytest.raises(FailedError, match="In a replay"):
+        check(tmp_path, "shop", "stop", machines)
 
 
 def test_the_machines_at_the_end_can_be_looked_at(recorded: LogWriter) -> None:

@@ -1,5 +1,7 @@
 """Chains of services and of timers on a log in memory."""
 
+from datetime import timedelta
+
 import pytest
 from sequencer.errors import NoAnswerError, RejectedError
 from sequencer.state_machine import Context, StateMachine, handles, on_start, on_timer
@@ -75,6 +77,12 @@ def test_each_timer_of_each_service_fires_at_its_time(steps):
         (120, "Accepted", 2),
         (120, "Placed", 2),
     ]
+
+
+def test_a_step_may_be_a_timedelta():
+    log = MemoryLog()
+    log.advance(timedelta(days=400, microseconds=1))
+    assert log.time_ns == START_NS + 400 * 86_400 * S + 1000
 
 
 def test_a_jump_fires_the_due_timers_late():

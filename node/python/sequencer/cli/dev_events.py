@@ -157,4 +157,4 @@ def _describe_replay(event: CodeReplayed, through: str) -> str:
         print_text(f"Replayed the log{through}: {shadow.differing} of {shadow.causes} answers would differ.")
         for difference in shadow.differences[:_DIFFERENCES_SHOWN]:
             print_difference(difference, "difference")
-    return text.getvalue().rstrip()
+    return f"{text.getvalue()}{event.skipped}".rstrip()

@@ -10,6 +10,7 @@ from sequencer.cli.output import Output, OutputOption, print_json, print_text
 from sequencer.service import load_machines
 from sequencer.service.machine_loader import python_machines
 from sequencer.state_machine.lint import lint_machines
+from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 
 
 def lint(
@@ -28,13 +29,14 @@ def lint(
 
     The command reads the modules of the classes and their base classes, and modules that these import from the same
     package or directory. The comment `# noqa: determinism` exempts a line. It also creates each state machine, to find
-    wrong signatures and state that snapshots cannot contain.
+    wrong signatures and state that snapshots cannot contain. Two services must not emit the same message.
 
     Example: sequencer lint
     """
     listed = listed_services(machines or [])
     named = [machines or []] if listed is None else [one.entrypoints for one in listed]
-    services = [classes for one in named if (classes := python_machines(load_machines(one)))]
+    loaded = [python_machines(load_machines(one)) for one in named]
+    services = [classes for classes in loaded if classes]
     if not services:
         raise typer.BadParameter(
             "the command only checks state machines in Python. In Rust, the compiler excludes such code."
@@ -49,6 +51,9 @@ def lint(
             print_json(one)
         else:
             print_text(f"{one.path}:{one.line}:{one.column}: {one.name}: {one.why}")
+    entries = {one.name: one for one in listed or ()}
+    for name, text in shared_outputs(dict(zip(entries, map(sent_schemas, loaded), strict=False))).items():
+        raise entries[name].error(text)
     if findings:
         raise typer.Exit(ExitCode.FAILED)
     if output is Output.TEXT:

@@ -58,15 +58,3 @@ def choose_client_schemas(
         }
         choices[name] = SchemaChoice(sorted(free & {*use.named}), {}, refused)
     return choices
-
-
-def shared_outputs(services: Mapping[str, SchemaUse]) -> dict[str, str]:
-    """Return the services that emit a schema of an earlier one, each with a sentence."""
-    first: dict[int, str] = {}
-    return {
-        name: f"it emits {message} (schema {schema}), and so does {first[schema]}. A schema belongs to one service: "
-        "give each its own output classes and schema ids."
-        for name, use in services.items()
-        for schema, message in use.outputs.items()
-        if first.setdefault(schema, name) != name
-    }

@@ -1,6 +1,6 @@
 """Checks the code of a project by a replay. It runs in a new process, which imports the files as they are now.
 
-Usage: python -m sequencer.local._code_check DATA_DIRECTORY NAME MODULE:CLASS...
+Usage: python -m sequencer.local._code_check DATA_DIRECTORY NAME skip|stop MODULE:CLASS...
 
 With an empty NAME, the service is named after its first class.
 The last line of standard output is the result as JSON. If the code cannot run, standard error says why.
@@ -9,10 +9,12 @@ The last line of standard output is the result as JSON. If the code cannot run, 
 import contextlib
 import io
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
 
+from sequencer._printable import printable
 from sequencer.errors import FailedError, SequencerError
 from sequencer.local.code import CodeRecord, digest_of
 from sequencer.local.project import is_own
@@ -20,16 +22,20 @@ from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.replay._native_replay import AnyKernel
 from sequencer.service import load_machines
 from sequencer.service.machine_loader import client_schemas_of, default_name, input_names, python_machines
+from sequencer.state_machine.inputs import BadInputPolicy, BadInputReason
 from sequencer.state_machine.sent_messages import sent_schemas
 from sequencer.state_machine.versions import UNKNOWN_VERSION
 from sequencer.types import service_id
 
 
-def check(data: Path, name: str, machines: list[str]) -> tuple[CodeRecord, ShadowReport | None, int]:
+def check(
+    data: Path, name: str, bad_input: str, machines: list[str]
+) -> tuple[CodeRecord, ShadowReport | None, int, str]:
     """Replay a node's log through the code.
 
     Returns:
-        The record of the code; the comparison, if the log is whole and contains the service; the start of the log.
+        The record of the code; the comparison, if the log is whole and contains the service; the start of the log;
+        sentences about the inputs that the code skips.
 
     Raises:
         SequencerError: The code cannot be loaded, or fails at a message of the log.
@@ -47,13 +53,37 @@ def check(data: Path, name: str, machines: list[str]) -> tuple[CodeRecord, Shado
     )
     service, log = service_id(record.name), RecordedLog(data)
     kernels: list[AnyKernel] = []
-    replayer = Replayer(classes, service=service, version=UNKNOWN_VERSION, shadow=True, name=record.name)
+    replayer = Replayer(
+        classes,
+        service=service,
+        version=UNKNOWN_VERSION,
+        shadow=True,
+        name=record.name,
+        bad_input=BadInputPolicy(bad_input),
+    )
     start = log.earlier.first()
     is_known = start == 0 and bool(python_machines(classes)) and service in log.services()
     shadow = replayer.run(log, on_end=kernels.append).shadow if is_known else None
     if kernels and kernels[0].stopped is not None:
         raise FailedError(f"In a replay, {kernels[0].stopped}.")
-    return record, shadow, start
+    return record, shadow, start, _describe_skipped(kernels[0], names) if kernels else ""
+
+
+def _describe_skipped(kernel: AnyKernel, names: Mapping[int, str]) -> str:
+    count = sum(
+        count for why, count in kernel.bad_input_counts.items() if why is not BadInputReason.NO_ANSWER
+    )
+    if not count:
+        return ""
+    text = f"Warning: this code cannot decode {count} of the inputs in the log, so its state lacks them."
+    skipped = (one for one in kernel.bad_inputs if one.reason is not BadInputReason.NO_ANSWER)
+    for (schema, version), last in {(one.schema_id, one.schema_version): one for one in skipped}.items():
+        name = names.get(schema, f"schema {schema}")
+        text += f"\n  {name}, version {version}, at {last.position}: {printable(last.detail or last.reason)}"
+    return (
+        f"{text}\nIf you have changed a class, give its new fields defaults, or give it a new version with an "
+        "`@upcast` from the old one. The next reload then computes the whole state."
+    )
 
 
 def _imported_files() -> tuple[str, ...]:
@@ -67,7 +97,7 @@ def _imported_files() -> tuple[str, ...]:
 if __name__ == "__main__":
     try:
         with contextlib.redirect_stdout(io.StringIO()):
-            result = check(Path(sys.argv[1]), sys.argv[2], sys.argv[3:])
+            result = check(Path(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4:])
     except SequencerError as error:
         sys.exit(str(error))
     sys.stdout.buffer.write(b"\n" + msgspec.json.encode(result))

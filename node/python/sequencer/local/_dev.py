@@ -56,11 +56,12 @@ def run_dev(
             code of `service` cannot run, or `gateway` keeps ending, and they are not reloaded.
     """
     listed, options = plan_run(project, service, gateway)
-    lock = threading.Lock()
+    lock, verdicts = threading.Lock(), VerdictWatch(directory_option(directory))
 
     def report(event: DevEvent) -> None:
         with lock:
-            on_event(event)
+            if verdicts.is_news(event):
+                on_event(event)
 
     with run_cluster(directory, settings) as cluster:
         try:
@@ -68,7 +69,7 @@ def run_dev(
             report(ClusterStarted(directory=directory, cluster=cluster.description, pids=pids))
             with ThreadPoolExecutor(1) as pool:
                 serving = None
-                nodes = _NodeSupervisor(cluster, report, restart=restart)
+                nodes = _NodeSupervisor(cluster, verdicts, report, restart=restart)
                 try:
                     while not stopping.is_set():
                         nodes.turn()
@@ -87,14 +88,21 @@ def run_dev(
 class _NodeSupervisor:
     """Restarts nodes that have ended, and reports changes of the leader and of the verdicts."""
 
-    def __init__(self, cluster: RunningCluster, report: Callable[[DevEvent], None], *, restart: bool) -> None:
+    def __init__(
+        self,
+        cluster: RunningCluster,
+        verdicts: VerdictWatch,
+        report: Callable[[DevEvent], None],
+        *,
+        restart: bool,
+    ) -> None:
         self._cluster = cluster
         self._nodes = {node: SupervisedProcess(process) for node, process in cluster.nodes.items()}
         self._report = report
         self._restart = restart
         self._leader: tuple[int, int] | None = None
         self._deadline_s = time.monotonic() + LEADER_WAIT_S
-        self._verdicts = VerdictWatch(directory_option(cluster.directory))
+        self._verdicts = verdicts
         self._verdicts_due_s = 0.0
 
     @property

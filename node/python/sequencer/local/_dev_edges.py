@@ -14,18 +14,19 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from sequencer._printable import printable
 from sequencer._project import EdgeEntry, ProgramEntry, expand_variables
+from sequencer._reader_records import reader_group
 from sequencer._toml_text import toml_text
 from sequencer.errors import ConfigError, FailedError
 from sequencer.local._dev_service import directory_option
-from sequencer.local._dev_settings import RunOptions
+from sequencer.local._dev_settings import REPLICAS_MAX, RunOptions
 from sequencer.local._imports import Sources, imported_sources, named_modules
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import RunningCluster
-from sequencer.local.code import remove_bytecode
+from sequencer.local.code import digest_of, remove_bytecode
 from sequencer.local.events import DevEvent, GatewayNotice, ProjectNotice, ProjectNoticeKind
 from sequencer.local.processes import Process, stop_all
 from sequencer.local.project import project_files
-from sequencer.node.status import NodeStatus
+from sequencer.node.status import NodeStatus, Retention
 
 _E = TypeVar("_E", EdgeEntry, ProgramEntry)
 _ACTIVE: Final = re.compile(r'message(=|": ?")active([ "]|$)')
@@ -65,6 +66,11 @@ class EdgeSupervisor(ABC, Generic[_E]):
         return bool(self._processes) and not (self.is_starting or self.has_failed or self._is_outdated)
 
     @property
+    def is_inactive(self) -> bool:
+        """Whether the cluster lets no process be active."""
+        return self._must_wait
+
+    @property
     def has_failed(self) -> bool:
         """Whether the entry waits for its developer."""
         return bool(self._error) or any(one.is_given_up for one in self._processes.values())
@@ -99,9 +105,8 @@ class EdgeSupervisor(ABC, Generic[_E]):
         """
         must_wait = leader.retention.are_gateways_off and isinstance(self.entry, EdgeEntry)
         if must_wait and not self._must_wait:
-            command = f"sequencer backup activate{directory_option(self._cluster.directory)}"
             self._notify(
-                "inactive", f"{self._title('')} waits, because this cluster is a copy. To start it: {command}"
+                "inactive", f"{self._title('')} {why_inactive(leader.retention, self._cluster.directory)}"
             )
         self._must_wait = must_wait
         for instance, one in self._processes.items():
@@ -214,12 +219,30 @@ class GatewaySupervisor(_ClassSupervisor):
     def _start(self, leader: NodeStatus, *, is_edited: bool) -> dict[str, Process]:
         group, options = self.entry.name, ["--share-port", *self._config_options()]
         # Like a new version of a service, new code computes its state from the log, if that is whole.
-        for name in self._instances if is_edited and leader.positions.start == 0 else ():
-            shutil.rmtree(self._cluster.directory / "gateways" / f"{group}-{name}", ignore_errors=True)
+        record, digest = self._cluster.directory / f"{group}-code.txt", digest_of(sorted(self.files))
+        if (is_edited or _content(str(record)) != digest.encode()) and leader.positions.start == 0:
+            self._delete_snapshots()
+        record.write_text(digest)
         return {
             name: self._cluster.start_gateway(self.entry.entrypoint, group=group, name=name, options=options)
             for name in self._instances
         }
+
+    def _delete_snapshots(self) -> None:
+        """Delete those in the cluster's directory. Any other store may be a backup that somebody needs."""
+        # These modules load slowly, and a cluster without a gateway does not need them.
+        from sequencer.backup import SnapshotStore, StoredSnapshot
+        from sequencer.object_store import ObjectStore
+
+        directory, group = self._cluster.directory.absolute(), self.entry.name
+        for name in string.ascii_lowercase[:REPLICAS_MAX]:
+            shutil.rmtree(directory / "gateways" / f"{group}-{name}", ignore_errors=True)
+        if (directory / "store").is_dir():
+            store, cluster = ObjectStore((directory / "store").as_uri()), self._cluster.description.cluster
+            stored = SnapshotStore(store, cluster=cluster, service=reader_group(group), is_gateway=True)
+            for one in list(stored.newest()):
+                if isinstance(one, StoredSnapshot):
+                    stored.delete(one)
 
     def _read(self, instance: str, process: Process, lines: list[str]) -> None:
         if text := self._activation(instance, process, lines):
@@ -284,6 +307,15 @@ class ProgramSupervisor(EdgeSupervisor[ProgramEntry]):
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         self._notify("program_ended", text, process.pid)
+
+
+def why_inactive(retention: Retention, directory: Path) -> str:
+    """Return the rest of a sentence about a gateway or reader that the cluster keeps inactive."""
+    if retention.is_replaced:
+        return "does not run, because this cluster is closed. Run it with the cluster that replaces this one."
+    if any(one.mode == "drill" for one in retention.restores):
+        return "does not run in a drill. Restore a copy or a replacement to run it."
+    return f"waits, because this cluster is a copy. To start it: sequencer backup activate{directory_option(directory)}"
 
 
 def _content(file: str) -> bytes:

@@ -94,6 +94,8 @@ class ProjectSupervisor:
         services = list(self._services.values())
         for service in services:
             service.look(leader, may_be_edited=may_be_edited)
+        for service in services:
+            service.record(leader, {one.code.name: one.outputs for one in services if one is not service})
         is_checking = any(
             one.checking_s is not None and one.checking_s < _CHECK_PATIENCE_S for one in services
         )
@@ -188,14 +190,18 @@ class ProjectSupervisor:
     def _report_readiness(self) -> None:
         """Report the state of the whole project each time that it has settled."""
         parts: dict[str, ServiceSupervisor | EdgeSupervisor[Any]] = {**self._services, **self._edges}
-        failed = [name for name, one in parts.items() if one.has_failed]
+        blocked = [one for one in self._services.values() if self._schemas.blocks(one)]
+        failed = [name for name, one in parts.items() if one.has_failed or one in blocked]
         is_settled = all(one.is_steady for one in self._services.values())
         if failed and is_settled and not any(one.is_starting for one in self._edges.values()):
             notice = ProjectNotice(
                 kind="not_ready", text=f"Not ready: {', '.join(failed)}. The rest goes on."
             )
         elif all(one.is_ready for one in parts.values()) and not self._schemas.is_releasing:
-            notice = ProjectNotice(kind="ready", text=f"Ready: {', '.join(parts)}. Ctrl-C stops the cluster.")
+            off = [name for name, one in self._edges.items() if one.is_inactive]
+            text = f"Ready: {', '.join(name for name in parts if name not in off) or 'the nodes'}."
+            text += f" Inactive: {', '.join(off)}." if off else ""
+            notice = ProjectNotice(kind="ready", text=f"{text} Ctrl-C stops the cluster.")
         else:
             self._reported = None
             return

@@ -1,17 +1,18 @@
 """Keeps the owners of schemas in step with the code of all services, for `sequencer dev`.
 
 Replicas register the schemas. A schema with a wrong owner is released here, which the cluster refuses until that owner
-runs without it.
+runs without it. Until then, the service that emits the message is not ready.
 """
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from sequencer._project import PROJECT_FILE
+from sequencer.catalogue.values import Catalogue, Owner
 from sequencer.errors import RejectedError
-from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas, shared_outputs
-from sequencer.local._dev_service import ServiceSupervisor
+from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
+from sequencer.local._dev_service import ServiceSupervisor, directory_option
 from sequencer.local._dev_settings import RunOptions
 from sequencer.local._running import RunningCluster
 from sequencer.local.events import DevEvent, NoticeKind, ProjectNotice
@@ -32,6 +33,9 @@ class SchemaKeeper:
         self._chosen: dict[str, list[int]] = {}
         self._taken: dict[int, str] = {}
         """Class names of the outputs whose schemas have another owner."""
+        self._refused: set[int] = set()
+        """Those of them that the cluster does not release yet."""
+        self._owners: dict[int, Owner] = {}
         self._release_due_s = 0.0
         self._said: set[str] = set()
 
@@ -39,6 +43,10 @@ class SchemaKeeper:
     def is_releasing(self) -> bool:
         """Whether a service cannot emit one of its outputs yet."""
         return bool(self._taken)
+
+    def blocks(self, service: ServiceSupervisor) -> bool:
+        """Return whether the developer has to take one of a service's outputs from its owner."""
+        return not self._refused.isdisjoint(service.code.outputs or ())
 
     def settle(self, services: Sequence[ServiceSupervisor]) -> dict[str, list[int]]:
         """Take the next steps, and return the client schemas of each service whose code is known.
@@ -50,13 +58,15 @@ class SchemaKeeper:
         if (basis := [(one.code, one.entry) for one in services]) != self._basis and known:
             self._choose(known, is_whole=len(known) == len(services))
             self._basis = basis
-        elif self._taken and time.monotonic() >= self._release_due_s:
+        elif (
+            self._taken or any(one.has_failed for one in services)
+        ) and time.monotonic() >= self._release_due_s:
             self._release_due_s = time.monotonic() + _RELEASE_EVERY_S
             self._release(services)
         return self._chosen
 
     def _choose(self, services: Mapping[str, ServiceSupervisor], *, is_whole: bool) -> None:
-        owners = self._cluster.admin.schemas.catalogue().owners
+        owners = self._read_catalogue(services.values()).owners
         uses = {
             name: SchemaUse(one.code.inputs, one.code.outputs or {}, one.entry.client_schemas)
             for name, one in services.items()
@@ -64,10 +74,7 @@ class SchemaKeeper:
         files = project_files(file for one in services.values() for file in one.code.files)
         choices = choose_client_schemas(uses, emitters(files))
         self._chosen = {name: one.chosen for name, one in choices.items()}
-        shared = shared_outputs(uses)
-        for name, text in shared.items():
-            self._say_once(services[name], "left_to_service", str(services[name].entry.error(text)))
-        self._taken = {}
+        self._taken, self._refused = {}, set()
         proved = {schema for schema, owner in owners.items() if owner.service is not None}
         free = {schema for chosen in self._chosen.values() for schema in chosen}
         for name, use in uses.items():
@@ -76,28 +83,48 @@ class SchemaKeeper:
                 self._explain(services[name], choices[name], proved)
             doubtful = choices[name].doubtful.keys() - proved - free
             self._taken |= {schema: use.inputs[schema] for schema in doubtful if schema in owners}
-            for schema in () if shared else use.outputs.keys() & owners.keys():
+            for schema in use.outputs.keys() & owners.keys():
                 if owners[schema].service != service_id(name):
                     self._taken[schema] = use.outputs[schema]
 
+    def _read_catalogue(self, services: Iterable[ServiceSupervisor]) -> Catalogue:
+        """Read the catalogue. Replicas that have kept ending get another try if a schema has lost its owner."""
+        catalogue = self._cluster.admin.schemas.catalogue()
+        before, self._owners = self._owners, catalogue.owners
+        if before.keys() - self._owners.keys():
+            for one in services:
+                one.start_again_if_given_up()
+        return catalogue
+
     def _release(self, services: Sequence[ServiceSupervisor]) -> None:
+        catalogue = self._read_catalogue(services)
         for schema, message in list(self._taken.items()):
+            emitting = [one for one in services if schema in (one.code.outputs or ())]
+            owner = catalogue.owner_name(schema)
             try:
-                self._cluster.admin.schemas.release(schema)
+                if [owner] != [f"service {one.code.name}" for one in emitting]:
+                    self._cluster.admin.schemas.release(schema)
             except RejectedError as error:
+                is_in_use = error.kind == "schema_in_use"
                 # Its owner may be about to restart without it.
-                if error.kind == "schema_in_use" and not all(one.is_steady for one in services):
+                if schema in self._refused or (is_in_use and not all(one.is_steady for one in services)):
                     continue
-                text = (
-                    f"{message} (schema {schema}) has another owner, so its service cannot emit it: {error}"
-                )
+                text = f"{message} (schema {schema}) belongs to {owner}, so another service cannot emit it: {error}"
+                kind, _, name = (owner or "").partition(" ")
+                if kind == "service" and all(one.code.name != name for one in services):
+                    command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
+                    text += f"\nIf {name} is no longer needed, delete it with its state: {command}"
                 self._report(ProjectNotice(kind="not_released", text=text))
+                if is_in_use and emitting:
+                    self._refused.add(schema)
+                    continue
             else:
                 text = f"{message} (schema {schema}) was released, so that the service that emits it gets it."
                 self._report(ProjectNotice(kind="released", text=text))
                 for one in services:
                     one.start_again_if_given_up()
             del self._taken[schema]
+            self._refused.discard(schema)
 
     def _explain(self, service: ServiceSupervisor, choice: SchemaChoice, proved: set[int]) -> None:
         for schema, why in choice.refused.items():

@@ -11,7 +11,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -64,6 +65,9 @@ class ServiceSupervisor:
         self._words: list[str] = []
         self._unready: set[int] = set()
         self._check: _Check | None = None
+        self._passed: tuple[CodeRecord, CodeReplayed] | None = None
+        """Code that has passed its check, and is not recorded yet."""
+        self._is_look_due = False
         self._tried: tuple[tuple[str, ...], dict[Path, object]] | None = None
         self._reported: tuple[int, str] | None = None
 
@@ -71,6 +75,11 @@ class ServiceSupervisor:
     def checking_s(self) -> float | None:
         """For how long changed code has been in its check; None if there is none."""
         return None if self._check is None else time.monotonic() - self._check.started_s
+
+    @property
+    def outputs(self) -> Mapping[int, str]:
+        """The messages that the newest code that has passed its check visibly emits."""
+        return (self.code if self._passed is None else self._passed[0]).outputs or {}
 
     @property
     def is_ready(self) -> bool:
@@ -91,16 +100,18 @@ class ServiceSupervisor:
         return self.is_ready or self.has_failed
 
     def look(self, leader: NodeStatus, *, may_be_edited: bool) -> None:
-        """Check changed code, and record it as the next version if it can run.
+        """Check changed code.
 
         Raises:
             FailedError: The code cannot run, and the options are strict.
         """
         if self._check is not None and (result := self._check.result()) is not None:
             self._check = None
-            self._end_check(leader, *result)
+            self._end_check(*result)
             # An edit during the check has not been looked at.
-            may_be_edited = self._options.reload
+            self._is_look_due = self._options.reload
+            return
+        may_be_edited, self._is_look_due = may_be_edited or self._is_look_due, False
         if self._check is not None or not (may_be_edited or not (self._replicas or self.is_rejected)):
             return
         # Another form of the command may have run this service since the record was written.
@@ -108,9 +119,32 @@ class ServiceSupervisor:
         if is_behind:
             self.code = msgspec.structs.replace(self.code, digest="")
         if self._is_current():
-            self.is_rejected, self._tried = False, None
+            self.is_rejected, self._tried, self._passed = False, None, None
         else:
             self._begin_check(leader)
+
+    def record(self, leader: NodeStatus, others: Mapping[str, Mapping[int, str]]) -> None:
+        """Make checked code the next version, unless it adds one of the `outputs` of the other services."""
+        if self._passed is None:
+            return
+        # The SDK loads slowly, and a cluster without a service does not need it.
+        from sequencer.state_machine.sent_messages import shared_outputs
+
+        code, replayed = self._passed
+        added = {
+            schema: name for schema, name in self.outputs.items() if schema not in (self.code.outputs or ())
+        }
+        if text := shared_outputs({**others, code.name: added}).get(code.name):
+            if not self.is_rejected:
+                self._reject(str(self.entry.error(text)))
+            return
+        versions = [one.version for one in leader.services if one.name == code.name]
+        self.code = msgspec.structs.replace(code, version=max([self.code.version, *versions]) + 1)
+        self.is_rejected, self._passed = False, None
+        write_code_record(self._cluster.directory, self.code)
+        self._retiring, self._replicas = self._retiring | self._replicas, {}
+        if replayed.shadow is not None or replayed.log_start > 0:
+            self._report(replace(replayed, version=self.code.version))
 
     def start_again_if_given_up(self) -> None:
         """Let the next turn start replicas that kept ending, because the reason may have gone."""
@@ -168,20 +202,30 @@ class ServiceSupervisor:
         if (machines, stamps) == self._tried:
             return
         edited = [file for file, stamp in stamps.items() if self._tried and self._tried[1].get(file) != stamp]
-        self._tried = (machines, stamps)
+        self._tried, self._passed = (machines, stamps), None
         remove_bytecode((*self.code.files, *edited))
         self._complete_answers(leader)
-        self._check = _Check([str(self._cluster.data_directory(leader.node)), self.entry.name, *machines])
+        data = self._cluster.data_directory(leader.node)
+        self._check = _Check([str(data), self.entry.name, self.entry.bad_input, *machines])
 
-    def _end_check(self, leader: NodeStatus, printed: bytes, error: str) -> None:
-        self.is_rejected = bool(error)
-        if not error:
-            self._record(printed.splitlines()[-1], leader)
-        elif self._options.is_strict:
+    def _end_check(self, printed: bytes, error: str) -> None:
+        if error:
+            self._reject(error)
+            return
+        # The SDK loads slowly, and a cluster without a service does not need it.
+        from sequencer.replay import ShadowReport
+
+        result = tuple[CodeRecord, ShadowReport | None, int, str]
+        code, shadow, start, skipped = msgspec.json.decode(printed.splitlines()[-1], type=result)
+        replayed = CodeReplayed(service=code.name, version=0, shadow=shadow, log_start=start, skipped=skipped)
+        self.is_rejected, self._passed = False, (code, replayed)
+
+    def _reject(self, error: str) -> None:
+        self.is_rejected = True
+        if self._options.is_strict:
             raise FailedError(error)
-        else:
-            subject = f"The code of {self.entry.name}" if self._options.is_listed else "This code"
-            self.notify("rejected", f"{error}\n{subject} does not run. {self._options.next_step}")
+        subject = f"The code of {self.entry.name}" if self._options.is_listed else "This code"
+        self.notify("rejected", f"{error}\n{subject} does not run. {self._options.next_step}")
 
     def _complete_answers(self, leader: NodeStatus) -> None:
         """Have the log prove that the newest message has all its answers, because the replay compares only such ones.
@@ -199,21 +243,6 @@ class ServiceSupervisor:
             admin.service(name).snapshot(wait_s=_ANSWERS_S_MAX)
             end = admin.leader().positions.commit
             wait_for(is_on_disk, clock=admin.environment.clock, timeout_s=_ANSWERS_S_MAX, every_s=0.01)
-
-    def _record(self, result: bytes, leader: NodeStatus) -> None:
-        """Make checked code the next version."""
-        # The SDK loads slowly, and a cluster without a service does not need it.
-        from sequencer.replay import ShadowReport
-
-        code, shadow, start = msgspec.json.decode(result, type=tuple[CodeRecord, ShadowReport | None, int])
-        versions = [one.version for one in leader.services if one.name == code.name]
-        self.code = msgspec.structs.replace(code, version=max([self.code.version, *versions]) + 1)
-        write_code_record(self._cluster.directory, self.code)
-        self._retiring, self._replicas = self._retiring | self._replicas, {}
-        if shadow is not None or start > 0:
-            self._report(
-                CodeReplayed(service=code.name, version=self.code.version, shadow=shadow, log_start=start)
-            )
 
     def _options_for(self, client_schemas: Sequence[int]) -> list[str]:
         return [

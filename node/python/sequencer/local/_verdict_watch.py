@@ -3,7 +3,7 @@
 from typing import Final
 
 from sequencer.admin import ClusterStatus
-from sequencer.local.events import VerdictChanged
+from sequencer.local.events import DevEvent, ProjectNotice, ReplicasStarted, VerdictChanged
 from sequencer.performance.values import UNKNOWN, PerformanceVerdict, VerdictIdentity, VerdictKind
 
 _SUPERVISED: Final = (VerdictKind.READER_ABSENT, VerdictKind.READER_OFF)
@@ -16,6 +16,18 @@ class VerdictWatch:
     def __init__(self, options: str = "") -> None:
         self._options = options
         self._holding: dict[VerdictIdentity, PerformanceVerdict] = {}
+        self._removed: set[str] = set()
+
+    def is_news(self, event: DevEvent) -> bool:
+        """Take note of an event. Return False for a verdict on a service that was stopped because it left the list."""
+        match event:
+            case ProjectNotice(kind="removed", name=name):
+                self._removed.add(name)
+            case ReplicasStarted(service=name):
+                self._removed.discard(name)
+            case VerdictChanged(verdict=verdict):
+                return verdict.service not in self._removed
+        return True
 
     def changes(self, cluster: ClusterStatus) -> list[VerdictChanged]:
         """Return the changes since the last call. A verdict does not end while its subject is unknown."""

@@ -77,12 +77,14 @@ class CodeReplayed:
     Attributes:
         shadow: How its answers differ from those in the log; None if the log could not be replayed.
         log_start: First position that the nodes or a store still have. A replay needs the log from 0.
+        skipped: Sentences about the inputs that it cannot decode; empty if there are none.
     """
 
     service: str
     version: int
     shadow: "ShadowReport | None"
     log_start: int
+    skipped: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -35,7 +35,7 @@ from sequencer.fix import FixConfig
 from sequencer.gateway import Gateway
 from sequencer.gateway.loader import convert_config, read_config
 from sequencer.hosting.loading import load_object
-from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas, shared_outputs
+from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
 from sequencer.local.project import emitters, project_files
 from sequencer.reader import Reader
@@ -48,7 +48,7 @@ from sequencer.service.machine_loader import (
     python_machines,
 )
 from sequencer.state_machine import StateMachine
-from sequencer.state_machine.sent_messages import sent_schemas
+from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 
 _HEAD: Final = "# Written by `sequencer manifests`. Change the code or pyproject.toml, and run it again.\n"
 _IMAGE: Final = re.compile(
@@ -167,7 +167,7 @@ def _client_schemas(project: Project, machines: dict[str, Machines]) -> dict[str
         own = machines[entry.name]
         inputs = dict.fromkeys(handled_schemas(own), "") | input_names(own)
         uses[entry.name] = SchemaUse(inputs, sent_schemas(python_machines(own)), entry.client_schemas)
-    for name, text in shared_outputs(uses).items():
+    for name, text in shared_outputs({name: use.outputs for name, use in uses.items()}).items():
         raise project.service(name).error(text)
     return choose_client_schemas(
         uses, emitters(file for file in project_files(()) if file.is_relative_to(Path.cwd()))

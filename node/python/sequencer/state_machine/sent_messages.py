@@ -1,14 +1,16 @@
 """Finds the messages that code sends, as far as its source shows them: `emit(Class(...))`, `publish` and `Reject`.
 
-A FIX gateway declares them instead, as the `commands` of its `mappings`.
+The message may pass through a variable of the same function. A FIX gateway declares them instead, as the
+`commands` of its `mappings`.
 """
 
+import ast
 import contextlib
 import inspect
 import os
 import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 
 from sequencer.errors import ConfigError
 from sequencer.state_machine.messages import is_message, schema_of
@@ -16,7 +18,7 @@ from sequencer.state_machine.messages import is_message, schema_of
 _SENDING = re.compile(r"\b(?:emit|publish|Reject)\(\s*([\w.]+)\(")
 
 
-def sent_schemas(classes: Iterable[type]) -> dict[int, str]:
+def sent_schemas(classes: Iterable[type], *, follows_variables: bool = True) -> dict[int, str]:
     """Return the names of the messages that these classes and their bases send, by schema id."""
     found = {}
     classes = tuple(classes)
@@ -28,13 +30,71 @@ def sent_schemas(classes: Iterable[type]) -> dict[int, str]:
     for owner in (base for one in classes for base in one.__mro__):
         # Built-in classes have no source.
         with contextlib.suppress(OSError, TypeError):
-            for name in _SENDING.findall(inspect.getsource(owner)):
+            names = _SENDING.findall(source := inspect.getsource(owner))
+            if follows_variables and not owner.__module__.startswith("sequencer."):
+                with contextlib.suppress(SyntaxError, RecursionError):
+                    # The class may be indented.
+                    _follow(
+                        ast.parse(f"if True:\n{source}" if source[0].isspace() else source).body, {}, names
+                    )
+            for name in names:
                 value: object = sys.modules.get(owner.__module__)
                 for part in name.split("."):
                     value = getattr(value, part, None)
                 if isinstance(value, type) and is_message(value):
                     found[schema_of(value, name).schema_id] = name
     return found
+
+
+def shared_outputs(services: Mapping[str, Mapping[int, str]]) -> dict[str, str]:
+    """Return the services that emit a schema of an earlier one, each with a sentence; see `sent_schemas`."""
+    first: dict[int, str] = {}
+    return {
+        name: f"it emits {message} (schema {schema}), and so does {first[schema]}. A schema belongs to one service: "
+        "give each its own output classes and schema ids."
+        for name, outputs in services.items()
+        for schema, message in outputs.items()
+        if first.setdefault(schema, name) != name
+    }
+
+
+def _follow(block: list[ast.stmt], held: dict[str, list[str]], sent: list[str]) -> dict[str, list[str]]:
+    """Add the classes that a block sends to `sent`. `held` and the result are the classes in each variable."""
+    for statement in block:
+        parts = (statement, *getattr(statement, "handlers", ()), *getattr(statement, "cases", ()))
+        blocks = [getattr(one, field) for one in parts for field in ("body", "orelse") if hasattr(one, field)]
+        if blocks:
+            ends = [_follow(one, dict(held), sent) for one in blocks]
+            if not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+                held = {
+                    name: [*{it: 0 for end in ends for it in end.get(name, ())}]
+                    for one in ends
+                    for name in one
+                }
+            continue
+        for node in ast.walk(statement):
+            match node:
+                case ast.Call(
+                    func=ast.Attribute(attr="emit" | "publish" | "Reject") | ast.Name(id="Reject"),
+                    args=[first, *_],
+                ):
+                    sent += _classes(first, held)
+        match statement:
+            case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
+                held[name] = [*_classes(statement.value, held)]
+            case ast.Return() | ast.Raise():
+                return {}
+    return held
+
+
+def _classes(value: ast.expr | None, held: Mapping[str, list[str]]) -> Iterator[str]:
+    match value:
+        case ast.Call(func=called):
+            yield ast.unparse(called)
+        case ast.Name(id=name):
+            yield from held.get(name, ())
+        case ast.IfExp(body=one, orelse=other):
+            yield from (*_classes(one, held), *_classes(other, held))
 
 
 def check_declared(classes: Iterable[type]) -> None:
@@ -47,7 +107,8 @@ def check_declared(classes: Iterable[type]) -> None:
     """
     if (declared := os.environ.get("SEQUENCER_PUBLISH")) is None:
         return
-    sent = sent_schemas(classes).items()
+    # Earlier releases start with a list that lacks the messages in variables.
+    sent = sent_schemas(classes, follows_variables=False).items()
     if missing := [
         f"{name} (schema {schema})" for schema, name in sent if str(schema) not in declared.split(",")
     ]:

@@ -45,6 +45,8 @@ class MemoryLeader:
         """Replicas whose state another version has continued."""
         self._readers: list[TestedReader] = []
         self._known: dict[tuple[int, int], type[msgspec.Struct]] = {}
+        self._owners: dict[int, int] | None = None
+        """The service that emits each schema; None if everybody may send everything."""
         self.readers: list[Callable[[Input], None]] = []
         """Functions that receive each new frame."""
         self._append(
@@ -207,8 +209,34 @@ class MemoryLeader:
         times = (kernel.first_due_ns(at_least_ns) for kernel in kernels if kernel.stopped is None)
         return min([at_most_ns, *(due_ns for due_ns in times if due_ns is not None)])
 
+    def _check_owner(self, schema: tuple[int, int], service: int | None) -> None:
+        """Refuse a message of a service, or with None of a client, if another service emits its schema."""
+        if self._owners is None or not schema[0]:
+            return
+        owner = (
+            self._owners.get(schema[0]) if service is None else self._owners.setdefault(schema[0], service)
+        )
+        if owner not in (None, service):
+            self._learn_messages()
+            names: dict[int | None, str] = {one.service: one.kernels[0].name for one in self._services}
+            message = getattr(self._known.get(schema), "__name__", "the message")
+            sender, step = (
+                "a client",
+                f"to send it in a test, leave out {names[owner]} with `from_project(services=...)`",
+            )
+            if service is not None:
+                sender, step = (
+                    f"service {names[service]}",
+                    "give each service its own output classes and schema ids",
+                )
+            raise RejectedError(
+                f"{sender} cannot send {message} (schema {schema[0]}), which belongs to service {names[owner]}; {step}",
+                kind="not_owner",
+            )
+
     def _admit(self, service: int, batch: OutputBatch) -> None:
         for number, (schema_id, version, cause, payload) in enumerate(batch.records):
+            self._check_owner((schema_id, version), service)
             self._append(
                 FrameKind.OUTPUT,
                 payload,

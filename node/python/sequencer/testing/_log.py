@@ -1,6 +1,7 @@
 """In-memory log for tests: what clients and an operator do to it. `_leader` orders and delivers the frames."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Literal, Self, TypeVar
@@ -23,6 +24,7 @@ from sequencer.state_machine.inputs import CAUSE, SCHEMA_ID, SOURCE_ID
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
 from sequencer.state_machine.query_failures import read_failure
+from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 from sequencer.state_machine.versions import LogVersion
 from sequencer.testing._check import check_replay
 from sequencer.testing._leader import MemoryLeader
@@ -76,6 +78,9 @@ class MemoryLog(MemoryLeader):
     ) -> Self:
         """Return a log with the services that pyproject.toml lists, deployed together; see `service` and `reader`.
 
+        As on a cluster, a schema belongs to the service that emits it. From any other sender, it raises a
+        `RejectedError` of the kind `not_owner`.
+
         Args:
             directory: Directory of the project, or one below it; by default the current one. The project's directory
                 is added to `sys.path`.
@@ -83,7 +88,7 @@ class MemoryLog(MemoryLeader):
             readers: Names of the readers to run, with their configuration from the list; by default none.
 
         Raises:
-            ConfigError: The list is missing or invalid, or lacks a name or a class.
+            ConfigError: The list is missing or invalid, or lacks a name or a class; or two services emit one message.
             MisuseError: As `start`.
         """
         log = cls(start_ns=start_ns)
@@ -91,7 +96,12 @@ class MemoryLog(MemoryLeader):
         for name in readers:
             log.reader(name)
         log._is_deploying = True
-        for entry in project.list.chosen_services(services):
+        entries = project.list.chosen_services(services)
+        outputs = {entry.name: sent_schemas(project.machines(entry)) for entry in entries}
+        for name, text in shared_outputs(outputs).items():
+            raise project.list.service(name).error(text)
+        log._owners = {schema: service_id(name) for name, sent in outputs.items() for schema in sent}
+        for entry in entries:
             log.start(
                 *project.machines(entry),
                 name=entry.name,
@@ -286,6 +296,7 @@ class MemoryLog(MemoryLeader):
         self, payload: bytes, *, schema: tuple[int, int], session: int = 1_000_001, cause: int = 0
     ) -> Position:
         """Append any bytes to the log as a message with a schema id and version. As `publish`."""
+        self._check_owner(schema, None)
         sequence = self._sequences[session] = self._sequences.get(session, 0) + 1
         at = self._append(
             FrameKind.MESSAGE,
@@ -354,7 +365,7 @@ class MemoryLog(MemoryLeader):
         value = read_answer(service, f"the {type(query).__name__}", reply, (schema_id, version, payload))
         return QueryAnswer(value, Position(self._inputs[-1][0]), service.version, 0)
 
-    def advance(self, seconds: float = 0.0, *, ns: int = 0, jump: bool = False) -> Position:
+    def advance(self, seconds: float | timedelta = 0.0, *, ns: int = 0, jump: bool = False) -> Position:
         """Advance the clock. Each timer of each service fires at its due time, also one that is set on the way.
 
         The log gets a tick at each due time, and one at the end. A step of 0 appends exactly one tick.
@@ -370,7 +381,11 @@ class MemoryLog(MemoryLeader):
             RejectedError: Timers are due at more than 200,000 times on the way.
             As `publish`.
         """
-        step_ns = ns + round(seconds * NS_PER_S)
+        step_ns = ns + (
+            seconds // timedelta(microseconds=1) * 1000
+            if isinstance(seconds, timedelta)
+            else round(seconds * NS_PER_S)
+        )
         if step_ns < 0:
             raise ValueError(f"the clock of a log cannot go back: {step_ns} ns")
         if step_ns and not jump:
