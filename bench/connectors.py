@@ -54,8 +54,8 @@ def main() -> int:
     """Run the requested rows; by default all."""
     parser = argparse.ArgumentParser(prog="bench connectors", description=__doc__.splitlines()[0])
     parser.add_argument("rows", nargs="*", default=ROWS, metavar="ROW", help=", ".join(ROWS))
-    parser.add_argument("--rounds", type=int, default=3, help="runs of each side")
-    parser.add_argument("--messages", type=int, default=60_000, help="size of a run to PostgreSQL")
+    parser.add_argument("--rounds", type=int, default=5, help="runs of each side")
+    parser.add_argument("--messages", type=int, default=240_000, help="size of a run to PostgreSQL")
     parser.add_argument("--outage", type=float, default=30, metavar="SECONDS", help="duration of the outage")
     wishes = parser.parse_args()
     if unknown := set(wishes.rows) - set(ROWS):
