@@ -26,18 +26,23 @@ class House(NamedTuple):
 
 @pytest.fixture(scope="module")
 def house(tmp_path_factory):
-    with (
-        Cluster(tmp_path_factory.mktemp("chains")) as cluster,
-        ReplicaProcess(
-            cluster, "accounts", 1, machine="support.machines.chain:Accounts", schemas=(811,)
-        ) as accounts,
-        ReplicaProcess(
-            cluster, "auctions", 1, machine="support.machines.chain:Auctions", schemas=()
-        ) as auctions,
-    ):
-        accounts.wait_until_ready()
-        auctions.wait_until_ready()
-        yield House(cluster, accounts, auctions)
+    with Cluster(tmp_path_factory.mktemp("chains")) as cluster:
+        cluster.finalize()
+        with (
+            ReplicaProcess(
+                cluster, "accounts", 1, machine="support.machines.chain:Accounts", schemas=(811,)
+            ) as accounts,
+            ReplicaProcess(
+                cluster, "auctions", 1, machine="support.machines.chain:Auctions", schemas=()
+            ) as auctions,
+        ):
+            accounts.wait_until_ready()
+            auctions.wait_until_ready()
+            house = House(cluster, accounts, auctions)
+            # Each service declares its messages before its first output.
+            with house.connect() as client, client.open_session("first") as session:
+                bid(session, 0, 5)
+            yield house
 
 
 @pytest.fixture
@@ -68,10 +73,10 @@ def test_any_named_service_may_answer(session):
 
 
 def test_a_call_without_an_answer_says_where_its_chain_has_ended(session):
-    with pytest.raises(NoAnswerError, match=r"with schema 812 \(Reserved\)\..*name it in `through`"):
+    with pytest.raises(NoAnswerError, match=r"with schema 812\..*name it in `through`"):
         bid(session, 1, 5, through=[])
     with pytest.raises(
-        NoAnswerError, match=r"ends with schema 812 \(Reserved\) of accounts at \d+\. If another"
+        NoAnswerError, match=r"ends with schema 812 of accounts at \d+\. If another"
     ) as raised:
         bid(session, 2, IGNORED, timeout_s=None)
     assert raised.value.position > 0
@@ -84,6 +89,12 @@ def test_a_wrong_chain_publishes_nothing(house, session):
     assert raised.value.kind == "unknown_service"
     with pytest.raises(RejectedError, match="at most 31"):
         bid(session, 1, 5, through=range(1, 33))
+    for _ in range(2):
+        with pytest.raises(
+            RejectedError, match="Bid was not sent, because it is handled only by accounts"
+        ) as raised:
+            session.call("auctions", Bid(1, 5), Accepted)
+        assert raised.value.kind == "wrong_service"
     after = session.publish(Bid(0, IGNORED))
     with house.connect() as client, client.subscribe(before, schemas=[Bid]) as frames:
         assert [next(frames).at, next(frames).at] == [before, after]

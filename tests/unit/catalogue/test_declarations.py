@@ -12,6 +12,7 @@ from sequencer._switch_records import Converted
 from sequencer.admin import Admin
 from sequencer.catalogue.values import Use
 from sequencer.replay.catalogues import catalogue_in_stores
+from sequencer.service.native import Echo
 from sequencer.state_machine import Context, handles, message
 from sequencer.types import FrameKind
 from support.machines.bank import Balance, Deposit
@@ -132,3 +133,9 @@ def test_a_store_and_a_restored_state_have_the_catalogue(bank, tmp_path):
     state = CoreState()
     state.follow(bank.log.data)
     assert CoreState(state.restored_at(1 << 42, True)).catalogue(0) == state.catalogue(0)
+
+
+def test_code_in_rust_declares_nothing(bank):
+    bank.start(Echo, 10)
+    assert [one.name for one in admin(bank).leader().services]
+    assert declarations(bank) == []

@@ -53,7 +53,7 @@ class Route:
     Attributes:
         native: The route as the native client takes it.
         services: The called service, and the other ones of its chain.
-        checked: Stands for the services that the session has to check first: their ids, or `NO_CHECK`.
+        checked: Stands for what the session has to check first: schema id and service ids, or `NO_CHECK`.
         encode: Checks and encodes a message.
         kind: Class that is checked against the catalogue; bytes for a query, which its service checks.
     """
@@ -76,7 +76,7 @@ class Route:
             raise RejectedError(f"`through` has {len(others)} services, but takes at most {_THROUGH_MAX}.")
         schemas = tuple(key[0] for key in self._decoders)
         self.native = (number, others) if others else number, schema_id, version, is_query, early, schemas
-        self.checked = NO_CHECK if is_query else (number, *others) if others else number
+        self.checked = NO_CHECK if is_query else (schema_id, number, *others)
         self.kind = bytes if is_query else kind
         self._what = f"Service {service} did not answer {kind.__qualname__}"
 
@@ -135,20 +135,16 @@ class Route:
         return NoAnswerError(text, position=position)
 
     def chain_ended(
-        self,
-        reason: str,
-        timeout_s: float | None,
-        position: Position,
-        newest: "Link | None",
-        behind: int,
-        describe: Callable[[int], str],
+        self, reason: str, timeout_s: float | None, position: Position, newest: "Link | None", behind: int
     ) -> SequencerError:
         """Return the error for a chain without the answer; the arguments are those of the event `chain_ended`."""
         names = {_id_of(service): str(service) for service in reversed(self.services)}
         if newest is None:
             end = f"The message at {position} has caused no output in {', '.join(reversed(names.values()))}"
         else:
-            end = f"The chain from {position} ends with {describe(newest[2])} of {names[newest[1]]} at {newest[0]}"
+            end = (
+                f"The chain from {position} ends with schema {newest[2]} of {names[newest[1]]} at {newest[0]}"
+            )
         if reason == "timed_out":
             late = dict.fromkeys(str(one) for index, one in enumerate(self.services) if behind >> index & 1)
             text = (
@@ -163,6 +159,7 @@ class Route:
                 f"{end}. If another service handles that, add it to `through`. Otherwise, request the class of the "
                 "last output too, as in `Accepted | Refused`."
             )
+            text += "" if newest is None else f" `sequencer schema show {newest[2]}` prints it."
         kind = "unknown_query" if newest is None else "unexpected_answer"
         return self.unanswered(RejectedError(text, kind=kind), position)
 
@@ -211,14 +208,13 @@ Waiter: TypeAlias = "tuple[asyncio.Future[Any], Route, Where, float | None]"
 
 
 class Calls:
-    """The waiting calls of one session. `describe` words a schema id for an error.
+    """The waiting calls of one session.
 
     Attributes:
         waiting: By the number of the message.
     """
 
-    def __init__(self, native: NativeClient, describe: Callable[[int], str]) -> None:
-        self._describe = describe
+    def __init__(self, native: NativeClient) -> None:
         self._native: NativeClient | None = native
         self.waiting: dict[int, Waiter] = {}
 
@@ -260,8 +256,7 @@ class Calls:
         elif reason == "position_unknown":
             future.set_exception(route.position_unknown())
         else:
-            last = None if last_schema is None else self._describe(last_schema)
-            error = _error_of(reason, position, last, is_query=route.is_query)
+            error = _error_of(reason, position, last_schema, is_query=route.is_query)
             future.set_exception(route.unanswered(error, position))
 
     def on_chain_ended(
@@ -270,9 +265,7 @@ class Calls:
         """Handle the event `chain_ended`."""
         if (waiter := self.waiting.pop(number, None)) is not None and not waiter[0].done():
             future, route, _, timeout_s = waiter
-            future.set_exception(
-                route.chain_ended(reason, timeout_s, position, newest, behind, self._describe)
-            )
+            future.set_exception(route.chain_ended(reason, timeout_s, position, newest, behind))
 
     def refuse(self, first: int, count: int, error: Callable[[int], SequencerError]) -> None:
         """Fail the calls among `count` unacknowledged messages. `error` takes the index of a message."""
@@ -293,7 +286,7 @@ class Calls:
 
 
 def _error_of(
-    reason: str, position: Position | None, last_schema: str | None, *, is_query: bool
+    reason: str, position: Position | None, last_schema: int | None, *, is_query: bool
 ) -> SequencerError:
     match reason:
         case "passed" if last_schema is None and not is_query:
@@ -310,14 +303,14 @@ def _error_of(
             return RejectedError(text, kind="unknown_query")
         case "passed" if not is_query:
             text = (
-                f"The service answered the input at {position} with {last_schema}. Request the class of that "
+                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
                 "schema, or a union that contains it, such as `Has | NotFound`. If another service continues from "
-                "there, name it in `through`."
+                f"there, name it in `through`. `sequencer schema show {last_schema}` prints the class."
             )
             return RejectedError(text, kind="unexpected_answer")
         case "passed":
             text = (
-                f"The service answered the input at {position} with {last_schema}. Request the class of that "
+                f"The service answered the input at {position} with schema {last_schema}. Request the class of that "
                 "schema, or a union that contains it, such as `Has | NotFound`."
             )
             return RejectedError(text, kind="unexpected_answer")

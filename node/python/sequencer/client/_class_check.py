@@ -4,6 +4,7 @@
 2. The first message of a class compares that class with the classes of the services. If they read all its values,
    nothing is checked again.
 3. Otherwise each message is decoded as the services would do it.
+4. The first call on a route is refused if only services outside the route handle its message.
 
 Invariant: a message is refused only by an answer that the leader has given after the caller's call. Without such an
 answer, the message is published. So an outdated or missing catalogue refuses nothing.
@@ -13,6 +14,7 @@ import asyncio
 import contextlib
 import math
 import re
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
@@ -20,6 +22,7 @@ import msgspec
 from sequencer.client._facts import lookup_request
 from sequencer.client.messages import DECODING_ERRORS, encoding_of
 from sequencer.errors import RejectedError, SequencerError
+from sequencer.types import service_id
 
 if TYPE_CHECKING:
     from sequencer._native import _Payload as Payload
@@ -86,24 +89,43 @@ class ClassCheck:
         """Raise `RejectedError` if a service would skip a message. Callers must hold the turn."""
         if self.doubt(state, kind, payload) is None:
             return
-        state.room.is_delayed = True
-        if not await self._refresh(state):
-            # Otherwise each further message would wait, too.
-            self._pages, self._readings = [], {}
-        elif (why := self.doubt(state, kind, payload)) is not None:
+        await self._ask_again(state)
+        if (why := self.doubt(state, kind, payload)) is not None:
             raise RejectedError(
                 f"{kind.__qualname__} was not sent, because {why}. `sequencer schema show {encoding_of(kind)[0]}` "
                 "prints the class that the service has.",
                 kind="invalid_message",
             )
 
-    def describe(self, schema: int) -> str:
-        """Return a schema id for an error, with its name if the last answer has it."""
-        from sequencer.catalogue.forms import read_form
+    async def check_handlers(self, state: "SessionState", kind: type, services: Collection[int]) -> None:
+        """Raise `RejectedError` if a message would take effect only outside these services. As `check`."""
+        if not issubclass(kind, msgspec.Struct) or not self._other_handlers(kind, services):
+            return
+        await self._ask_again(state)
+        if others := " and ".join(self._other_handlers(kind, services)):
+            raise RejectedError(
+                f"{kind.__qualname__} was not sent, because it is handled only by {others}, and the call would get no "
+                f"answer. Call {others}, or name it in `through`.",
+                kind="wrong_service",
+            )
 
-        rows = (row for page in self._pages for part in page["parts"] for row in part["entries"])
-        form = next(filter(None, (read_form(row[3]) for row in rows if row[0] == schema)), None)
-        return f"schema {schema}" + ("" if form is None else f" ({form.name})")
+    def _other_handlers(self, kind: type[msgspec.Struct], services: Collection[int]) -> list[str]:
+        """Return the services that handle a class, if the last answer shows that none of `services` does."""
+        schema = encoding_of(kind)[0]
+        handles = {
+            part["name"]: any(row[0] == schema for row in part["entries"])
+            for page in self._pages
+            for part in page["parts"]
+        }
+        idle = {service_id(name) for name, is_handler in handles.items() if not is_handler}
+        return [name for name in handles if handles[name]] if idle.issuperset(services) else []
+
+    async def _ask_again(self, state: "SessionState") -> None:
+        """Replace the last answer before a refusal, while later callers wait."""
+        state.room.is_delayed = True
+        if not await self._refresh(state):
+            # Otherwise each further message would wait, too.
+            self._pages, self._readings = [], {}
 
     def _is_old(self) -> bool:
         return asyncio.get_running_loop().time() - self._asked_s > _FRESH_S

@@ -8,7 +8,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
+from sequencer.client._calls import Route
 from sequencer.client._session_state import SessionState
+from sequencer.client.messages import addressing
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -42,6 +44,16 @@ class ServiceCheck:
             self._state.room.is_delayed = True
             await self._check(service)
         self._state.checked.add(service)
+
+    async def check_route(self, route: Route) -> None:
+        """Raise an error if a service of a call is not registered, or none handles its message. As `check`."""
+        ids = []
+        for service in route.services:
+            with addressing(service) as number:
+                await self.check(number)
+            ids.append(number)
+        await self._state.classes.check_handlers(self._state, route.kind, ids)
+        self._state.checked.add(route.checked)
 
     def can_delay(self) -> bool:
         """Return whether callers wait for a check and not for a full window, and one more message may join them."""

@@ -311,7 +311,8 @@ class Session:
 
         Raises:
             NoAnswerError: No such answer arrived in time. The message may take effect nevertheless.
-            RejectedError: No such service is registered (`unknown_service`). Nothing was published.
+            RejectedError: No such service is registered (`unknown_service`), or only other services handle the
+                message (`wrong_service`). Nothing was published.
             MisuseError: A class is not a message.
             As `publish`.
         """
@@ -351,10 +352,8 @@ class Session:
         try:
             with addressing(route.service):
                 async with asyncio.timeout(timeout_s) as limit, state.room.turn():
-                    for service in () if route.checked in state.checked else route.services:
-                        with addressing(service) as service_id:
-                            await self._check.check(service_id)
-                    state.checked.add(route.checked)
+                    if route.checked not in state.checked:
+                        await self._check.check_route(route)
                     await state.classes.check(state, route.kind, payload)
                     number = await state.with_room(start)
         except TimeoutError:

@@ -49,7 +49,7 @@ class SessionState:
         pending: Callers that wait for acknowledgements.
         calls: Callers that wait for answers.
         room: Callers that wait for room in the window.
-        checked: Ids of the services, and of chains, that need no check before a call. The cluster forgets no service.
+        checked: Service ids and `Route.checked` that need no check before a call. The cluster forgets no service.
         classes: Checks messages against the catalogue. `passed` are the types that need no further check.
         lent: The native client, while other threads may use it for direct calls.
     """
@@ -65,9 +65,9 @@ class SessionState:
     ) -> None:
         self.name = name
         self.pending = Pending()
+        self.calls = Calls(native)
         self.room = WindowQueue()
         self.classes = classes or ClassCheck(is_on=False)
-        self.calls = Calls(native, self.classes.describe)
         self.passed = self.classes.passed
         self.checked: set[int | tuple[int, ...]] = {NO_CHECK}
         self.lent: NativeClient | None = None

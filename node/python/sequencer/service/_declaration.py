@@ -31,9 +31,11 @@ class Declaration:
     ) -> None:
         self._native, self._settings = native, settings
         codes = {**previous, settings.version: python_machines(machines)}
+        # Code in Rust has no classes. An empty declaration would claim that it handles and emits nothing.
         self._parts = {
             version: service_part(settings.name, code, settings.client_schemas)
             for version, code in codes.items()
+            if code
         }
         self._sent: tuple[int, int, int] | None = None
         self._tag: int | None = None

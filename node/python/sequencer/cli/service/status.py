@@ -47,7 +47,7 @@ def advice_flags(options: ConnectionOptions, leader: NodeStatus) -> str:
 
 def print_health(services: list[ServiceHealth]) -> None:
     """Print a table of the services, and then their troubles."""
-    columns = ("service", "version", "state", "working replicas", "standbys")
+    columns = ("service", "version", "state", "working replica ids", "standbys")
     rows = [
         (one.name, one.version, one.state, _numbers(one.replicas) or "none", _standbys(one))
         for one in services
