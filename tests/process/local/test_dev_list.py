@@ -213,6 +213,15 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
         assert sequencer(*advice.split()).returncode == 0
         assert any(one["event"] == "released" for one in until(cluster, "ready"))
 
+        # The deleted service would bill this order again.
+        order("tea")
+        edit("pyproject.toml", "services.prices]", "services.billing]")
+        events = until(cluster, "rejected")
+        assert "this service was deleted" in events[-1]["text"]
+        events += until(cluster, "not_ready")
+        assert "billing" in events[-1]["text"]
+        assert not named(events, "serving")
+
 
 COUNTING_DOOR = """
 from messages import Confirmed

@@ -113,7 +113,7 @@ class SchemaKeeper:
                 kind, _, name = (owner or "").partition(" ")
                 if kind == "service" and all(one.code.name != name for one in services):
                     command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
-                    text += f"\nIf {name} is no longer needed, delete it with its state: {command}"
+                    text += f"\nIf {name} is no longer needed, delete it, and do not use its name again: {command}"
                 self._report(ProjectNotice(kind="not_released", text=text))
                 if is_in_use and emitting:
                     self._refused.add(schema)
