@@ -119,7 +119,7 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
 
     assert sequencer("backup", "restore", "--into", "copy", "--nodes", "1").returncode == 0
     before = journal()
-    with running(Path("copy")) as copy, instance("a", "copy", until="restored copy"):
+    with running(Path("copy")) as copy, instance("a", "copy", until="is a copy"):
         copy.event("ready")
         body = json.dumps({"key": "in-the-copy", "source": "ann", "target": "bob", "cents": 1})
         assert copy.run("publish", "--type", "ledger:Transfer", body).returncode == 0

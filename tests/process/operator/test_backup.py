@@ -107,8 +107,10 @@ async def story(stage, site, stored):
 
     await until(lambda: uploads()["status"] == "True", "no failure")
     await asyncio.to_thread(site.wait_for_log, "replica", "ready:")
-    shutil.rmtree(broken, ignore_errors=True)
-    broken.touch()
+    # An upload may create the directory again.
+    while not broken.is_file():
+        shutil.rmtree(broken, ignore_errors=True)
+        broken.touch()
     await asyncio.to_thread(site.admin.service("accounts").snapshot)
     await until(lambda: uploads()["reason"] == "UploadFails", "the failure is shown")
     assert str(broken) in uploads()["message"]
