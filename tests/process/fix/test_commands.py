@@ -127,7 +127,9 @@ def test_a_hold_logs_out_keeps_the_numbers_and_ends_with_the_recommended_release
 
 def test_numbers_change_only_while_held_and_fall_only_with_consent(venue):
     with log_on(venue, "numbers") as peer:
-        trade(peer, "a")
+        # No order: until the next check confirms its report, a raised number would send that again.
+        peer.send("35=1|112=a")
+        receive(peer, "0")
         log_out(peer)
     refused = fix(venue, "release", "numbers", "--next-in", 10)
     assert refused.code == 5
