@@ -277,7 +277,7 @@ class ReaderSupervisor(_ClassSupervisor):
 
 
 class ProgramSupervisor(EdgeSupervisor[ProgramEntry]):
-    """Any other process. It is active once it listens on its port, or at once if it has none. Its output is shown."""
+    """Runs a program, and shows its output. A program with a port counts as active only when it listens there."""
 
     kind = "Program"
     _port: int | None = None

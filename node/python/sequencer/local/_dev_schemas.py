@@ -34,7 +34,7 @@ class SchemaKeeper:
         self._taken: dict[int, str] = {}
         """Class names of the outputs whose schemas have another owner."""
         self._refused: set[int] = set()
-        """Those of them that the cluster does not release yet."""
+        """Taken schemas whose release the leader has refused."""
         self._owners: dict[int, Owner] = {}
         self._release_due_s = 0.0
         self._said: set[str] = set()

@@ -114,7 +114,7 @@ class ServiceSupervisor:
         if self._check is not None and (result := self._check.result()) is not None:
             self._check = None
             self._end_check(*result)
-            # An edit during the check has not been looked at.
+            # The developer may have edited a file during the check.
             self._is_look_due = self._options.reload
             return
         may_be_edited, self._is_look_due = may_be_edited or self._is_look_due, False

@@ -140,7 +140,7 @@ def project_machines(name: str | None = None) -> list[str]:
     """Return the state machines of a service of the project, as `module:Class`; without a name, of its only one.
 
     Raises:
-        ConfigError: There is no project, no such service, or more than one; or the code cannot be imported.
+        ConfigError: The project is missing, the service is unknown or ambiguous, or the code cannot be imported.
     """
     found = {
         one.name: one.entrypoints for one in (load_list() if name is None else require_project()).services

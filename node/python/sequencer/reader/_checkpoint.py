@@ -13,7 +13,7 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str
     """UUID of the cluster whose reader has written it."""
     position: int
-    """All messages before this position have had their effects, and no other message has."""
+    """The target contains the effects of exactly the messages before this position."""
     token: int
     """Fencing token of the instance that has written it: the position of the record that made the instance active."""
     rewind: int = 0

@@ -43,7 +43,7 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def key(self) -> str:
-        """Idempotency key for the receiver: the same in each repeat of this message, and different for any other.
+        """Idempotency key for the receiver. Each message has its own key, and keeps it in a repeated delivery.
 
         The key of an output names the position of its cause. So it stays the same if a restore has lost the output but
         kept the cause. A lost command that is published again, or a lost timer, gives new keys.

@@ -1,4 +1,4 @@
-"""Runs one instance of a reader: it waits for the role, and works while it has it."""
+"""Runs one instance of a reader. The instance delivers messages only while it holds the reader's role."""
 
 import asyncio
 import contextlib

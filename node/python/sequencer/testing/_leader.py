@@ -163,7 +163,7 @@ class MemoryLeader:
                 )
 
     def _settle(self) -> None:
-        """Admit outputs, and the outputs that follow from them, until there are no more."""
+        """Admit outputs until no service emits another one."""
         admitted = 0
         is_moving = True
         while is_moving:
