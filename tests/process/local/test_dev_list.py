@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 from sequencer.cli.exits import ExitCode
-from sequencer.local import free_ports
-from support.processes.dev_cluster import is_running, running, sequencer, wait_for
+from sequencer.local import ClusterSettings, free_ports, run_cluster
+from support.processes.dev_cluster import WAIT_S, is_running, running, sequencer, wait_for
 from support.shown_output import ROOT
 
 EDGES = """
@@ -221,6 +221,23 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
         events += until(cluster, "not_ready")
         assert "billing" in events[-1]["text"]
         assert not named(events, "serving")
+
+
+def test_the_number_of_a_version_that_was_taken_back_is_not_used_again():
+    save("pyproject.toml", BILLING)
+    with run_cluster(".sequencer", ClusterSettings(nodes=1, durability="memory")) as cluster:
+        cluster.wait_for_leader()
+        for version in (1, 2):
+            options = [f"--version={version}"]
+            log = cluster.start_replica(
+                ["billing:Billing"], service="billing", replica=version, options=options
+            ).log
+            wait_for(lambda log=log: "ready: " in log.read_text() or None, "the replica")
+        service = cluster.admin.service("billing")
+        service.force_promote(2, discard_state=True, wait_s=WAIT_S)
+        service.rewind(discard_state=True, wait_s=WAIT_S)
+    with dev() as cluster:
+        assert cluster.event("serving")["version"] == 3
 
 
 COUNTING_DOOR = """

@@ -124,6 +124,22 @@ class Service:
         self._routes.require("The history of a service")
         return list(self._routes.view().history)
 
+    def highest_version(self) -> int:
+        """Return the highest version that the cluster remembers, even if it was rolled back, aborted or never active.
+
+        Give new code a higher number: replicas take the outputs of their version in the log for their own.
+
+        Raises:
+            FailedError: The service is not registered.
+        """
+        view = self._view()
+        status = view or self.status()
+        numbers = [status.version, status.run_by, *(one.version for one in status.connected or ())]
+        if view is not None:
+            numbers += [one.version for one in (*view.history, *view.withdrawn, *view.objections)]
+            numbers += [number for one in view.history for number in (one.run_by, one.continues)]
+        return max(LogVersion.read(number).runner for number in numbers if number is not None)
+
     def canary(self, version: int | None = None, *, states: Sequence[str | Path] = ()) -> Canary:
         """Return an object that judges, promotes, rolls back or aborts a version. This call reads nothing yet.
 

@@ -121,8 +121,9 @@ class ServiceSupervisor:
         if self._check is not None or not (may_be_edited or not (self._replicas or self.is_rejected)):
             return
         # Another form of the command may have run this service since the record was written.
-        is_behind = not self._replicas and any(one.version > self.code.version for one in self._own(leader))
-        if is_behind:
+        if not self._replicas and any(
+            (one.run_by or one.version) > self.code.version for one in self._own(leader)
+        ):
             self.code = msgspec.structs.replace(self.code, digest="")
         if self._is_current():
             self.is_rejected, self._tried, self._passed = False, None, None
@@ -144,8 +145,9 @@ class ServiceSupervisor:
             if not self.is_rejected:
                 self._reject(str(self.entry.error(text)))
             return
-        versions = [one.version for one in leader.services if one.name == code.name]
-        self.code = msgspec.structs.replace(code, version=max([self.code.version, *versions]) + 1)
+        is_registered = any(one.name == code.name for one in leader.services)
+        used = self._cluster.admin.service(code.name).highest_version() if is_registered else 0
+        self.code = msgspec.structs.replace(code, version=max(self.code.version, used) + 1)
         self.is_rejected, self._passed = False, None
         write_code_record(self._cluster.directory, self.code)
         self._retiring, self._replicas = self._retiring | self._replicas, {}
