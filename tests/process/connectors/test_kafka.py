@@ -25,6 +25,7 @@ from confluent_kafka.admin import (
     NewPartitions,
     ResourceType,
 )
+from sequencer._native import decode_record
 from sequencer.backup import BackupStores, LogPoint
 from sequencer.connectors.kafka import KafkaSink, Record, SinkSettings
 from sequencer.connectors.kafka._marks import Summary
@@ -32,6 +33,7 @@ from sequencer.local import free_ports, restore_local_cluster
 from sequencer.node.config import Limits
 from sequencer.reader import Checkpoint, CheckpointMoved, EffectRefused, Retry, StopReading
 from sequencer.state_machine import message
+from sequencer.types import FrameKind
 from support.kafka.broker import broker, login
 from support.kafka.connectors import Forwarder, Received, Receiver, Sent
 from support.kafka.scene import running_scene
@@ -334,7 +336,27 @@ def next_offsets(scene, name, topic):
     return found and found.next
 
 
+def reports(scene, name, begin):
+    records = [
+        decode_record(one.kind, one.payload, epoch=one.epoch, sequence=0)
+        for one in scene.frames(begin)
+        if one.kind == FrameKind.CLUSTER_VERSION
+    ]
+    return [fields for kind, fields in records if kind == "reader_cursor" and fields["name"] == name]
+
+
 class TestSource:
+    def test_a_stop_stays_in_the_log_while_the_source_looks_again(self, broker, scene, name):
+        config = {"brokers": broker.address, "topics": [topic := broker.create_topic(partitions=2)]}
+        broker.send(topic, [b"no number"], partition=1)
+        with scene.reader(Receiver, name, **config):
+            problem = scene.problem(name, "has failed in `command`")
+        begin = scene.facts(name).end
+        with scene.reader(Receiver, name, **config):
+            assert scene.cluster.admin.reader(name).retry(wait_s=WAIT_S).outcome == "stopped"
+            assert {one["problem"] for one in reports(scene, name, begin)} == {problem}
+            scene.follow(problem, "skip")
+
     def test_only_committed_records_count_and_their_gaps_are_no_loss(self, broker, scene, name, commands):
         topic, producer = broker.create_topic(), broker.producer(transactional_id=name)
         producer.init_transactions(WAIT_S)

@@ -57,13 +57,13 @@ class ReaderAdmin:
         """Leave out the message at which the reader has stopped. It has no effects, also in a later rebuild.
 
         Args:
-            force: Accept any position, such as that of a message for which the reader keeps retrying.
+            force: Accept any position.
 
         Raises:
-            FailedError: The reader has not stopped at this position. Nothing was changed.
+            FailedError: The reader has neither stopped at this position, nor retries it. Nothing was changed.
         """
         before = self.status().status
-        if not force and (before.state != "stopped" or not position or before.problem_at != position):
+        if not force and (not position or before.problem_at != position):
             if before.state == "stopped":
                 where = f"position {before.problem_at}" if before.problem_at else "no message"
                 state = f"has stopped at {where}, not at position {position}"

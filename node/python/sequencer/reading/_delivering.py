@@ -113,7 +113,7 @@ class Deliverer:
 
     async def _drain(self, turn: Turn, checkpoint: Checkpoint, backlog: Backlog) -> None:
         now = asyncio.get_running_loop().time
-        moved_s = now()
+        moved_s, known_end = now(), turn.facts.end
         while True:
             await backlog.wait(POLL_S if turn.state != "running" else REPORT_S)
             inputs = backlog.inputs[: self._limit(checkpoint)]
@@ -121,7 +121,8 @@ class Deliverer:
                 turn.waiting_ns, anchor = inputs[0][TIMESTAMP_NS], inputs[-1][:3]
             else:
                 turn.waiting_ns, behind = 0, backlog.end - checkpoint.position
-                if turn.problem_at < max(backlog.end, checkpoint.position) or not turn.problem_at:
+                # The message that has failed may still be on its way.
+                if turn.state == "running" or backlog.end >= known_end:
                     turn.recover()
                 # `sequencer reader skip` waits until the cursor has passed its position.
                 is_awaited = any(at >= checkpoint.position for at in turn.facts.skips)
@@ -133,6 +134,8 @@ class Deliverer:
             async with turn.busy:
                 checkpoint = await self._deliver(turn, checkpoint, inputs, anchor)
                 turn.advance(checkpoint.position, checkpoint.to_text().encode())
+                if inputs:
+                    turn.recover()
             turn.counts["messages"] += len(inputs)
             backlog.drop(len(inputs))
             turn.waiting_ns, moved_s = (backlog.inputs[0][TIMESTAMP_NS] if backlog.inputs else 0), now()

@@ -4,6 +4,9 @@
    its position is the fencing token.
 2. The work notes its progress in the turn, which stores it in the log from time to time.
 3. The work runs again after each failure. A failure that needs a person waits for an order.
+
+Invariant: only the result of an attempt changes the reported trouble. An order or a new turn does not, so the advice of
+a stop stays visible and valid while the reader looks again.
 """
 
 import asyncio
@@ -91,22 +94,26 @@ class Turn:
         self.data = facts.data
         self.waiting_ns = 0
         self.state, self.problem, self.problem_at = "running", "", Position(0)
+        if facts.state != "running" and (facts.data or not facts.rewind):
+            self.state, self.problem, self.problem_at = facts.state, facts.problem, facts.problem_at
+            self.waiting_ns = facts.waiting_ns
+        self._logged = ""
+        """Newest problem in the output of this process."""
         self._obeyed, self._obeying = facts.obeyed, facts.ordered
         """Newest order whose result the state shows, and the newest one from before the current attempt."""
         self.busy = asyncio.Lock()
         self.store_every_s = REPORT_S
 
     def advance(self, cursor: int, data: bytes) -> None:
-        """Note progress, which also ends any trouble. The turn stores it within `store_every_s`."""
+        """Note progress. The turn stores it within `store_every_s`."""
         self.cursor, self.data = Position(cursor), data
-        self.recover()
 
     def recover(self) -> None:
-        """Note that the work runs again."""
+        """Note that the work has got past any trouble."""
         if self.state != "running":
             _LOG.info("running again", extra={"facts": {"position": self.cursor}})
             self.state, self.problem, self.problem_at = "running", "", Position(0)
-        self._backoff_s, self._obeyed = _BACKOFF_S[0], self.facts.ordered
+        self._backoff_s, self._obeyed, self._logged = _BACKOFF_S[0], self.facts.ordered, ""
 
     async def store(self) -> Position:
         """Write the progress to the log, and return the position of the committed record."""
@@ -147,7 +154,8 @@ class Turn:
 
     async def stop(self, problem: str, at: int = 0) -> None:
         """Report that a person must act, and wait for the next order. Without a message, wait at most half a minute."""
-        if (self.state, self.problem) != ("stopped", _cut(problem)):
+        if problem != self._logged:
+            self._logged = problem
             _LOG.error("stopped", extra={"facts": {"why": problem, "position": at}})
         # An order that came during the attempt may be the answer to this problem.
         ordered = self._obeyed = max(self._obeying, self._obeyed)
@@ -155,8 +163,6 @@ class Turn:
         until_s = float("inf") if at else self._now() + _LOOK_AGAIN_S
         while self.facts.ordered == ordered and self._now() < until_s:  # noqa: ASYNC110  # `keep` polls the leader
             await asyncio.sleep(POLL_S)
-        if self.facts.ordered != ordered:
-            self.state, self.problem, self.problem_at = "retrying", "An order has come.", Position(0)
 
     async def keep(self) -> None:
         """Keep `facts` fresh and store the progress, until the turn is over."""
@@ -188,7 +194,7 @@ class Turn:
         """Report a failure that may pass, and wait before the next attempt; an order ends the wait.
 
         Args:
-            at: Position of the first message that waits.
+            at: Position of the first message that waits; 0 keeps the known one.
             failures: Number of times that this message has failed; 0 for an outage.
         """
         if failures:
@@ -197,10 +203,12 @@ class Turn:
             self._obeyed = max(self._obeying, self._obeyed)
         self.counts["failures"] += 1
         problem = _cut(describe(error))
-        trace = None if problem == self.problem or is_outage(error) else error
+        trace = None if problem == self._logged or is_outage(error) else error
         facts = {"why": f"{type(error).__name__}: {error}", "position": at, "wait_s": self._backoff_s}
         _LOG.warning("failed, and will try again", extra={"facts": facts}, exc_info=trace)
-        self.state, self.problem, self.problem_at = "retrying", problem, Position(at)
+        self._logged = problem
+        if not failures or (self.state, self.problem_at) != ("stopped", at):
+            self.state, self.problem, self.problem_at = "retrying", problem, Position(at or self.problem_at)
         ordered, until_s = self.facts.ordered, self._now() + self._backoff_s
         self._backoff_s = min(self._backoff_s * 2, _BACKOFF_S[1])
         while self.facts.ordered == ordered and (left_s := until_s - self._now()) > 0:  # noqa: ASYNC110  # as in `stop`

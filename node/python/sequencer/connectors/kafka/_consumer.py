@@ -1,4 +1,4 @@
-"""Reads the committed records of a source's topics, and maps them to commands. Every method blocks."""
+"""Reads the committed records of a source's topics, and maps them to commands. Calls to Kafka block."""
 
 import logging
 import time
@@ -90,6 +90,10 @@ class Records(Connection):
         if not beginnings:
             self._open_consumer({}).assign(places)
         return beginnings
+
+    def partitions(self) -> set[tuple[str, int]]:
+        """Return the topic and number of each assigned partition."""
+        return {(name, number) for name, topic in self._topics.items() for number in range(topic.partitions)}
 
     def fetch(self) -> Batch:
         """Return the next batch, which is empty after a short time without records.

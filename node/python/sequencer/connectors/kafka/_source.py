@@ -84,6 +84,8 @@ async def _pump(turn: Turn, records: "Records", publisher: Publisher) -> None:
     while beginnings := await records.call(records.assign, publisher.offsets):
         await publisher.begin(beginnings)
     caught_up_ns, upcoming = 0, records.call(records.fetch)
+    # A record that has failed is the first one of its partition. Each partition yields a record or its end.
+    unseen = records.partitions()
     try:
         while True:
             batch = await upcoming
@@ -94,7 +96,9 @@ async def _pump(turn: Turn, records: "Records", publisher: Publisher) -> None:
             await publisher.publish(batch.mark, batch.commands)
             if batch.failure is not None:
                 raise batch.failure
-            turn.recover()
+            unseen -= {(batch.mark.topics[run.topic][0], run.partition) for run in batch.mark.runs}
+            if turn.state == "running" or not unseen:
+                turn.recover()
             if batch.mark.runs and not batch.is_behind:
                 turn.waiting_ns, caught_up_ns = 0, turn.facts.now_ns
     finally:
