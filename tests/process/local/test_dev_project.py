@@ -103,3 +103,5 @@ def test_a_project_is_run_shown_and_reloaded(tmp_path, monkeypatch):
         shows("SyntaxError")
         save("fees/__init__.py", "FEE = 1\n")
         shows("Version 3 of cash answers")
+        assert [one.name for one in Path(".sequencer").glob("cash-*.log")] == ["cash-21.log"]
+        assert not list(Path(".sequencer/store").rglob("*-v[12]*"))

@@ -19,6 +19,7 @@ from sequencer._toml_text import toml_text
 from sequencer.errors import ConfigError, FailedError
 from sequencer.local._dev_service import directory_option
 from sequencer.local._dev_settings import REPLICAS_MAX, RunOptions
+from sequencer.local._dev_snapshots import delete_stored_snapshots, has_whole_log
 from sequencer.local._imports import Sources, imported_sources, named_modules
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import RunningCluster
@@ -220,29 +221,15 @@ class GatewaySupervisor(_ClassSupervisor):
         group, options = self.entry.name, ["--share-port", *self._config_options()]
         # Like a new version of a service, new code computes its state from the log, if that is whole.
         record, digest = self._cluster.directory / f"{group}-code.txt", digest_of(sorted(self.files))
-        if (is_edited or _content(str(record)) != digest.encode()) and leader.positions.start == 0:
-            self._delete_snapshots()
+        if (is_edited or _content(str(record)) != digest.encode()) and has_whole_log(leader):
+            for name in string.ascii_lowercase[:REPLICAS_MAX]:
+                shutil.rmtree(self._cluster.directory / "gateways" / f"{group}-{name}", ignore_errors=True)
+            delete_stored_snapshots(self._cluster.directory, leader, reader_group(group))
         record.write_text(digest)
         return {
             name: self._cluster.start_gateway(self.entry.entrypoint, group=group, name=name, options=options)
             for name in self._instances
         }
-
-    def _delete_snapshots(self) -> None:
-        """Delete those in the cluster's directory. Any other store may be a backup that somebody needs."""
-        # These modules load slowly, and a cluster without a gateway does not need them.
-        from sequencer.backup import SnapshotStore, StoredSnapshot
-        from sequencer.object_store import ObjectStore
-
-        directory, group = self._cluster.directory.absolute(), self.entry.name
-        for name in string.ascii_lowercase[:REPLICAS_MAX]:
-            shutil.rmtree(directory / "gateways" / f"{group}-{name}", ignore_errors=True)
-        if (directory / "store").is_dir():
-            store, cluster = ObjectStore((directory / "store").as_uri()), self._cluster.description.cluster
-            stored = SnapshotStore(store, cluster=cluster, service=reader_group(group), is_gateway=True)
-            for one in list(stored.newest()):
-                if isinstance(one, StoredSnapshot):
-                    stored.delete(one)
 
     def _read(self, instance: str, process: Process, lines: list[str]) -> None:
         if text := self._activation(instance, process, lines):

@@ -24,6 +24,7 @@ from sequencer._project import ServiceEntry
 from sequencer.admin import judge_services, wait_for
 from sequencer.errors import FailedError, SequencerError
 from sequencer.local._dev_settings import REPLICAS_MAX, RunOptions
+from sequencer.local._dev_snapshots import delete_stored_snapshots
 from sequencer.local._restarts import SupervisedProcess
 from sequencer.local._running import RunningCluster
 from sequencer.local.code import CodeRecord, read_code_record, remove_bytecode, write_code_record
@@ -179,7 +180,7 @@ class ServiceSupervisor:
             if one.is_due and self._is_current():
                 one.restart()
         for service in self._own(leader):
-            if self._replicas and self._promote(service):
+            if self._replicas and self._promote(leader, service):
                 self._report_health(leader)
 
     def stop(self) -> None:
@@ -294,7 +295,7 @@ class ServiceSupervisor:
             text += f"\nIt is not restarted, because its code has changed. {self._options.next_step}"
         self.notify("replica_ended", text)
 
-    def _promote(self, status: ServiceStatus) -> bool:
+    def _promote(self, leader: NodeStatus, status: ServiceStatus) -> bool:
         """Take the next step towards the recorded version; return whether no step is left."""
         service, is_old = self._cluster.admin.service(status.name), status.version < self.code.version
         if status.until is not None:
@@ -305,12 +306,21 @@ class ServiceSupervisor:
             if self._replicas.keys() <= {one.replica for one in status.connected or ()}:
                 service.force_promote(self.code.version, wait_s=0, discard_state=True)
             return False
-        stop_all(one.process for one in self._retiring.values())
-        for replica in self._retiring:
-            folder = f"{status.name}-{replica // (REPLICAS_MAX + 1) + 1}-{replica}"
-            shutil.rmtree(self._cluster.directory / "services" / folder, ignore_errors=True)
-        self._retiring = {}
+        if self._retiring:
+            self._retire(leader, status)
         return True
+
+    def _retire(self, leader: NodeStatus, status: ServiceStatus) -> None:
+        """Stop the replicas of replaced versions, and delete their files."""
+        retiring, self._retiring, directory = self._retiring, {}, self._cluster.directory
+        stop_all(one.process for one in retiring.values())
+        versions = {replica: replica // (REPLICAS_MAX + 1) + 1 for replica in retiring}
+        for replica, version in versions.items():
+            shutil.rmtree(directory / "services" / f"{status.name}-{version}-{replica}", ignore_errors=True)
+            retiring[replica].process.log.unlink(missing_ok=True)
+        # Unused snapshots only take space, so a store that fails is no reason to end the run.
+        with contextlib.suppress(SequencerError):
+            delete_stored_snapshots(directory, leader, status.id, versions=versions.values())
 
     def _report_health(self, leader: NodeStatus) -> None:
         """Report each change of the service's health."""
