@@ -145,6 +145,17 @@ CASES = {
         observed({"retention": {"archived": 9000}}, store=BEHIND),
         ["store_not_written"],
     ),
+    "crashed check": (observed(store={"has_check_crashed": True}), ["store_check_crashed"]),
+    "stuck hold": (
+        observed(
+            {
+                "positions": {"commit": 1 << 30, "durable": 1 << 30, "end": 1 << 30},
+                "retention": {"stores": [{"store": "s3://b", "first": 0, "end": 64}]},
+            },
+            store={"name": "s3://b", "runs": ((0, 1 << 30),)},
+        ),
+        ["store_hold_stuck"],
+    ),
     "gap": (observed(store={"runs": ((0, 80), (160, COMMIT))}), ["store_gap"]),
     "no snapshot behind the gap": (
         observed(store={"runs": ((160, COMMIT),), "is_restorable": False}),

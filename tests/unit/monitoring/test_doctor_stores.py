@@ -1,13 +1,16 @@
-"""`sequencer doctor` looks at a real store that an archiver has begun after a trim."""
+"""`sequencer doctor` looks at real stores, which archivers on a stepped cluster have written."""
 
 import shutil
 from dataclasses import replace
 
 from sequencer.admin import Admin
 from sequencer.archiving import ArchiverProcess, ArchiverSettings
+from sequencer.backup import LogArchive, StoredCluster, summarize
+from sequencer.monitoring.doctor import Check, diagnose
 from sequencer.monitoring.doctor._probes import _probe_store
 from sequencer.service import open_replica
 from support.machines.bank import SERVICE, Bank, Till
+from support.stepped.backup import Backup
 from support.stepped.cluster import SteppedCluster
 
 
@@ -46,3 +49,44 @@ def test_a_store_that_has_the_newest_log_but_no_snapshot_is_not_restorable_until
         assert not is_restorable(archiver)
         Admin(connection, cluster.environment).service("till", service_id=SERVICE).snapshot(stores=[store])
         assert is_restorable(archiver)
+
+
+def test_a_check_of_the_archiver_that_crashes_or_hangs_does_not_read_as_fine(tmp_path, monkeypatch):
+    backup = Backup(tmp_path)
+    cluster, (archiver,) = backup.cluster, backup.start("one")
+
+    def has_crashed():
+        probe = _probe_store(backup.connection("one"), cluster.environment, backup.url("one"), None, 1)
+        assert probe.name == cluster.status().retention.stores[0].store
+        assert summarize(archiver.archive).has_check_crashed == probe.has_check_crashed
+        return probe.has_check_crashed
+
+    backup.publish()
+    cluster.run_until(lambda: archiver.is_restorable)
+    assert not has_crashed()
+    with monkeypatch.context() as patch:
+        patch.setattr(StoredCluster, "has_core", lambda *_: 1 / 0)
+        archiver.check.check()
+        backup.program.kill()
+    assert has_crashed()
+    (archiver,) = backup.start("one")
+    cluster.run_until(lambda: archiver.is_restorable)
+    assert not has_crashed()
+
+    def hang(*_):
+        cluster.jump(600)
+        meanwhile.extend(backup.process.monitor.status().stores)
+        return True
+
+    meanwhile = []
+    monkeypatch.setattr(StoredCluster, "has_core", hang)
+    archiver.check.check()
+    assert not meanwhile[0].is_restorable and "has not ended" in meanwhile[0].obstacle
+
+
+def test_a_probe_that_crashes_is_a_finding(tmp_path, monkeypatch):
+    monkeypatch.setattr(LogArchive, "runs", lambda _: 1 / 0)
+    cluster = SteppedCluster()
+    connection = replace(cluster.connection, stores=(str(tmp_path),))
+    found = diagnose(connection, checks=[Check.STORES], timeout_s=60, environment=cluster.environment)
+    assert not found.is_healthy and "ZeroDivisionError" in found.findings[0].text

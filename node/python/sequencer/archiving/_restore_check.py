@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -18,6 +19,7 @@ from sequencer.backup import (
     read_cut,
     time_of,
 )
+from sequencer.backup._notes import CrashNote
 from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError
 from sequencer.hosting.recurring import RecurringTask
@@ -37,6 +39,10 @@ _PAUSE_FACTOR: Final = {True: 100, False: 10}
 """The pause behind a check grows with its duration. By result of the check."""
 _PAUSE_S_MAX: Final = {True: 40.0, False: 30.0}
 """The loss of an object must show within a minute, also in a slow store, or behind a check that has hung."""
+_HUNG: Final = (
+    "The check of the store has not ended for ten minutes. Check the store, and restart the archiver."
+)
+_HUNG_S: Final = 600.0
 _SURVEY_PAUSE_S_MAX: Final = 6 * 3600.0
 _SURVEY_PAUSE_S: Final = 900.0
 _SURVEY_RETRY_S: Final = 30.0
@@ -117,6 +123,9 @@ class RestoreCheck:
         self._result = _Check(None, _UNCHECKED)
         self._judged: _Check | None = None
         """Last check that could run."""
+        self._hung_at_s: float | None = None
+        """Time from which the running check counts as hung."""
+        self._crashes = CrashNote(archive.store, archive.cluster)
         self._surveyed: tuple[_Check, Survey] | None = None
         self._times: dict[Position, datetime] = {}
         self._surveys = RecurringTask("survey", self._survey_and_choose_pause, environment)
@@ -132,6 +141,8 @@ class RestoreCheck:
         now, surveyed, state = self._result, self._surveyed, self._state()
         if state is None or now.followed is not state:
             return Verdict(_NO_STATE if state is None else _UNCHECKED, now.began_at)
+        if (hung_at_s := self._hung_at_s) is not None and self._clock.monotonic() >= hung_at_s:
+            return Verdict(_HUNG, now.began_at)
         if surveyed is None or not now.is_like(surveyed[0]):
             return Verdict(now.obstacle, now.began_at, now.services)
         then, found = surveyed
@@ -228,6 +239,7 @@ class RestoreCheck:
         if (state := self._state()) is None:
             return
         began_at = datetime.fromtimestamp(self._clock.time(), UTC)
+        self._hung_at_s, has_crashed = self._clock.monotonic() + _HUNG_S, False
         try:
             # The archiver goes on changing its state.
             result = self._judge(state, _native.CoreState(state.encode()))
@@ -235,8 +247,13 @@ class RestoreCheck:
             result = _Check(state, str(error))
         except Exception as error:  # noqa: BLE001  # the last result must not outlive this check
             _LOG.exception("the check of a store failed")
-            result = _Check(state, f"The check of the store failed: {error!r}.")
+            result, has_crashed = _Check(state, f"The check of the store failed: {error!r}."), True
         previous, self._result = self._result, result._replace(began_at=began_at)
+        if has_crashed or result.state is not None:
+            # The log must be copied, whatever happens to the note. The next check tries again.
+            with suppress(Exception):
+                self._crashes.write(has_crashed=has_crashed)
+        self._hung_at_s = None
         if result.state is not None:
             if self._judged is not None and not result.is_like(self._judged):
                 self._survey_again()

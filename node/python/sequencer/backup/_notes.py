@@ -3,6 +3,7 @@
 ```text
 clusters/CLUSTER/upkeep/cuts/POINT-START     retention has given up the points before POINT, and the log before START
 clusters/CLUSTER/upkeep/merged/POSITION      bookmarks of work that is done up to POSITION; also swept/ and thinned/
+clusters/CLUSTER/upkeep/crashes/NUMBER       odd while the archiver's check of this store crashes
 ```
 A note is never changed, so buckets that forbid changes take them too. The newest one of a folder counts.
 """
@@ -104,6 +105,26 @@ class Bookmark:
             self._store.create(f"{self._folder}/{position:020d}", b"")
             self._position = position
             _delete_before(self._store, self._folder, position)
+
+
+class CrashNote:
+    """Whether the archiver's last check of a store has crashed, for programs that cannot ask the archiver.
+
+    Raises:
+        As `Bookmark`.
+    """
+
+    def __init__(self, store: ObjectStore, cluster: str) -> None:
+        self._changes = Bookmark(store, cluster, "crashes")
+
+    def read(self) -> bool:
+        """Return whether it has. Only the first call asks the store."""
+        return self._changes.read() % 2 == 1
+
+    def write(self, *, has_crashed: bool) -> None:
+        """Note the outcome of a check, if it differs from the previous one."""
+        if has_crashed != self.read():
+            self._changes.advance(Position(self._changes.read() + 1))
 
 
 def _folder(cluster: str, kind: str) -> str:

@@ -6,6 +6,7 @@ from datetime import datetime
 import msgspec
 
 from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._notes import CrashNote
 from sequencer.backup._origin import read_origin
 from sequencer.backup._replacement import replacement_of
 from sequencer.backup._restorable import StoredCluster
@@ -41,6 +42,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     """`copy`, `replacement` or `drill` for a restored cluster; None if a release before 0.3.0 has restored it."""
     replaced_by: str | None = None
     """Cluster that replaces this one, whether its restore has finished or not."""
+    has_check_crashed: bool = False
+    """Whether the archiver's last check of this store has ended with an unexpected error."""
 
 
 def summarize(archive: LogArchive) -> Summary:
@@ -75,4 +78,5 @@ def summarize(archive: LogArchive) -> Summary:
         services=window.services,
         mode=None if origin is None else origin.mode,
         replaced_by=replaced_by,
+        has_check_crashed=CrashNote(archive.store, archive.cluster).read(),
     )

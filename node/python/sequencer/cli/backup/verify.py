@@ -67,6 +67,8 @@ def _print_summaries(found: "list[Summary]") -> None:
             print_text(f"  restored from {one.restored_from} at position {one.restored_at}{kind}")
         if one.replaced_by is not None:
             print_text(f"  replaced by {one.replaced_by}")
+        if one.has_check_crashed:
+            print_text("  the archiver's last check of this store has crashed; its log has the error")
         if len(one.ranges) != 1 or one.end < one.log_end:
             print_text(
                 f"  stored log: {', '.join(f'{start} to {end}' for start, end in one.stored) or 'none'}"

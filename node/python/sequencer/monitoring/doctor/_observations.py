@@ -91,23 +91,27 @@ class StoreProbe(Struct, frozen=True, kw_only=True):
 
     Attributes:
         location: Its URL, without credentials.
+        name: Its URL, as the log names it.
         is_default: Whether it is the directory `store` of `sequencer dev`, which nobody has asked for.
         error: Why it cannot be read.
-        is_silent: Whether the reason is only that it took too long.
+        is_silent: Whether the reason is only that its probe took too long, or has crashed.
         runs: First and end position of each range of this cluster's log without a gap, oldest first.
         other_clusters: Clusters whose log it has, if it has none of this one.
         is_restorable: Whether it lists all that a restore to the end of its log needs.
+        has_check_crashed: Whether the archiver's last check of it has ended with an unexpected error.
         waiting_since_s: Log time of the first frame that it lacks, in seconds since 1970; None if that is unknown.
         waiting_error: Why that frame could not be read from the nodes.
     """
 
     location: str
+    name: str = ""
     is_default: bool = False
     error: str = ""
     is_silent: bool = False
     runs: tuple[tuple[int, int], ...] = ()
     other_clusters: tuple[str, ...] = ()
     is_restorable: bool = True
+    has_check_crashed: bool = False
     waiting_since_s: float | None = None
     waiting_error: str = ""
 

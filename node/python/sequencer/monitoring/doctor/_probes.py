@@ -137,7 +137,7 @@ def observe(
 
 
 class _Round(Generic[T]):
-    """Probes several places at once, and gives up on those that take too long.
+    """Probes several places at once, and gives up on those that take too long or crash.
 
     A name lookup or a request to a store cannot be cancelled, so its thread may outlive the diagnosis.
     """
@@ -164,6 +164,8 @@ class _Round(Generic[T]):
                 found.append(future.result(max(0.0, self._deadline_s - time.monotonic())))
             except TimeoutError:
                 found.append(self._late(place, f"no answer within {self._timeout_s:g} s"))
+            except Exception as error:  # noqa: BLE001  # the other checks still help
+                found.append(self._late(place, f"an unexpected error of this program, {error!r}"))
         return found
 
 
@@ -294,7 +296,8 @@ def _probe_store(
     connection: Connection, environment: Environment, url: str, leader: NodeStatus | None, timeout_s: float
 ) -> StoreProbe:
     # The libraries for stores load slowly.
-    from sequencer.backup import LogArchive, StoredCluster, log_archives
+    from sequencer.backup import LogArchive, StoredCluster, log_archives, store_name
+    from sequencer.backup._notes import CrashNote
     from sequencer.object_store import ObjectStore
 
     directory = connection.directory
@@ -316,9 +319,12 @@ def _probe_store(
             ranges = StoredCluster([store], connection.cluster).ranges()
             is_restorable = any(one.end >= runs[-1][1] for one in ranges)
             found = msgspec.structs.replace(found, is_restorable=is_restorable)
+        has_check_crashed = CrashNote(store, connection.cluster).read()
     except SequencerError as error:
         return msgspec.structs.replace(found, error=str(error))
-    found = msgspec.structs.replace(found, runs=runs)
+    found = msgspec.structs.replace(
+        found, name=store_name(store), runs=runs, has_check_crashed=has_check_crashed
+    )
     end = found.runs[-1][1]
     if leader is None or not leader.positions.start <= end < leader.positions.commit:
         return found

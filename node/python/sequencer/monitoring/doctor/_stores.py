@@ -1,12 +1,16 @@
 """Judges whether the object stores have the log of this cluster, and how far they lag behind it."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from sequencer._units import size_text, span_text
 from sequencer.monitoring.doctor._bases import judge_bases
 from sequencer.monitoring.doctor._findings import Finding, Verdict, listed
 from sequencer.monitoring.doctor._observations import NO_LEADER_STATUS, NO_STATUS, Observations, StoreProbe
 from sequencer.node.status import NodeStatus
+
+_HOLD_LAG_BYTES: Final = 512 << 20
+"""A hold moves in steps: of 16 MiB by default, and of 256 MiB while the archiver verifies older log."""
 
 
 def judge_stores(seen: Observations) -> Iterator[Finding]:
@@ -50,6 +54,13 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
                 f"Check the URL. If it is right: {start[0].lower()}{start[1:]}",
             )
     else:
+        if store.has_check_crashed:
+            yield Finding(
+                Verdict.UNKNOWN,
+                "store_check_crashed",
+                f"The archiver's last check of {where} has crashed, so it does not know whether a restore would work.",
+                f"Read the error in the archiver's log. {seen.command('backup verify')} checks the store meanwhile.",
+            )
         if not store.is_restorable:
             yield Finding(
                 Verdict.FAILED,
@@ -68,8 +79,23 @@ def _judge_store(seen: Observations, store: StoreProbe) -> Iterator[Finding]:
             )
         if seen.leader is not None:
             yield _judge_lag(seen, store, seen.leader, start)
+            yield from _judge_hold(store, seen.leader)
         elif newest is not None:
             yield NO_LEADER_STATUS
+
+
+def _judge_hold(store: StoreProbe, leader: NodeStatus) -> Iterator[Finding]:
+    hold = next((one for one in leader.retention.stores if one.store == store.name), None)
+    # The store was listed after the leader had answered.
+    end = min(store.runs[-1][1], leader.positions.commit)
+    if hold is not None and hold.end >= store.runs[-1][0] and end - hold.end > _HOLD_LAG_BYTES:
+        yield Finding(
+            Verdict.WARNING,
+            "store_hold_stuck",
+            f"{store.location} has the log up to {end}, but its hold keeps the log on the nodes from {hold.end} on.",
+            "Read the archiver's log. After a restart, the archiver first verifies this part; a large --report-mib "
+            "delays the hold too.",
+        )
 
 
 def _judge_lag(seen: Observations, store: StoreProbe, leader: NodeStatus, start: str) -> Finding:
