@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+import msgspec
+
 from sequencer._reader_records import OrderKind
 from sequencer.admin._verdicts import reader_health
 from sequencer.admin._waiting import wait_for
@@ -79,8 +81,8 @@ class ReaderAdmin:
         """Let a reader that has stopped, or that waits between two attempts, try again now."""
         return self._order(OrderKind.RETRY, 0, self.status().status, wait_s)
 
-    def check_rebuild(self, position: int = 0) -> ReaderHealth:
-        """Check that the reader can read the log again from a position on, and return its state. Nothing is changed.
+    def check_rebuild(self, position: int | None = None) -> Position:
+        """Check that the reader can read the log again, and return where `rebuild` would begin. Nothing is changed.
 
         Raises:
             FailedError: The reader is a source, no frame begins at the position, or the log from there on is missing.
@@ -92,6 +94,8 @@ class ReaderAdmin:
                 f"{self.name} is a source: a rebuild would publish all its commands a second time. To do that on "
                 "purpose, run it under a new name, and follow the advice with which it stops."
             )
+        if position is None:
+            position = self._start(reader.status)
         if position > commit:
             raise FailedError(
                 f"The log ends at position {commit}, before {position}. Name an earlier position."
@@ -105,17 +109,20 @@ class ReaderAdmin:
                 raise FailedError(
                     f"No frame begins at position {position}. `sequencer subscribe` shows the positions of messages."
                 ) from error
-        return reader
+        return Position(position)
 
-    def rebuild(self, position: int = 0, *, wait_s: float = REACTION_WAIT_S) -> Reaction:
+    def rebuild(self, position: int | None = None, *, wait_s: float = REACTION_WAIT_S) -> Reaction:
         """Let the reader read the log again from a position on; returns when it has begun.
 
         A projection first deletes all its rows. Any other reader repeats its effects, such as e-mails.
 
+        Args:
+            position: Becomes the reader's start. By default, the reader begins at its present start.
+
         Raises:
             FailedError: As for `check_rebuild`. Nothing was changed.
         """
-        return self._order(OrderKind.REWIND, position, self.check_rebuild(position).status, wait_s)
+        return self._order(OrderKind.REWIND, self.check_rebuild(position), self.status().status, wait_s)
 
     def delete(self) -> "Change":
         """Forget the reader's cursor, and release its hold. Refused while an instance is active.
@@ -131,6 +138,20 @@ class ReaderAdmin:
             others = f"It knows {', '.join(readers)}." if readers else "A reader appears at its first start."
             raise FailedError(f"The cluster knows no reader {self.name}. {others}")
         return readers[self.name]
+
+    def _start(self, reader: ReaderStatus) -> int:
+        """Return where the reader has begun. The checkpoint in its cursor record has that position."""
+        if not reader.reported_ns:
+            # Only its class knows whether it wants the history.
+            raise FailedError(f"Reader {self.name} has never run. Start it, or name a position with --from.")
+        facts = self._admin.log.lookup("reader", self.name) or {}
+        try:
+            data = bytes.fromhex(facts["data"])
+            return int(msgspec.json.decode(data)["since"] if data else facts["cursor"])
+        except (msgspec.DecodeError, KeyError, TypeError) as error:
+            raise FailedError(
+                f"The log does not say where reader {self.name} has begun. Name a position with --from."
+            ) from error
 
     def _send(self, kind: OrderKind, position: int) -> "Change":
         path = f"/v1/readers/{quote(self.name, safe='')}/orders"

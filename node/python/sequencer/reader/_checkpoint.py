@@ -19,7 +19,7 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     rewind: int = 0
     """Position of the newest order to rebuild that it includes; 0 for none."""
     since: int = 0
-    """Position at which the reader began."""
+    """Position at which the reader began, and at which a rebuild begins by default."""
     anchor: tuple[int, int, int] | None = None
     """Position, end and time of the frame in front of `position`, by which the host recognises the history."""
     last: tuple[int, int, int] | None = None

@@ -54,7 +54,7 @@ class TestedReader:
         self.catch_up()
 
     def rebuild(self) -> None:
-        """Deliver all messages again, with the same keys, like `sequencer reader rebuild`.
+        """Deliver all messages since the reader's start again, with the same keys, like `sequencer reader rebuild`.
 
         A projection first removes its rows. For any other reader, this shows whether its receiver copes with repeats.
         """

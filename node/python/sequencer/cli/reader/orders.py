@@ -65,11 +65,16 @@ def rebuild(
     name: NameArgument,
     options: ConnectionOptions,
     position: Annotated[
-        int,
+        int | None,
         typer.Option(
-            "--from", metavar="POSITION", min=0, max=EXACT_MAX, help="Position of the first frame to read."
+            "--from",
+            metavar="POSITION",
+            min=0,
+            max=EXACT_MAX,
+            help="Position of the first frame to read. It becomes the reader's start.",
+            show_default="the reader's start",
         ),
-    ] = 0,
+    ] = None,
     yes: YesOption = False,
     wait: WaitOption = REACTION_WAIT_S,
     output: OutputOption = Output.TEXT,
@@ -81,8 +86,10 @@ def rebuild(
     Example: sequencer reader rebuild report --yes
     """
     reader = _reader(name, options)
+    with printing_refusal(output):
+        position = reader.check_rebuild(position)
     if not yes:
-        cursor = reader.check_rebuild(position).status.cursor
+        cursor = reader.status().status.cursor
         effects = (
             "Any other reader repeats its effects, such as e-mails and payments."
             if position <= cursor

@@ -1,0 +1,47 @@
+"""Where a rebuild begins, with a reader in its host on a real node, and the real commands."""
+
+from sequencer._reader_records import OrderKind
+from sequencer.node.config import Limits
+from sequencer.reader import Reader, handles
+from support.kafka.connectors import Sent
+from support.kafka.scene import running_scene
+from support.processes.dev_cluster import sequencer, wait_for
+
+
+class Notes(Reader):
+    def __init__(self):
+        super().__init__()
+        self.numbers = []
+
+    @handles(Sent)
+    async def sent(self, message, delivery):
+        self.numbers.append(message.number)
+
+    def up_to(self, last):
+        """Wait for a number, and take all that have come."""
+        wait_for(lambda: last in self.numbers or None, f"number {last}")
+        numbers, self.numbers = self.numbers, []
+        return numbers
+
+
+class History(Notes):
+    start = "beginning"
+
+
+def test_a_rebuild_begins_at_the_start_of_the_reader(tmp_path):
+    with running_scene(tmp_path / "cluster") as scene:
+        admin = scene.cluster.admin.reader("late")
+        scene.allow(3701)
+        _, second = scene.publish([Sent(1), Sent(2)])
+        admin._send(OrderKind.EXPECT, 0)
+        refused = sequencer("reader", "rebuild", "late", "--yes", "--dir", scene.cluster.directory)
+        assert refused.returncode and "has never run" in refused.stderr
+        with scene.reader(Notes, "late") as reader:
+            scene.publish([Sent(3)])
+            assert reader.up_to(3) == [3]
+            for position, numbers in ((None, [3]), (second, [2, 3]), (None, [2, 3]), (0, [1, 2, 3])):
+                admin.rebuild(position)
+                assert reader.up_to(3) == numbers
+        # An order that no instance has seen yet has moved the start too.
+        admin.rebuild(second, wait_s=0)
+        assert admin.check_rebuild() == second
