@@ -152,6 +152,7 @@ def test_a_rebuild_is_ordered_only_if_the_reader_can_get_the_log(stage, tmp_path
         text = stage.say(*rebuild, "--store", store, code=1)
         assert "reads no store" in text
         assert f"rebuild journal --from {second} " in text
+        assert stage.admin.reader("journal").check_rebuild(second - 8) == second
 
     with stage.reading("--store", store):
         wait_for(lambda: stage.admin.readers()[0].status.held_from is None or None, "the end of its hold")

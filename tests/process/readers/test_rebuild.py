@@ -45,3 +45,19 @@ def test_a_rebuild_begins_at_the_start_of_the_reader(tmp_path):
         # An order that no instance has seen yet has moved the start too.
         admin.rebuild(second, wait_s=0)
         assert admin.check_rebuild() == second
+
+
+def test_the_advice_after_a_trim_without_a_store_works(tmp_path):
+    limits = Limits(reserve_bytes=0, segment_bytes=2 << 20, snapshot_every_bytes=1 << 20)
+    with running_scene(tmp_path / "cluster", limits) as scene:
+        admin = scene.cluster.admin
+        scene.allow(3701)
+        # A node removes only whole segments, in front of a snapshot that is not behind the floor.
+        beyond = scene.publish([bytes(1 << 16)] * 52)[32]
+        wait_for(lambda: admin.leader().positions.snapshot > beyond or None, "a snapshot")
+        admin.trim(floor := admin.leader().positions.snapshot)
+        scene.publish([Sent(2)])
+        assert wait_for(lambda: admin.leader().positions.start or None, "the trim") < floor
+        with scene.reader(History, "history") as reader:
+            scene.follow(scene.problem("history", "no store gave it the rest"), "rebuild", "--yes")
+            assert reader.up_to(2) == [2]

@@ -109,8 +109,14 @@ class Scene:
     ) -> Iterator:
         """Run an instance of a reader from its first cursor record on, and stop it in order."""
         found = self.cluster.connection
+        # A pause of the host must not end the turn, since a reader would repeat messages.
         settings = ReaderSettings(
-            cluster=found.cluster, addresses=found.addresses, name=name, instance="a", stores=stores
+            cluster=found.cluster,
+            addresses=found.addresses,
+            name=name,
+            instance="a",
+            stores=stores,
+            timeout_s=30,
         )
         reader = make_reader(cls, config)
         stopping, before = asyncio.Event(), self.facts(name).reported_ns

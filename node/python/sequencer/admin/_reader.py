@@ -102,6 +102,8 @@ class ReaderAdmin:
             )
         if position < leader.retention.floor:
             self._check_stores(leader, reader.status, position)
+        elif 0 < position == leader.retention.floor < commit:
+            position = self._first_frame(leader)
         elif position not in (0, commit):
             try:
                 self._admin.log.find(position, lambda _: True)
@@ -117,7 +119,8 @@ class ReaderAdmin:
         A projection first deletes all its rows. Any other reader repeats its effects, such as e-mails.
 
         Args:
-            position: Becomes the reader's start. By default, the reader begins at its present start.
+            position: Becomes the reader's start. By default, the reader begins at its present start. The trim floor
+                stands for the first frame from there on.
 
         Raises:
             FailedError: As for `check_rebuild`. Nothing was changed.
@@ -191,12 +194,16 @@ class ReaderAdmin:
             why = f"no store has the log from {position} to there. `sequencer backup status` shows what they have."
         else:
             return
-        # The floor may lie within a frame.
-        first = self._admin.log.find(leader.positions.start, lambda frame: frame.at >= floor).at
+        first = self._first_frame(leader)
         raise FailedError(
             f"Nothing was changed: the nodes have the log only from position {first} on, and {why} To do without the "
             f"older messages, run {self._command('rebuild', f' --from {first}')}."
         )
+
+    def _first_frame(self, leader: NodeStatus) -> Position:
+        """Return the first frame that no trim has released. The floor may lie within a frame."""
+        floor = leader.retention.floor
+        return self._admin.log.find(leader.positions.start, lambda frame: frame.at >= floor).at
 
     def _is_stored(self, position: int, end: int) -> bool:
         # The libraries of the stores load slowly.

@@ -226,11 +226,13 @@ class Deliverer:
     def _unreadable(self, turn: Turn, error: SubscriptionEndedError) -> StopReading:
         if error.reason != "trimmed":
             return lost_history(self._reader, turn.facts, turn.cursor)
+        # A node may still have some log below the floor, but the leader admits no rebuild from there.
+        first = max(error.position, turn.facts.floor)
         return StopReading(
             f"The reader needs the log from position {turn.cursor} on, but the nodes have it only from "
-            f"{error.position} on, and no store gave it the rest. Give the reader the stores of the cluster with "
+            f"{first} on, and no store gave it the rest. Give the reader the stores of the cluster with "
             f"--store. To do without the older messages, run `sequencer reader rebuild {turn.settings.name} --from "
-            f"{error.position}`."
+            f"{first}`."
         )
 
 

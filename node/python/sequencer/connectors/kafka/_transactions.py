@@ -254,7 +254,7 @@ class Transactions(Connection):
             assert self._checkpoint is not None  # noqa: S101  # it has the known ids
             raise StopReading(
                 f"Topic {lost[0]} was deleted and created again, so it lacks records that this sink has written. Run "
-                f"`sequencer reader rebuild {self._name}` to write all records since its start again, to all its topics, or add "
-                f"`--from {self._checkpoint.position}` to go on without them."
+                f"`sequencer reader rebuild {self._name}` to write all records since its start again, to all its "
+                f"topics, or add `--from {self._checkpoint.position}` to go on without them."
             )
         return ids
