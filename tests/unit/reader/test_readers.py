@@ -1,6 +1,7 @@
 """Readers and sinks on a `MemoryLog`: deliveries, keys, failures, and the errors for invalid classes and settings."""
 
 import asyncio
+import sqlite3
 
 import msgspec
 import pytest
@@ -181,3 +182,46 @@ def test_a_configuration_takes_variables_and_refuses_what_it_would_ignore(monkey
 def test_a_damaged_checkpoint_stops_the_sink():
     with pytest.raises(StopReading, match="checkpoint is damaged"):
         Checkpoint.from_text('{"position": 8}')
+
+
+class Database(Reader):
+    """Its connection works only in the thread that has opened it."""
+
+    def open(self):
+        self.connection, self.is_closed = sqlite3.connect(":memory:"), False
+
+    @handles(Part)
+    def note(self, part, delivery):
+        # Only a thread without a running event loop may do this.
+        self.last = asyncio.run(
+            asyncio.sleep(0, self.connection.execute("SELECT ?", [part.number]).fetchone())
+        )
+
+    def close(self):
+        self.connection.close()
+        self.is_closed = True
+
+
+def test_all_plain_methods_share_one_thread_without_an_event_loop(log):
+    log.read(database := Database())
+    log.publish(Split(3))
+    assert (database.last, database.is_closed) == ((2,), True)
+
+
+def test_a_connection_from_the_event_loop_fails_in_a_plain_handler_as_in_the_host(log):
+    class Mixed(Database):
+        async def open(self):
+            super().open()
+
+        async def close(self):
+            super().close()
+
+    log.read(Mixed())
+    with pytest.raises(sqlite3.ProgrammingError, match="same thread"):
+        log.publish(Split(1))
+
+
+def test_a_stop_iteration_is_a_failure_and_no_timeout(log):
+    log.read(type("Empty", (Reader,), {"note": handles(Part)(lambda self, part, delivery: next(iter(())))})())
+    with pytest.raises(RuntimeError, match="StopIteration"):
+        log.publish(Split(1))

@@ -61,10 +61,17 @@ def handles(
     return marker  # type: ignore[no-any-return]  # the same mark as for state machines, with other types
 
 
+def _async_or_plain(method: Callable[[R], object]) -> Callable[[R], Any]:
+    """Let type checkers accept an override with or without `async`."""
+    return method
+
+
 class Reader:
     """Base class of a reader, which causes each effect at least once. Mark its methods with `handles`.
 
-    The host calls one handler at a time, in the order of the log. A handler that is no coroutine runs in a thread.
+    The host calls one handler at a time, in the order of the log. The handlers, `open` and `close` may be coroutines;
+    all plain ones run in the same thread.
+
     After a crash, the messages of the last moments are delivered again, so pass `Delivery.key` to the receiver.
 
     If a handler raises `Retry` or `OSError`, or takes too long, the host repeats it until it succeeds. After any other
@@ -93,9 +100,11 @@ class Reader:
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # each class has its own type
         self.config = config
 
+    @_async_or_plain
     async def open(self) -> None:
         """Prepare for messages, for example connect. Called at the activation, and after each failure."""
 
+    @_async_or_plain
     async def close(self) -> None:
         """Release what `open` has taken. Called after each failure, also of `open`, and when the role ends."""
 

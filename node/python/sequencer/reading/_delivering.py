@@ -11,16 +11,15 @@ A reader without a target keeps its checkpoint in the cursor record, so it repea
 
 import asyncio
 import contextlib
-import inspect
 import logging
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
 from sequencer._anchors import Anchor
-from sequencer._threads import DaemonThreads
 from sequencer.client import Batch
 from sequencer.errors import SubscriptionEndedError, UndecodableError
 from sequencer.reader import Checkpoint, EffectRefused, Reader, Sink, StopReading
+from sequencer.reader.calling import Caller
 from sequencer.reader.dispatch import Dispatcher, Pass
 from sequencer.reading._backlog import Backlog
 from sequencer.reading._resume import lost_history, resume, with_schemas
@@ -53,11 +52,10 @@ class Deliverer:
         MisuseError: The reader is invalid.
     """
 
-    def __init__(self, reader: Reader) -> None:
-        self._reader = reader
+    def __init__(self, reader: Reader, call: Caller) -> None:
+        self._reader, self._call = reader, call
         self._sink = reader if isinstance(reader, Sink) else None
         self.dispatcher = Dispatcher(reader)
-        self._thread = DaemonThreads("handlers", 1)
         self._narrowed = 0, 0
         """Position up to which the search for a refused message goes on, and the size of its transactions."""
         self._failures = 0, 0
@@ -85,7 +83,7 @@ class Deliverer:
             stored = Checkpoint.from_text(turn.data) if turn.data else None
         else:
             async with asyncio.timeout(reader.timeout_s):
-                stored = await sink.read_checkpoint()
+                stored = await self._call(sink.read_checkpoint)
         await turn.confirm()
         cluster = turn.settings.cluster
         checkpoint, clears = resume(
@@ -102,7 +100,7 @@ class Deliverer:
                 raise self._unreadable(turn, error) from error
         if sink is not None:
             async with asyncio.timeout(reader.timeout_s):
-                await sink.commit([], stored, checkpoint, clear=clears)
+                await self._call(sink.commit, [], stored, checkpoint, clear=clears)
         is_first = not turn.facts.data
         turn.cursor, turn.data = Position(checkpoint.position), checkpoint.to_text().encode()
         if is_first:
@@ -167,7 +165,7 @@ class Deliverer:
         if sink is not None:
             try:
                 async with asyncio.timeout(sink.timeout_s):
-                    await sink.commit(sink.effects, checkpoint, new)
+                    await self._call(sink.commit, sink.effects, checkpoint, new)
             except StopReading:
                 raise
             except Exception as error:
@@ -182,13 +180,7 @@ class Deliverer:
             return
         for handler, message, delivery in run.calls(inputs):
             async with asyncio.timeout(self._reader.timeout_s):
-                if inspect.iscoroutinefunction(handler):
-                    result = handler(message, delivery)
-                else:
-                    result = await asyncio.wrap_future(self._thread.submit(handler, message, delivery))
-                # A decorator may hide a coroutine in a plain function.
-                if inspect.isawaitable(result):
-                    await result
+                await self._call(handler, message, delivery)
 
     async def _blame(self, turn: Turn, failure: _Failed) -> None:
         """Narrow a failure down to one message, and stop there if it keeps failing."""

@@ -18,6 +18,7 @@ from sequencer.environment import SYSTEM
 from sequencer.errors import ConfigError, FencedError, RejectedError, RetryableError, SequencerError
 from sequencer.gateway._member import TIMEOUT_REFUSAL
 from sequencer.reader import Reader
+from sequencer.reader.calling import Caller
 from sequencer.reader.dispatch import handlers_of
 from sequencer.reading._delivering import Deliverer
 from sequencer.reading._settings import ReaderSettings
@@ -48,7 +49,8 @@ class ReaderHost:
     def __init__(self, settings: ReaderSettings, reader: Reader, client: Client | None = None) -> None:
         self.settings, self.reader = settings, reader
         reader.name, reader.directory = settings.name, settings.state
-        self._attempt = reader.run if isinstance(reader, Source) else Deliverer(reader).attempt
+        self._call = Caller()
+        self._attempt = reader.run if isinstance(reader, Source) else Deliverer(reader, self._call).attempt
         self._client = client or Client(
             settings.addresses,
             cluster=settings.cluster,
@@ -123,7 +125,7 @@ class ReaderHost:
         group = reader_group(part.name)
         declaring = asyncio.create_task(declare(self._client, part, group=group, role_epoch=facts.role_epoch))
         try:
-            await _until_one_ends(turn.keep(), turn.work(self.reader, self._attempt))
+            await _until_one_ends(turn.keep(), turn.work(self.reader, self._call, self._attempt))
         finally:
             declaring.cancel()
             self.state, self.turn = "warm", None

@@ -22,6 +22,7 @@ from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.errors import NotActiveError, RejectedError, SequencerError
 from sequencer.reader import CheckpointMoved, EffectRefused, Reader, Retry, StopReading
+from sequencer.reader.calling import Caller
 from sequencer.reading._settings import ReaderSettings
 from sequencer.types import Position
 
@@ -172,17 +173,17 @@ class Turn:
                 await self.store()
             await asyncio.sleep(POLL_S)
 
-    async def work(self, reader: Reader, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
+    async def work(self, reader: Reader, call: Caller, attempt: "Callable[[Turn], Awaitable[None]]") -> None:
         """Run attempts, until the turn is over."""
         while True:
             self._obeying = self.facts.ordered
             try:
                 try:
                     async with asyncio.timeout(reader.timeout_s):
-                        await reader.open()
+                        await call(reader.open)
                     await attempt(self)
                 finally:
-                    await _close(reader)
+                    await _close(reader, call)
             except TurnOver:
                 raise
             except StopReading as stop:
@@ -272,7 +273,7 @@ def _cut(text: str) -> str:
     return text.encode(errors="replace")[:_PROBLEM_BYTES_MAX].decode(errors="ignore")
 
 
-async def _close(reader: Reader) -> None:
+async def _close(reader: Reader, call: Caller) -> None:
     with contextlib.suppress(Exception):
         async with asyncio.timeout(reader.timeout_s):
-            await reader.close()
+            await call(reader.close)

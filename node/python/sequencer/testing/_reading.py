@@ -1,11 +1,11 @@
 """Delivers the messages of a `MemoryLog` to a reader."""
 
 import asyncio
-import inspect
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from sequencer.reader import Checkpoint, Reader, Sink
+from sequencer.reader.calling import Caller
 from sequencer.reader.dispatch import Dispatcher
 from sequencer.state_machine import Input
 
@@ -24,7 +24,7 @@ class TestedReader:
     def __init__(self, reader: Reader, inputs: Sequence[Input]) -> None:
         self.reader = reader
         reader.name = reader.name or type(reader).__name__.lower()
-        self._dispatcher = Dispatcher(reader)
+        self._dispatcher, self._call = Dispatcher(reader), Caller()
         self._inputs = inputs
         start = 0 if reader.start == "beginning" else inputs[-1][1]
         self._first = self._checkpoint = Checkpoint(cluster=_CLUSTER, position=start, token=1, since=start)
@@ -64,17 +64,17 @@ class TestedReader:
     async def _deliver(self, due: list[Input]) -> None:
         reader = self.reader
         try:
-            await reader.open()
+            await self._call(reader.open)
             if isinstance(reader, Sink):
-                stored = await reader.read_checkpoint()
+                stored = await self._call(reader.read_checkpoint)
                 if stored is None or self._clears:
-                    await reader.commit([], stored, self._checkpoint, clear=self._clears)
+                    await self._call(reader.commit, [], stored, self._checkpoint, clear=self._clears)
                     stored, self._clears = self._checkpoint, False
                 self._stored = stored
             for item in due:
                 await self._deliver_one(item)
         finally:
-            await reader.close()
+            await self._call(reader.close)
 
     async def _deliver_one(self, item: Input) -> None:
         reader, run = self.reader, self._dispatcher.pass_from(self._checkpoint, self._skips)
@@ -83,10 +83,11 @@ class TestedReader:
         for handler, message, delivery in run.calls([item]):
             if isinstance(reader, Sink):
                 reader.delivery = delivery
-            if inspect.isawaitable(result := handler(message, delivery)):
-                await result
+                handler(message, delivery)
+            else:
+                await self._call(handler, message, delivery)
         new = run.after(item[:3])
         if isinstance(reader, Sink):
-            await reader.commit(reader.effects, self._stored, new)
+            await self._call(reader.commit, reader.effects, self._stored, new)
             self._stored = new
         self._checkpoint = new

@@ -1,0 +1,73 @@
+"""Calls the methods of a reader, in the same way for the host and for `MemoryLog`."""
+
+import asyncio
+import inspect
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from queue import SimpleQueue
+from typing import Any, Final, TypeAlias
+
+from sequencer._stop_requests import EXECUTOR_THREAD
+
+_NAME: Final = "handlers"
+_Calls: TypeAlias = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
+
+
+class Caller:
+    """Runs coroutines in the event loop, and all plain methods one after another in the same thread.
+
+    The thread lasts as long as this object, because a connection such as that of `sqlite3` is bound to its thread. A
+    method that hangs does not keep the process alive.
+    """
+
+    def __init__(self) -> None:
+        self._calls: _Calls | None = None
+
+    async def __call__(self, method: Callable[..., Any], *args: object, **kwargs: object) -> Any:  # noqa: ANN401  # the user's
+        """Call a method, and return its result."""
+        call = partial(method, *args, **kwargs)
+        if inspect.iscoroutinefunction(method):
+            return await call()
+        if self._calls is None:
+            calls: _Calls = SimpleQueue()
+            threading.Thread(target=_work, args=[calls], name=_NAME, daemon=True).start()
+            weakref.finalize(self, calls.put, None)
+            self._calls = calls
+        future: Future[Any] = Future()
+        self._calls.put((future, call))
+        result = await asyncio.wrap_future(future)
+        # A decorator may hide a coroutine in a plain function.
+        return await result if inspect.isawaitable(result) else result
+
+
+def _work(calls: _Calls) -> None:
+    while (task := calls.get()) is not None:
+        _run(*task)
+        # The reader may refer to its caller, whose end this thread waits for.
+        del task
+
+
+def _run(future: Future[Any], call: Callable[[], object]) -> None:
+    if future.set_running_or_notify_cancel():
+        try:
+            future.set_result(_as_executor(call))
+        except BaseException as error:  # noqa: BLE001  # the caller gets it
+            future.set_exception(error)
+
+
+def _as_executor(call: Callable[[], object]) -> object:
+    """Call a method under the name that makes the process skip its cleanup at the exit. An idle thread need not."""
+    thread = threading.current_thread()
+    thread.name = EXECUTOR_THREAD + _NAME
+    try:
+        return call()
+    except StopIteration as error:
+        # A future of asyncio refuses this exception, and would never end.
+        raise RuntimeError("the method has raised StopIteration").with_traceback(
+            error.__traceback__
+        ) from error
+    finally:
+        thread.name = _NAME
