@@ -105,3 +105,8 @@ def test_a_project_is_run_shown_and_reloaded(tmp_path, monkeypatch):
         shows("Version 3 of cash answers")
         assert [one.name for one in Path(".sequencer").glob("cash-*.log")] == ["cash-21.log"]
         assert not list(Path(".sequencer/store").rglob("*-v[12]*"))
+
+        # Only the catalogue knows the class of the logged output.
+        save("msgs.py", MESSAGES.replace("202)\nclass Held", "204)\nclass Kept"))
+        save("cash.py", CASH.replace("Held", "Kept"))
+        shows("Held (schema 202 version 1)")

@@ -71,9 +71,11 @@ class Decoding:
             return None
 
     def read(self, schema_id: int, schema_version: int, payload: bytes) -> Answer:
-        """Decode a payload."""
+        """Decode a payload. The result has the fields of the payload, even if its class has more or fewer."""
         known = self._classes.get((schema_id, schema_version))
         fields = None if known is None else _fields(payload, known)
+        if fields is not None:
+            fields = _as_sent(fields, self.leaves(schema_id, schema_version, payload) or ())
         return Answer(
             schema_id=schema_id,
             schema_version=schema_version,
@@ -89,6 +91,23 @@ def _fields(payload: bytes, known: type[msgspec.Struct] | None) -> dict[str, str
         return dict(_flatten(value, ""))
     except _UNREADABLE:
         return None
+
+
+def _as_sent(fields: dict[str, str], leaves: Sequence[Leaf]) -> dict[str, str]:
+    """Drop the defaults that a class has added, and add the values that it has ignored."""
+    sent = {path for leaf in leaves for path in _outwards(leaf.path)}
+    found = {path: text for path, text in fields.items() if path in sent}
+    for leaf in leaves:
+        if found.keys().isdisjoint(_outwards(leaf.path)):
+            found.update(_flatten(msgspec.msgpack.decode(leaf.value), leaf.path))
+    return found
+
+
+def _outwards(path: str) -> Iterator[str]:
+    """Yield a path, and those of the values that contain it."""
+    while path:
+        yield path
+        path = path.rpartition(".")[0]
 
 
 def _leaves(found: object, typed: object, path: str, keys: tuple[str, ...]) -> Iterator[Leaf]:

@@ -15,11 +15,15 @@ from pathlib import Path
 import msgspec
 
 from sequencer._printable import printable
+from sequencer.canary.decoding import Decoding
+from sequencer.canary.differences import Answer
+from sequencer.catalogue.decoding import CatalogueTypes
 from sequencer.errors import FailedError, SequencerError
 from sequencer.local.code import CodeRecord, digest_of
 from sequencer.local.project import is_own
 from sequencer.replay import RecordedLog, Replayer, ShadowReport
 from sequencer.replay._native_replay import AnyKernel
+from sequencer.replay.catalogues import catalogue_on_disk
 from sequencer.service import load_machines
 from sequencer.service.machine_loader import client_schemas_of, default_name, input_names, python_machines
 from sequencer.state_machine.inputs import BadInputPolicy, BadInputReason
@@ -66,7 +70,25 @@ def check(
     shadow = replayer.run(log, on_end=kernels.append).shadow if is_known else None
     if kernels and kernels[0].stopped is not None:
         raise FailedError(f"In a replay, {kernels[0].stopped}.")
+    if shadow is not None and shadow.differences:
+        # The code may run even if the names cannot be read.
+        with contextlib.suppress(SequencerError):
+            types = CatalogueTypes(catalogue_on_disk(data))
+            named = [
+                msgspec.structs.replace(one, input=_named(one.input, types), logged=_named(one.logged, types))
+                for one in shadow.differences
+            ]
+            shadow = msgspec.structs.replace(shadow, differences=named)
     return record, shadow, start, _describe_skipped(kernels[0], names) if kernels else ""
+
+
+def _named(answer: Answer | None, types: CatalogueTypes) -> Answer | None:
+    """Decode a message with the class in the catalogue, if the code has none that reads it."""
+    if answer is None or answer.name is not None:
+        return answer
+    key = answer.schema_id, answer.schema_version
+    found = types.decode(*key, answer.payload)
+    return answer if found is None else Decoding((), {key: type(found)}).read(*key, answer.payload)
 
 
 def _describe_skipped(kernel: AnyKernel, names: Mapping[int, str]) -> str:
