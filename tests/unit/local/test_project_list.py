@@ -16,8 +16,9 @@ from sequencer.cli.app import run
 from sequencer.cli.exits import ExitCode
 from sequencer.errors import ConfigError, RejectedError
 from sequencer.gateway._settings import group_id
-from sequencer.local._dev_edges import GatewaySupervisor, why_inactive
+from sequencer.local._dev_edges import GatewaySupervisor
 from sequencer.local._imports import imported_sources, named_modules
+from sequencer.node.reader_health import why_off
 from sequencer.node.status import Restore, Retention
 from sequencer.object_store import ObjectStore
 from sequencer.state_machine import MisuseError
@@ -228,7 +229,7 @@ def test_outputs_are_followed_through_variables():
 @pytest.mark.parametrize(("mode", "can_activate"), [("copy", True), ("drill", False)])
 def test_dev_advises_an_activation_only_where_it_works(mode, can_activate):
     retention = Retention(restores=(Restore(ancestor="a", position=8, start=16, mode=mode),))
-    assert ("backup activate --dir dr" in why_inactive(retention, Path("dr"))) == can_activate
+    assert ("backup activate --dir dr" in why_off(retention, " --dir dr")[1]) == can_activate
 
 
 def test_a_gateway_with_new_code_finds_no_stored_snapshot(shop):

@@ -8,7 +8,6 @@ from sequencer.errors import ConfigError
 from sequencer.types import Position
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND: Final = timedelta(microseconds=1)
 
 
 class LogPoint(NamedTuple):
@@ -39,16 +38,17 @@ class LogPoint(NamedTuple):
             ) from None
         if time.tzinfo is None:
             raise ConfigError(f"{text!r} has no time zone. For UTC, write {time.isoformat()}Z.", path="point")
+        # The SDK loads slowly, and most restores name no time.
+        from sequencer.state_machine.log_time import to_ns
+
         # `datetime` drops the digits behind the microseconds.
         finer = re.search(r"[.,][0-9]{6}([0-9]{1,3})", text)
-        return cls(
-            time_ns=(time - _EPOCH) // _MICROSECOND * 1000 + int(finer[1].ljust(3, "0") if finer else 0)
-        )
+        return cls(time_ns=to_ns(time) + int(finer[1].ljust(3, "0") if finer else 0))
 
 
 def time_of(time_ns: int) -> datetime:
     """Return the time of a frame, rounded up, so that a restore to that time includes the frame."""
-    return _EPOCH + -(-time_ns // 1000) * _MICROSECOND
+    return _EPOCH + timedelta(microseconds=-(-time_ns // 1000))
 
 
 def write_time(time: datetime) -> str:

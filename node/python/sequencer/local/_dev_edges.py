@@ -27,7 +27,8 @@ from sequencer.local.code import digest_of, remove_bytecode
 from sequencer.local.events import DevEvent, GatewayNotice, ProjectNotice, ProjectNoticeKind
 from sequencer.local.processes import Process, stop_all
 from sequencer.local.project import project_files
-from sequencer.node.status import NodeStatus, Retention
+from sequencer.node.reader_health import why_off
+from sequencer.node.status import NodeStatus
 
 _E = TypeVar("_E", EdgeEntry, ProgramEntry)
 _ACTIVE: Final = re.compile(r'message(=|": ?")active([ "]|$)')
@@ -106,9 +107,8 @@ class EdgeSupervisor(ABC, Generic[_E]):
         """
         must_wait = leader.retention.are_gateways_off and isinstance(self.entry, EdgeEntry)
         if must_wait and not self._must_wait:
-            self._notify(
-                "inactive", f"{self._title('')} {why_inactive(leader.retention, self._cluster.directory)}"
-            )
+            option = directory_option(self._cluster.directory)
+            self._notify("inactive", f"{self._title('')} {' '.join(why_off(leader.retention, option))}")
         self._must_wait = must_wait
         for instance, one in self._processes.items():
             how = one.poll()
@@ -294,15 +294,6 @@ class ProgramSupervisor(EdgeSupervisor[ProgramEntry]):
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         self._notify("program_ended", text, process.pid)
-
-
-def why_inactive(retention: Retention, directory: Path) -> str:
-    """Return the rest of a sentence about a gateway or reader that the cluster keeps inactive."""
-    if retention.is_replaced:
-        return "does not run, because this cluster is closed. Run it with the cluster that replaces this one."
-    if any(one.mode == "drill" for one in retention.restores):
-        return "does not run in a drill. Restore a copy or a replacement to run it."
-    return f"waits, because this cluster is a copy. To start it: sequencer backup activate{directory_option(directory)}"
 
 
 def _content(file: str) -> bytes:

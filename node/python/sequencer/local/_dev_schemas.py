@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from sequencer._project import PROJECT_FILE
-from sequencer.catalogue.values import Catalogue, Owner
+from sequencer.catalogue.values import Catalogue
 from sequencer.errors import RejectedError
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._dev_service import ServiceSupervisor, directory_option
@@ -31,11 +31,9 @@ class SchemaKeeper:
         self._cluster, self._options, self._report = cluster, options, report
         self._basis: object = None
         self._chosen: dict[str, list[int]] = {}
-        self._taken: dict[int, str] = {}
-        """Class names of the outputs whose schemas have another owner."""
-        self._refused: set[int] = set()
-        """Taken schemas whose release the leader has refused."""
-        self._owners: dict[int, Owner] = {}
+        self._taken: dict[int, bool] = {}
+        """The outputs whose schemas have another owner, and whether the leader has refused their release."""
+        self._owners: set[tuple[int, int | None]] = set()
         self._release_due_s = 0.0
         self._said: set[str] = set()
 
@@ -46,7 +44,7 @@ class SchemaKeeper:
 
     def blocks(self, service: ServiceSupervisor) -> bool:
         """Return whether the developer has to take one of a service's outputs from its owner."""
-        return not self._refused.isdisjoint(service.code.outputs or ())
+        return any(map(self._taken.get, service.code.outputs or ()))
 
     def settle(self, services: Sequence[ServiceSupervisor]) -> dict[str, list[int]]:
         """Take the next steps, and return the client schemas of each service whose code is known.
@@ -74,7 +72,7 @@ class SchemaKeeper:
         files = project_files(file for one in services.values() for file in one.code.files)
         choices = choose_client_schemas(uses, emitters(files))
         self._chosen = {name: one.chosen for name, one in choices.items()}
-        self._taken, self._refused = {}, set()
+        self._taken = {}
         proved = {schema for schema, owner in owners.items() if owner.service is not None}
         free = {schema for chosen in self._chosen.values() for schema in chosen}
         for name, use in uses.items():
@@ -82,49 +80,54 @@ class SchemaKeeper:
             if is_whole:
                 self._explain(services[name], choices[name], proved)
             doubtful = choices[name].doubtful.keys() - proved - free
-            self._taken |= {schema: use.inputs[schema] for schema in doubtful if schema in owners}
+            self._taken |= dict.fromkeys(doubtful & owners.keys(), False)
             for schema in use.outputs.keys() & owners.keys():
                 if owners[schema].service != service_id(name):
-                    self._taken[schema] = use.outputs[schema]
+                    self._taken[schema] = False
 
     def _read_catalogue(self, services: Iterable[ServiceSupervisor]) -> Catalogue:
-        """Read the catalogue. Replicas that have kept ending get another try if a schema has lost its owner."""
+        """Read the catalogue. Replicas that have kept ending get another try if a schema has left its owner."""
         catalogue = self._cluster.admin.schemas.catalogue()
-        before, self._owners = self._owners, catalogue.owners
-        if before.keys() - self._owners.keys():
+        before, self._owners = (
+            self._owners,
+            {(schema, one.service) for schema, one in catalogue.owners.items()},
+        )
+        if before - self._owners:
             for one in services:
                 one.start_again_if_given_up()
         return catalogue
 
     def _release(self, services: Sequence[ServiceSupervisor]) -> None:
         catalogue = self._read_catalogue(services)
-        for schema, message in list(self._taken.items()):
-            emitting = [one for one in services if schema in (one.code.outputs or ())]
-            owner = catalogue.owner_name(schema)
+        names = {
+            schema: name for one in services for schema, name in (one.code.inputs | dict(one.outputs)).items()
+        }
+        for schema, is_refused in list(self._taken.items()):
+            message = f"{names.get(schema, 'A message')} (schema {schema})"
+            emitting = [service_id(one.code.name) for one in services if schema in (one.code.outputs or ())]
+            owner = catalogue.owners[schema].service if schema in catalogue.owners else None
             try:
-                if [owner] != [f"service {one.code.name}" for one in emitting]:
+                if [owner] != emitting:
                     self._cluster.admin.schemas.release(schema)
             except RejectedError as error:
                 is_in_use = error.kind == "schema_in_use"
                 # Its owner may be about to restart without it.
-                if schema in self._refused or (is_in_use and not all(one.is_steady for one in services)):
+                if is_refused or (is_in_use and not all(one.is_steady for one in services)):
                     continue
-                text = f"{message} (schema {schema}) belongs to {owner}, so another service cannot emit it: {error}"
-                kind, _, name = (owner or "").partition(" ")
-                if kind == "service" and all(one.code.name != name for one in services):
+                text = f"{message} belongs to {catalogue.owner_name(schema)}, so another service cannot emit it: "
+                text += str(error)
+                name = catalogue.services.get(owner or 0)
+                if name is not None and all(one.code.name != name for one in services):
                     command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
                     text += f"\nIf {name} is no longer needed, delete it, and do not use its name again: {command}"
                 self._report(ProjectNotice(kind="not_released", text=text))
                 if is_in_use and emitting:
-                    self._refused.add(schema)
+                    self._taken[schema] = True
                     continue
             else:
-                text = f"{message} (schema {schema}) was released, so that the service that emits it gets it."
+                text = f"{message} was released, so that the service that emits it gets it."
                 self._report(ProjectNotice(kind="released", text=text))
-                for one in services:
-                    one.start_again_if_given_up()
             del self._taken[schema]
-            self._refused.discard(schema)
 
     def _explain(self, service: ServiceSupervisor, choice: SchemaChoice, proved: set[int]) -> None:
         for schema, why in choice.refused.items():

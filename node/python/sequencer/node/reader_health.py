@@ -66,7 +66,7 @@ def _judge(reader: ReaderStatus, retention: Retention, led_s: float) -> ReaderHe
         return ReaderHealth(name=name, state=state, behind_s=behind_s, verdict=verdict, status=reader)
 
     if reader.is_off:
-        return found(_off(name, retention))
+        return found(_verdict(VerdictKind.READER_OFF, name, *why_off(retention), is_critical=False))
     if not reader.holder_name:
         since_ns = max(reader.vacant_ns, 0 if reader.reported_ns else reader.ordered_ns)
         if reader.instances or min(led_s, (reader.now_ns - since_ns) / 1e9) < _CHANGE_S:
@@ -95,20 +95,20 @@ def _verdict(
     )
 
 
-def _off(name: str, retention: Retention) -> PerformanceVerdict:
+def why_off(retention: Retention, command_options: str = "") -> tuple[str, str]:
+    """Return the rest of a sentence about a gateway or reader that the cluster keeps inactive, and the advice."""
     if retention.is_replaced:
-        text, advice = (
+        return (
             "does not run, because this cluster is closed.",
             "Run it with the cluster that replaces this one.",
         )
-    elif any(one.mode == "drill" for one in retention.restores):
-        text, advice = "does not run in a drill.", "Restore a copy or a replacement to run it."
-    else:
-        text = "waits until this copy is activated."
-        advice = (
-            "If the original cluster no longer acts on the same targets, run `sequencer backup activate`."
-        )
-    return _verdict(VerdictKind.READER_OFF, name, text, advice, is_critical=False)
+    if any(one.mode == "drill" for one in retention.restores):
+        return "does not run in a drill.", "Restore a copy or a replacement to run it."
+    return (
+        "waits until this copy is activated.",
+        "If the original cluster no longer acts on the same targets, run "
+        f"`sequencer backup activate{command_options}`.",
+    )
 
 
 def _absent(reader: ReaderStatus) -> PerformanceVerdict:

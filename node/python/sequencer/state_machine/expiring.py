@@ -16,14 +16,13 @@ from typing import Generic, Protocol, Self, TypeVar
 import msgspec
 
 from sequencer.state_machine._errors import MisuseError
-from sequencer.state_machine.log_time import to_ns
+from sequencer.state_machine.log_time import duration_ns, to_ns
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 _FREED_MAX = 8
 """Entries that one `put` frees at most. This bounds its time after a pause, and still shrinks the map."""
-_MICROSECOND = timedelta(microseconds=1)
 _END_MAX_NS = 2**63 - 1
 
 
@@ -76,7 +75,7 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
             MisuseError: `keep` is not a positive `timedelta`.
         """
         wished: object = keep
-        if not isinstance(wished, timedelta) or keep < _MICROSECOND:
+        if not isinstance(wished, timedelta) or keep < timedelta.resolution:
             text = f"`keep` must be a positive timedelta, such as timedelta(days=1), not {keep!r}"
             raise MisuseError(text, path="ExpiringMap.put")
         now_ns, entries, ends_ns = ctx.time_ns, self._entries, self._ends_ns
@@ -87,7 +86,7 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
             # The key may have been removed, or put again with a later end.
             if (entry := entries.get(oldest := self._keys.popleft())) is not None and entry[0] <= now_ns:
                 del entries[oldest]
-        end_ns = min(now_ns + keep // _MICROSECOND * 1000, _END_MAX_NS)
+        end_ns = min(now_ns + duration_ns(keep), _END_MAX_NS)
         entries.pop(key, None)
         entries[key] = end_ns, value
         self._keys.append(key)

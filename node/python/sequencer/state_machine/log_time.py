@@ -13,4 +13,9 @@ def to_datetime(time_ns: int) -> datetime:
 
 def to_ns(time: datetime) -> int:
     """Convert a time that has a time zone."""
-    return (time - _EPOCH) // _MICROSECOND * 1000
+    return duration_ns(time - _EPOCH)
+
+
+def duration_ns(duration: timedelta) -> int:
+    """Convert a duration."""
+    return duration // _MICROSECOND * 1000

@@ -8,14 +8,13 @@ import ast
 import contextlib
 import inspect
 import os
-import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 
 from sequencer.errors import ConfigError
 from sequencer.state_machine.messages import is_message, schema_of
 
-_SENDING = re.compile(r"\b(?:emit|publish|Reject)\(\s*([\w.]+)\(")
+_SENDING = frozenset({"emit", "publish", "Reject"})
 
 
 def sent_schemas(classes: Iterable[type], *, follows_variables: bool = True) -> dict[int, str]:
@@ -29,14 +28,13 @@ def sent_schemas(classes: Iterable[type], *, follows_variables: bool = True) -> 
                     found[schema_of(command, command.__name__).schema_id] = command.__name__
     for owner in (base for one in classes for base in one.__mro__):
         # Built-in classes have no source.
-        with contextlib.suppress(OSError, TypeError):
-            names = _SENDING.findall(source := inspect.getsource(owner))
+        with contextlib.suppress(OSError, TypeError, SyntaxError, RecursionError):
+            source = inspect.getsource(owner)
+            # The class may be indented.
+            tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
+            names = [ast.unparse(one.func) for one in _sent_values(tree) if isinstance(one, ast.Call)]
             if follows_variables and not owner.__module__.startswith("sequencer."):
-                with contextlib.suppress(SyntaxError, RecursionError):
-                    # The class may be indented.
-                    _follow(
-                        ast.parse(f"if True:\n{source}" if source[0].isspace() else source).body, {}, names
-                    )
+                _follow(tree.body, {}, names)
             for name in names:
                 value: object = sys.modules.get(owner.__module__)
                 for part in name.split("."):
@@ -58,6 +56,16 @@ def shared_outputs(services: Mapping[str, Mapping[int, str]]) -> dict[str, str]:
     }
 
 
+def _sent_values(tree: ast.AST) -> Iterator[ast.expr]:
+    """Yield the first argument of each call that sends a message."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.Call(func=ast.Attribute(attr=name) | ast.Name(id=name), args=[first, *_]) if (
+                name in _SENDING
+            ):
+                yield first
+
+
 def _follow(block: list[ast.stmt], held: dict[str, list[str]], sent: list[str]) -> dict[str, list[str]]:
     """Add the classes that a block sends to `sent`. `held` and the result are the classes in each variable."""
     for statement in block:
@@ -72,13 +80,7 @@ def _follow(block: list[ast.stmt], held: dict[str, list[str]], sent: list[str]) 
                     for name in one
                 }
             continue
-        for node in ast.walk(statement):
-            match node:
-                case ast.Call(
-                    func=ast.Attribute(attr="emit" | "publish" | "Reject") | ast.Name(id="Reject"),
-                    args=[first, *_],
-                ):
-                    sent += _classes(first, held)
+        sent += [name for value in _sent_values(statement) for name in _classes(value, held)]
         match statement:
             case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
                 held[name] = [*_classes(statement.value, held)]

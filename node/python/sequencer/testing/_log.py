@@ -21,6 +21,7 @@ from sequencer.state_machine import (
 )
 from sequencer.state_machine._machine import START
 from sequencer.state_machine.inputs import CAUSE, SCHEMA_ID, SOURCE_ID
+from sequencer.state_machine.log_time import duration_ns
 from sequencer.state_machine.message_check import encode_checked
 from sequencer.state_machine.messages import message_classes
 from sequencer.state_machine.query_failures import read_failure
@@ -381,11 +382,7 @@ class MemoryLog(MemoryLeader):
             RejectedError: Timers are due at more than 200,000 times on the way.
             As `publish`.
         """
-        step_ns = ns + (
-            seconds // timedelta(microseconds=1) * 1000
-            if isinstance(seconds, timedelta)
-            else round(seconds * NS_PER_S)
-        )
+        step_ns = ns + (duration_ns(seconds) if isinstance(seconds, timedelta) else round(seconds * NS_PER_S))
         if step_ns < 0:
             raise ValueError(f"the clock of a log cannot go back: {step_ns} ns")
         if step_ns and not jump:

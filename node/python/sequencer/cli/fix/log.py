@@ -3,7 +3,7 @@
 import re
 from collections import deque
 from collections.abc import Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -18,7 +18,6 @@ from sequencer.cli.output import Output, OutputOption, print_json, print_note, p
 if TYPE_CHECKING:
     from sequencer.fix import LoggedMessage
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _LAST = 100
 _FIX_TIME = re.compile(r"(\d{4})(\d\d)(\d\d)-(\d\d:[\d:.]+)")
 
@@ -137,7 +136,10 @@ def log(
 
 
 def _line(message: "LoggedMessage") -> str:
-    time = _EPOCH + timedelta(microseconds=message.time_ns // 1000)
+    # The SDK loads slowly, and other commands do not need it.
+    from sequencer.state_machine.log_time import to_datetime
+
+    time = to_datetime(message.time_ns)
     when = time.strftime("%Y-%m-%dT%H:%M:%S.%fZ") if message.time_ns else "-"
     # A bar within a value must not pass for the end of a field.
     text = printable(message.text.replace("|", "\\u007c").replace("\x01", "|"))
@@ -158,4 +160,6 @@ def _time_ns(text: str | None, flag: str) -> int | None:
         raise typer.BadParameter(
             f"{text!r} has no time zone. For UTC, write {time.isoformat()}Z.", param_hint=[flag]
         )
-    return min(max(0, (time - _EPOCH) // timedelta(microseconds=1) * 1000), 2**63 - 1)
+    from sequencer.state_machine.log_time import to_ns
+
+    return min(max(0, to_ns(time)), 2**63 - 1)
