@@ -167,3 +167,27 @@ ARRAY = {"array_like": True}
 )
 def test_a_change_is_compatible_or_names_its_field(written, read, expected):
     assert next((f"{one.field} {one.text}" for one in differences(written, read)), None) == expected
+
+
+def tagged(name, tag):
+    return msgspec.defstruct(name, [("cents", int)], tag=tag)
+
+
+SIZE, ENTRY = enum.IntEnum("Size", "SMALL LARGE"), tagged("Credit", "c") | tagged("Debit", "d")
+
+
+@pytest.mark.parametrize(
+    ("written", "read", "says"),
+    [
+        (SIZE, enum.IntEnum("Size", "LARGE SMALL"), "1 for SMALL, but read as LARGE"),
+        (list[SIZE], list[enum.IntEnum("Size", "TINY SMALL LARGE") | None], "1 for SMALL, but read as TINY"),
+        (SIZE, enum.IntEnum("Size", "SMALL BIG HUGE"), None),
+        (ENTRY, tagged("Credit", "d") | tagged("Debit", "c"), "'c' for Credit, but read as Debit"),
+        (ENTRY, tagged("Entry", False), "Credit or Debit, but read without a tag"),
+        (ENTRY, tagged("Credit", "c") | tagged("Charge", "d") | tagged("Fee", "f"), None),
+    ],
+)
+def test_a_value_that_is_decoded_with_another_meaning_is_a_silent_difference(written, read, says):
+    found = differences(*(describe(msgspec.defstruct("M", [("x", one)])) for one in (written, read)))
+    assert all(one.is_silent for one in found)
+    assert found[0].text.endswith(says) if says else not found

@@ -3,10 +3,11 @@
 Invariant: if `differences` finds none, `msgspec` decodes every valid message of the writer as a message of the reader.
 The converse does not hold: a change of type counts even where the bytes happen to fit, such as a date read as text.
 
-Some differences are silent: the payload is decoded, but a value gets lost or lands in another field.
+Some differences are silent: the payload is decoded, but a value gets lost, lands in another field, or
+changes its meaning.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from msgspec import UNSET
@@ -83,13 +84,21 @@ class _Comparison:
     def shapes(self, written: Shape, read: Shape, path: str) -> Iterator[Difference]:
         if read.kind in ("any", "raw"):
             return
+        yield from _swapped(_classes_by_tag(written, self._written), _classes_by_tag(read, self._read), path)
         if written.kind == "union":
             for one in written.of:
                 yield from self.shapes(one, read, path)
+            yield from self._merged(written, read, path)
         elif written.kind in ("enum", "literal"):
             if refused := [repr(one) for one in written.values if not _has_value(read, one)]:
                 yield Difference(
                     path, f"may be {', '.join(refused)}, which {shape_text(read)} does not allow"
+                )
+            for other in read.of if read.kind == "union" else (read,):
+                yield from _swapped(
+                    dict(zip(written.values, written.members, strict=False)),
+                    dict(zip(other.values, other.members, strict=False)),
+                    path,
                 )
         elif (member := self._member_for(written, read)) is None:
             yield Difference(path, f"is written as {shape_text(written)}, but read as {shape_text(read)}")
@@ -104,6 +113,13 @@ class _Comparison:
                 step = {"tuple": f"[{index}]", "dict": ("[key]", "[]")[index % 2]}.get(written.kind, "[]")
                 yield from self.shapes(one, other, path + step)
 
+    def _merged(self, union: Shape, read: Shape, path: str) -> Iterator[Difference]:
+        """Find the classes of a union that a reader without a tag cannot tell apart."""
+        tagged = _classes_by_tag(union, self._written).values()
+        members = {self._member_for(Shape("record", name=name), read) is not None for name in tagged}
+        if len(tagged) > 1 and members == {True} and not _classes_by_tag(read, self._read):
+            yield Difference(path, f"is written as {' or '.join(tagged)}, but read without a tag", True)
+
     def _member_for(self, written: Shape, read: Shape) -> Shape | None:
         """Return the member of a union, or the single type, that `msgspec` would decode the value with."""
         members = read.of if read.kind == "union" else (read,)
@@ -116,6 +132,19 @@ class _Comparison:
         # An enum of ints takes all ints of its union.
         has_ints = any(type(value) is int for one in members for value in one.values)
         return next((one for one in members if (written.kind, one.kind) in _WIDER and not has_ints), None)
+
+
+def _classes_by_tag(shape: Shape, form: Form) -> dict[object, str]:
+    names = [one.name for one in (shape.of if shape.kind == "union" else (shape,)) if one.kind == "record"]
+    return {tag: name for name in names if (tag := form.records[name].tag) is not None}
+
+
+def _swapped(written: Mapping[object, str], read: Mapping[object, str], path: str) -> Iterator[Difference]:
+    """Find values of an enum, or tags, that stand for another member. A name that is only replaced is harmless."""
+    kept = set(written.values()) & set(read.values())
+    for value, name in written.items():
+        if read.get(value, name) != name and kept & {name, read[value]}:
+            yield Difference(path, f"is written as {value!r} for {name}, but read as {read[value]}", True)
 
 
 def _is_chosen(written: Record, read: Record) -> bool:
