@@ -31,7 +31,7 @@ from sequencer_operator.plan.log_facts import (
 _RESTORE_STEP_BYTES = 1 << 41
 """A restored log starts at a multiple of this."""
 _BUSY_SILENCE_NS, _IDLE_SILENCE_NS = 10 * 10**9, 180 * 10**9
-"""Ages from which the leader no longer judges a reader by its report: with work or trouble, and without."""
+"""Ages from which the leader no longer judges a reader by its report: while it works, and otherwise."""
 
 
 def node_facts(status: JsonObject) -> NodeFacts:
@@ -95,7 +95,7 @@ def _slowness(found: JsonObject) -> Slowness:
 
 def _logged_reader(found: JsonObject) -> LoggedReader:
     reported_ns = int(found["reported_ns"])
-    limit_ns = _BUSY_SILENCE_NS if found["waiting_ns"] or found["state"] != "running" else _IDLE_SILENCE_NS
+    limit_ns = _BUSY_SILENCE_NS if found["waiting_ns"] and found["state"] == "running" else _IDLE_SILENCE_NS
     return LoggedReader(
         name=str(found["name"]),
         holder=str(found["holder_name"]),

@@ -357,6 +357,22 @@ class TestSource:
             assert {one["problem"] for one in reports(scene, name, begin)} == {problem}
             scene.follow(problem, "skip")
 
+    def test_attempts_during_an_outage_add_no_records(self, broker, scene, name):
+        attempts = []
+
+        class Waiting(Receiver):
+            def command(self, record):
+                attempts.append(record.offset())
+                raise Retry("The directory is down.")
+
+        broker.send(topic := broker.create_topic(), texts([0]))
+        with scene.reader(Waiting, name, brokers=broker.address, topics=[topic]):
+            scene.problem(name, "The directory is down", "retrying")
+            begin, count = scene.facts(name).end, len(attempts)
+            wait_for(lambda: len(attempts) > count + 3 or None, "more attempts")
+            # On a slow host, the report of each minute may fall into this time.
+            assert len(reports(scene, name, begin)) <= 2
+
     def test_only_committed_records_count_and_their_gaps_are_no_loss(self, broker, scene, name, commands):
         topic, producer = broker.create_topic(), broker.producer(transactional_id=name)
         producer.init_transactions(WAIT_S)

@@ -64,7 +64,11 @@ def cluster(*, led_s=600, retention=None, **changes):
             "reader_retrying",
             "report tries again after a failure: OSE",
         ),
-        (cluster(state="retrying", waiting_ns=ago(31)), "reader_retrying", "is 30 s behind, and tries"),
+        (
+            cluster(state="retrying", waiting_ns=ago(30), reported_ns=ago(25)),
+            "reader_retrying",
+            "is 30 s behind, and tries",
+        ),
         (
             cluster(state="stopped", problem="No table", problem_at=96),
             "reader_stopped",

@@ -7,6 +7,7 @@ from life.fix.ground import Ground
 from life.readers.history import History, Setting
 from life.readers.world import Paid
 from life.story import Story
+from sequencer.reader import Retry
 
 KINDS = ("table", "webhook")
 
@@ -63,5 +64,30 @@ def test_an_outage_keeps_the_position_of_a_stop(kind):
         await asyncio.sleep(10)
         assert cluster.ledger.state == "retrying"
         assert {one.ledger.problem_at for one in cluster.entries[count:]} == {stop.problem_at}
+
+    play(kind, script)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("trouble", ["outage", "changing text", "stop"])
+def test_lasting_trouble_adds_no_more_records_than_idleness(kind, trouble):
+    async def count_records(history):
+        await asyncio.sleep(120)
+        before = history.ground.counts["cursor records"]
+        await asyncio.sleep(300)
+        return history.ground.counts["cursor records"] - before
+
+    async def fail(*_):
+        raise Retry(f"no answer at {asyncio.get_running_loop().time()}")
+
+    async def script(history, cluster):
+        idle = await count_records(history)
+        if trouble == "outage":
+            history.target.down_until_s = float("inf")
+        elif trouble == "changing text":
+            history.target.request = fail
+        history._emit(0, Paid(1, "target"))
+        assert 4 <= await count_records(history) <= idle + 1
+        assert cluster.ledger.state == ("stopped" if trouble == "stop" else "retrying")
 
     play(kind, script)

@@ -23,7 +23,7 @@ _CHANGE_S: Final = 5.0
 """Time that an instance gets to appear: after the last one has left, after an announcement, and after an election."""
 _BUSY_SILENCE_S: Final = 10.0
 _IDLE_SILENCE_S: Final = 180.0
-"""Ages at which a report no longer counts. An instance reports every 2 s with work or trouble, else once a minute."""
+"""Ages at which a report no longer counts. An instance reports every 2 s while it works, else once a minute."""
 _ADVICE: Final = re.compile(r"(?<=\. )(?=(?:(?!\. ).)*`sequencer )")
 """Start of a sentence that names a command."""
 
@@ -73,13 +73,15 @@ def _judge(reader: ReaderStatus, retention: Retention, led_s: float) -> ReaderHe
             return unknown("No instance has taken the role yet.")
         return found(_absent(reader))
     silent_s = (reader.now_ns - reader.reported_ns) / 1e9
-    is_busy = reader.waiting_ns or reader.state != "running"
+    is_busy = reader.waiting_ns and reader.state == "running"
     is_rewound = reader.rewind and reader.rewind == reader.ordered and reader.reported_ns < reader.ordered_ns
     if not reader.reported_ns or is_rewound:
         return unknown("The active instance has not begun yet.")
     if silent_s > (_BUSY_SILENCE_S if is_busy else _IDLE_SILENCE_S):
         return unknown(f"The newest report of the active instance is {span_text(silent_s)} old.")
-    behind_s = max(0, reader.reported_ns - reader.waiting_ns) / 1e9 if reader.waiting_ns else 0.0
+    # Trouble lasts until a report says otherwise.
+    until_ns = reader.reported_ns if reader.state == "running" else reader.now_ns
+    behind_s = max(0, until_ns - reader.waiting_ns) / 1e9 if reader.waiting_ns else 0.0
     if reader.state == "running":
         return found(_lagging(name, behind_s) if behind_s >= _LAGGING_S else None, behind_s)
     # An instance that cannot reach its target may not read the log either.

@@ -118,9 +118,10 @@ class Deliverer:
             if inputs:
                 turn.waiting_ns, anchor = inputs[0][TIMESTAMP_NS], inputs[-1][:3]
             else:
-                turn.waiting_ns, behind = 0, backlog.end - checkpoint.position
+                behind = backlog.end - checkpoint.position
                 # The message that has failed may still be on its way.
                 if turn.state == "running" or backlog.end >= known_end:
+                    turn.waiting_ns = 0
                     turn.recover()
                 # `sequencer reader skip` waits until the cursor has passed its position.
                 is_awaited = any(at >= checkpoint.position for at in turn.facts.skips)

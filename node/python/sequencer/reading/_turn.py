@@ -30,8 +30,9 @@ _LOG = logging.getLogger(__name__)
 POLL_S: Final = 0.25
 """Interval at which an instance asks the leader for its role and for orders."""
 REPORT_S: Final = 2.0
-"""Longest interval between two cursor records while there is progress, work or trouble."""
+"""Longest interval between two cursor records while there is progress or work."""
 IDLE_REPORT_S: Final = 60.0
+"""The same for a reader that is idle, or whose trouble lasts."""
 _BACKOFF_S: Final = (0.1, 10.0)
 _LOOK_AGAIN_S: Final = 30.0
 _PROBLEM_BYTES_MAX: Final = 1000
@@ -224,9 +225,15 @@ class Turn:
         age_s = self._now() - self._stored_s
         if self._stored is None or (self.state, self._obeyed) != (self._stored.state, self._stored.obeyed):
             return True
-        if self.has_news:
-            return age_s >= self.store_every_s
-        return age_s >= (REPORT_S if self.waiting_ns or self.state != "running" else IDLE_REPORT_S)
+        if not self.has_news:
+            return age_s >= (REPORT_S if self.waiting_ns and self.state == "running" else IDLE_REPORT_S)
+        if (
+            self.state == "retrying"
+            and self._progress()._replace(problem=self._stored.problem) == self._stored
+        ):
+            # The text of an outage may differ at each attempt. Its interval grows with the pause between them.
+            return age_s >= IDLE_REPORT_S * self._backoff_s / _BACKOFF_S[1]
+        return age_s >= self.store_every_s
 
     def _progress(self) -> Progress:
         return Progress(

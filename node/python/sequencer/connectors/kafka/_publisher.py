@@ -1,8 +1,8 @@
 """Publishes the marks and commands of a source, and knows its offsets.
 
-Invariant: the log gets a prefix of each batch, and a publisher is never used after a failure. The cluster drops what
-follows a refused message, but would admit a later batch, whose mark would then hide the dropped records. The next
-publisher takes its offsets from the log.
+Invariant: the log gets a prefix of each batch, and a publisher is never used after a batch has failed. The cluster
+drops what follows a refused message, but would admit a later batch, whose mark would then hide the dropped records. The
+next publisher takes its offsets from the log.
 """
 
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ class Publisher:
         self, turn: Turn, offsets: dict[str, TopicOffsets], tickets: dict[str, int], at: int
     ) -> None:
         self._turn, self.offsets, self._tickets, self._recovered_at = turn, offsets, tickets, at
-        self._noted_ns = 0
+        self._noted_ns, self._is_sound = 0, True
         self._claims: list[str] = []
 
     @classmethod
@@ -57,6 +57,10 @@ class Publisher:
         publisher = cls(turn, await read_offsets(turn, name, summary, turn.cursor, end), summary.tickets, end)
         publisher._note(end)
         return publisher
+
+    def can_continue(self, turn: Turn) -> bool:
+        """Return whether it belongs to this turn, and each of its batches was committed whole."""
+        return self._turn is turn and self._is_sound
 
     async def begin(self, new: Offsets) -> None:
         """Set the first offsets of new topics: these, or after an order those of a deleted source.
@@ -109,6 +113,7 @@ class Publisher:
                 self._note(turn.facts.end)
             return
         async with turn.busy:
+            self._is_sound = False
             try:
                 await turn.session.publish_many([mark.encode(), *commands], into=positions)
             except SessionClosedError:
@@ -116,7 +121,7 @@ class Publisher:
             except (RejectedError, ConfigError) as error:
                 raise _refusal(mark, len(positions) - 1, error) from error
             turn.counts["messages"] += len(commands)
-            self.offsets = offsets
+            self.offsets, self._is_sound = offsets, True
             self._note(turn.facts.end)
 
     async def skip_if_ordered(self, obstacle: Obstacle) -> bool:

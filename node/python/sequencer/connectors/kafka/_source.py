@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
+from sequencer.connectors.kafka._marks import Mark
 from sequencer.connectors.kafka._obstacles import Obstacle
 from sequencer.connectors.kafka._publisher import Publisher
 from sequencer.connectors.kafka._settings import SourceSettings, check_config_type, require_library
@@ -34,6 +35,7 @@ class KafkaSource(Source):
     config: SourceSettings
     batch_size: int = 1000
     _stopped: tuple[Turn, Obstacle] | None = None
+    _publisher: Publisher | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
         check_config_type(type(self), SourceSettings)
@@ -63,7 +65,11 @@ class KafkaSource(Source):
 
         stopped, self._stopped = self._stopped, None
         while True:
-            publisher = await Publisher.recover(turn)
+            # A recovery appends a record, so attempts during an outage share a publisher.
+            if (publisher := self._publisher) is None or not publisher.can_continue(turn):
+                publisher = self._publisher = await Publisher.recover(turn)
+            # An empty mark lets the cursor follow the log.
+            await publisher.publish(Mark([], []))
             # The records of another partition may come first this time, so do not wait to meet the obstacle again.
             if stopped is not None and stopped[0] is turn:
                 await publisher.skip_if_ordered(stopped[1])
@@ -72,7 +78,7 @@ class KafkaSource(Source):
                 with contextlib.suppress(TopicsChanged):
                     await _pump(turn, records, publisher)
             except Obstacle as obstacle:
-                publisher = await Publisher.recover(turn)
+                publisher = self._publisher = await Publisher.recover(turn)
                 if not await publisher.skip_if_ordered(obstacle):
                     self._stopped = turn, obstacle
                     raise publisher.stop_at(obstacle) from None
