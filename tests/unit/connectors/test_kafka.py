@@ -9,7 +9,7 @@ from sequencer.connectors.kafka import KafkaSink, KafkaSource, SinkSettings, Sou
 from sequencer.connectors.kafka._marks import Summary, TopicOffsets, apply_mark
 from sequencer.connectors.kafka._obstacles import missing_offsets
 from sequencer.errors import ConfigError
-from sequencer.reader import handles
+from sequencer.reader import EffectRefused, handles
 from sequencer.state_machine import message
 from sequencer.testing import MemoryLog
 from support.kafka.connectors import Forwarder, Receiver
@@ -50,6 +50,12 @@ def test_a_struct_becomes_json():
 )
 def test_bytes_texts_and_tombstones_stay_as_they_are(value, encoded):
     assert produced("t", value).value == encoded
+
+
+@pytest.mark.parametrize("topic", ["bad topic!", "", "..", "t" * 250])
+def test_an_invalid_topic_is_refused_as_by_the_real_sink(topic):
+    with pytest.raises(EffectRefused, match="cannot write to topic"):
+        produced(topic, b"")
 
 
 @pytest.mark.parametrize("wrong", [{"key": 7}, {"headers": {"n": 7}}, {"headers": {7: "n"}}])

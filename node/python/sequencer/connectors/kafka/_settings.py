@@ -10,7 +10,7 @@ import msgspec
 from sequencer.errors import ConfigError
 from sequencer.reader import Reader
 
-TOPIC_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
+TOPIC_NAME: Final = re.compile(r"(?!\.\.?\Z)[A-Za-z0-9._-]{1,249}")
 TOPIC_RULE: Final = "use 1 to 249 letters, digits, dots, hyphens and underscores"
 
 _GUARANTEE: Final = "exactly-once delivery depends on it"

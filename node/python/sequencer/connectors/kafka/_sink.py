@@ -6,8 +6,14 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 import msgspec
 
 from sequencer.connectors.kafka._record import Record
-from sequencer.connectors.kafka._settings import SinkSettings, check_config_type, require_library
-from sequencer.reader import Checkpoint, Sink
+from sequencer.connectors.kafka._settings import (
+    TOPIC_NAME,
+    TOPIC_RULE,
+    SinkSettings,
+    check_config_type,
+    require_library,
+)
+from sequencer.reader import Checkpoint, EffectRefused, Sink
 
 if TYPE_CHECKING:
     from sequencer.connectors.kafka._transactions import Transactions
@@ -91,6 +97,9 @@ class KafkaSink(Sink[Record]):
         self, effects: Sequence[Record], expected: Checkpoint | None, new: Checkpoint, *, clear: bool = False
     ) -> None:
         """Write the records and the checkpoint in one transaction. `clear` has no effect."""
+        for topic in {record.topic for record in effects}:
+            if not TOPIC_NAME.fullmatch(topic):
+                raise EffectRefused(f"A sink cannot write to topic {topic[:250]!r}: {TOPIC_RULE}")
         if self._is_in_memory:
             self.records += effects
             self._checkpoint_in_memory = new

@@ -238,8 +238,8 @@ class Transactions(Connection):
         """Return the ids of topics, which must be the known ones."""
         now = time.monotonic()
         if due := [name for name in names if name not in self._checked or self._checked[name][1] < now]:
-            if wrong := [name for name in due if not TOPIC_NAME.fullmatch(name) or name == self._topic]:
-                raise EffectRefused(f"A sink cannot write to topic {wrong[0][:250]!r}: {TOPIC_RULE}")
+            if self._topic in due:
+                raise EffectRefused(f"A sink cannot write to topic {self._topic!r}: it holds the checkpoint")
             found = self._describe(due)
             for name in due:
                 if name not in found and (name in known or not self._creates):
