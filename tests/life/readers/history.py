@@ -74,10 +74,19 @@ class History:
         if steps and steps[-1][1] % 2:
             await self.noise(None)
         for _ in range(2 * len(steps) + 2):
-            await asyncio.sleep(_SETTLE_S)
+            await self._settle()
             if not await self.advice(dice_of(0)):
                 break
         self.check_end()
+
+    async def _settle(self):
+        """Wait until the trouble is over, and then as long as effects happen: a rebuild of a webhook takes its time."""
+        await asyncio.sleep(_SETTLE_S)
+        for _ in range(20):
+            count = len(self.target.rows)
+            await asyncio.sleep(5)
+            if len(self.target.rows) == count:
+                return
 
     def check_end(self):
         """Check that the reader has caught up, and says so."""

@@ -21,7 +21,7 @@ def _mutation(hint, needs, *edits):
 MUTATIONS = {
     # The target fences.
     "stale-instance-claims": _mutation(
-        13,
+        14,
         "pause_in_request",
         (f"{_DELIVERER}._claim", "await turn.confirm()\n    cluster", "cluster"),
         (f"{_RESUME}:resume", "stored.token > token or stored.position > facts.end", "False"),
