@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 import pytest
-from sequencer._native import Frame, decode_frames, encode_frame
+from sequencer._native import Frame, decode_frames, encode_frame, encode_record
 from sequencer.admin._connection import read_secret
 from sequencer.admin._selection import split_addresses
 from sequencer.cli.app import run
@@ -18,6 +18,7 @@ from sequencer.cli.input_lines import READ_BYTES, read_lines
 from sequencer.cli.output import Output
 from sequencer.cli.publish import PublishReport
 from sequencer.errors import FailedError
+from sequencer.monitoring.frame_filter import FrameFilter, Kind
 from sequencer.types import FrameKind, Position, Term
 
 CLUSTER = "5f0c2a4e-6f0e-4c58-8d5e-3f1f2f9f1a01"
@@ -39,6 +40,15 @@ def frame(payload: bytes) -> Frame:
         epoch=4,
     )
     return decode_frames(data, at=Position(800), previous_term=Term(3))[0]
+
+
+def test_a_record_of_a_reader_is_shown_and_selected_by_its_name() -> None:
+    body = encode_record("reader_order", name="report", kind="retry", position=0)[2]
+    data = encode_frame(FrameKind.CLUSTER_VERSION, body, term=Term(3), at=Position(800))
+    (record,) = decode_frames(data, previous_term=Term(3), at=Position(800))
+    assert to_text(record).split()[2::4][:2] == ["record", "reader_order"]
+    assert json.loads(to_json(record))["kind"] == "cluster_version"
+    assert FrameFilter([Kind("reader_order")], [], [], None).matches(record)
 
 
 def test_a_frame_as_a_line_for_people() -> None:

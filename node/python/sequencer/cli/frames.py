@@ -20,6 +20,7 @@ from sequencer.monitoring.frames import (
     message_of,
     service_name,
 )
+from sequencer.types import FrameKind
 
 if TYPE_CHECKING:
     from sequencer.state_machine.message_types import MessageTypes
@@ -71,9 +72,13 @@ def to_text(frame: Frame, types: "MessageTypes | None" = None) -> str:
     """Format a frame as a line of text."""
     content = _content_text(frame, types)
     source = service_name(frame, types) or frame.source_id
+    # Typed records only borrow this kind. The content begins with their name.
+    kind = (
+        "record" if frame.kind == FrameKind.CLUSTER_VERSION and read_record(frame) else kind_name(frame.kind)
+    )
     return (
         printable(
-            f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind_name(frame.kind):<14}  {source:>6}  "
+            f"{frame.at:>12}  {time_text(frame.timestamp_ns)}  {kind:<14}  {source:>6}  "
             f"{frame.source_sequence:>8}  {len(frame.payload):>6}  {content}".rstrip()
         )
         + "\n"

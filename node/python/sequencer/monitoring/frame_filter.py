@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 HEARTBEAT = "heartbeat"
 """In the log, a heartbeat is a message. A filter treats it as a kind of its own."""
 _OF_STORES = ("stored", "store_released", "restored", "declared", "undeclared", "schema_released")
-Kind = StrEnum("Kind", [*KINDS, HEARTBEAT, *RECORD_NAMES, *_OF_STORES])  # type: ignore[misc]  # the members are computed
+_OF_READERS = ("reader_cursor", "reader_order")
+Kind = StrEnum("Kind", [*KINDS, HEARTBEAT, *RECORD_NAMES, *_OF_STORES, *_OF_READERS])  # type: ignore[misc]  # the members are computed
 """Kinds of frames, and names of the typed records, which all have the kind `cluster_version`."""
 
 
