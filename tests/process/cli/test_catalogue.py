@@ -136,3 +136,39 @@ def test_a_released_schema_goes_to_the_service_that_emits_it(cluster, sequencer)
         assert "Filled(price=" in sequencer("subscribe", "--class", "Filled", "--count", 1)
         with pytest.raises(RejectedError, match="not_owner"):
             session.publish(Filled(PRICE))
+
+
+def test_a_deleted_service_does_not_repeat_the_answers_of_its_successor(cluster, sequencer):
+    def retire(name, replica):
+        replica.stop()
+        sequencer("service", "delete", name)
+        sequencer("schema", "release", "Held")
+
+    def start(name):
+        return cluster.start_replica([f"{SHOP}:Cash"], service=name)
+
+    def order(price):
+        return session.publish(Order(Decimal(price), Side.BUY))
+
+    def answers(count):
+        assert sequencer("subscribe", "--class", "Held", "--count", count)
+        return [one.value.price for one in client.subscribe_messages(Held, live=False)]
+
+    first = start_cash(cluster, 701)
+    with Client.from_directory(cluster.directory) as client, client.open_session("shop") as session:
+        order(1)
+        assert answers(1) == [1]
+        retire("cash", first)
+        cluster.admin.expect(services=["till"])
+        second = start("till")
+        order(2)
+        assert answers(2) == [1, 2]
+        retire("till", second)
+        order(3)
+
+        returned = start("cash")
+        wait_for(lambda: "run its code as till" in returned.log.read_text() or None, "the advice")
+        returned.stop()
+        sequencer("service", "delete", "cash")
+        start("till")
+        assert answers(3) == [1, 2, 3]

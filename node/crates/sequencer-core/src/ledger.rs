@@ -114,7 +114,7 @@ impl Ledger {
                 Ok(())
             }
             FrameKind::Output => {
-                self.record_output(source_id, source_sequence, cause, frame.at);
+                self.record_output(source_id, source_sequence, frame.fields.schema_id, cause, frame.at);
                 Ok(())
             }
             _ => self.apply_control(frame.at, frame.end(), &frame.fields, &frame.body()?),
@@ -135,7 +135,7 @@ impl Ledger {
     }
 
     #[inline]
-    pub(crate) fn record_output(&mut self, service: u32, k: u64, cause: Position, at: Position) {
+    pub(crate) fn record_output(&mut self, service: u32, k: u64, schema: u16, cause: Position, at: Position) {
         let Some(state) = self.services.get_mut(&service) else { return self.note_oddity() };
         if k != state.last_k + 1 {
             // Only a bug leads here. Undoing it requires the whole service.
@@ -147,7 +147,11 @@ impl Ledger {
         }
         state.last_k = k;
         let last_cause = std::mem::replace(&mut state.last_cause, cause);
-        self.journal.push(at, Before::Output { service, last_cause });
+        let (answered_by, answered_to) = self.schemas.answered(schema);
+        if self.version >= ClusterVersion::STORES {
+            self.schemas.set_answered(schema, (service, cause));
+        }
+        self.journal.push(at, Before::Output { service, last_cause, schema, answered_by, answered_to });
     }
 
     #[cold]

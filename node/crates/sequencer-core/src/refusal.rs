@@ -96,6 +96,10 @@ pub enum Refusal {
         "service {service} emits schema {schema}, or registers it for clients; change or delete that service first"
     )]
     SchemaInUse { schema: u16, service: u32 },
+    #[error(
+        "service {service} has emitted schema {schema} for the inputs up to position {last}, so the input at {cause} could take effect twice"
+    )]
+    AlreadyAnswered { schema: u16, cause: Position, service: u32, last: Position },
     #[error("service {service} is not registered")]
     UnknownService { service: u32 },
     #[error("service {service} is registered under another name")]

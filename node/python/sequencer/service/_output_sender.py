@@ -73,6 +73,8 @@ class OutputSender:
         error: SequencerError | None = None
         if kind == "not_owner":
             error = _foreign_schema(facts_of(why))
+        elif kind == "already_answered":
+            error = _second_answer(why)
         elif kind not in _PASSING:
             refused = refusal_error(why)
             error = None if isinstance(refused, RetryableError) else refused
@@ -115,6 +117,17 @@ class OutputSender:
         self._moved_s = now_s
         self._rewind_at_s = None
         self.resends += 1
+
+
+def _second_answer(why: "Why") -> RejectedError:
+    """Describe the refusal of an output for an input that the previous owner of its schema has passed."""
+    facts = facts_of(why)
+    name = facts["owner_name"]
+    text = (
+        f"This service cannot go on: {why[1]} (already_answered). Delete it, and run its code as {name}, "
+        f"which continues where it stopped. A service with a new name would answer only inputs from now on."
+    )
+    return RejectedError(text, kind="already_answered", facts=facts)
 
 
 def _foreign_schema(facts: dict[str, object]) -> RejectedError:

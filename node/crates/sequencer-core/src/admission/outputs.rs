@@ -51,7 +51,12 @@ impl Core {
         check_cause(state, output, known)?;
         let needed = state.agree;
         let is_early = output.k > state.last_k + 1;
-        self.check_schema(output.schema_id, output.schema_version, SchemaOwner::Service(service))?;
+        let owned = self.check_schema(output.schema_id, output.schema_version, SchemaOwner::Service(service));
+        // A service that cannot use a released schema must learn that before it registers it.
+        if !matches!(owned, Err(Refusal::NotOwner { .. })) {
+            self.check_one_sender(service, output.schema_id, output.cause)?;
+        }
+        owned?;
         self.check_room(output.payload.len(), true)?;
         self.check_open()?;
         let head = Head {
@@ -72,11 +77,24 @@ impl Core {
             }
         }
         let (at, timestamp_ns) = self.append(&head, payload, now);
-        self.ledger.record_output(service, k, output.cause, at);
+        self.ledger.record_output(service, k, output.schema_id, output.cause, at);
         if needed > 1 {
             self.admit_kept(service, now);
         }
         Ok(Outcome::Admitted { at, timestamp_ns })
+    }
+
+    /// Invariant: no input has outputs of one schema from two services, however often the schema changes its owner.
+    ///
+    /// The new owner may have started, or stopped, before the previous one sent its last output. It cannot know of that output.
+    #[inline]
+    fn check_one_sender(&self, sender: u32, schema: u16, cause: Position) -> Result<(), Refusal> {
+        match self.ledger.schemas.answered(schema) {
+            (service, last) if service != sender && service != 0 && cause <= last => {
+                Err(Refusal::AlreadyAnswered { schema, cause, service, last })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Admits buffered outputs that follow the one just admitted, as far as enough replicas agree on them.
@@ -91,6 +109,7 @@ impl Core {
                 FrameKind::OutputEnd => end_at == Some(cause),
                 _ => until.is_none_or(|until| cause < until),
             };
+            let is_due = is_due && self.check_one_sender(service, kept.head.schema_id, cause).is_ok();
             if !is_due || self.check_room(kept.payload.len(), true).is_err() {
                 return;
             }
@@ -101,7 +120,7 @@ impl Core {
                 }
             } else {
                 let (at, _) = self.append(&kept.head, &kept.payload, now);
-                self.ledger.record_output(service, k, cause, at);
+                self.ledger.record_output(service, k, kept.head.schema_id, cause, at);
             }
         }
     }

@@ -8,7 +8,7 @@
 //! bytes. The digest is XXH3-64 over all bytes before it. `docs/reference/storage.md` describes the file around the snapshot.
 //!
 //! The version is that of the cluster, so older releases read all snapshots until an upgrade is finalized. Since version 3, each service is followed by
-//! its `versions`. Since version 4, `stores`, `readers` and the catalogue follow the retention, and `starts` the services.
+//! its `versions`. Since version 4, `stores`, `readers` and the catalogue follow the retention, `starts` the services, and each schema has its newest output.
 
 mod readers;
 mod starts;
@@ -140,6 +140,11 @@ fn put_ledger(writer: &mut Writer<'_>, ledger: &Ledger) {
         };
         writer.u8(kind);
         writer.u32(owner);
+        if ledger.version >= ClusterVersion::STORES {
+            let (service, cause) = ledger.schemas.answered(id);
+            writer.u32(service);
+            writer.u64(cause.0);
+        }
     }
     writer.varint(ledger.groups.len() as u64);
     for (id, group) in &ledger.groups {
@@ -184,15 +189,18 @@ fn take_snapshot(reader: &mut Reader<'_>, version: ClusterVersion) -> Option<Sna
         ledger.catalogue = take_catalogue(reader)?;
     }
     for _ in 0..reader.count(9)? {
-        let (id, version) = (reader.u16()?, reader.u16()?);
+        let (id, newest) = (reader.u16()?, reader.u16()?);
         let (kind, owner) = (reader.u8()?, reader.u32()?);
         let owner = match kind {
             0 => SchemaOwner::Service(owner),
             1 => SchemaOwner::Class(owner.try_into().ok()?),
             _ => return None,
         };
-        let is_new = id <= SCHEMA_ID_MAX && ledger.schemas.set(id, Some((owner, version))).is_none();
+        let is_new = id <= SCHEMA_ID_MAX && ledger.schemas.set(id, Some((owner, newest))).is_none();
         is_new.then_some(())?;
+        if version >= ClusterVersion::STORES {
+            ledger.schemas.set_answered(id, (reader.u32()?, Position(reader.u64()?)));
+        }
     }
     for _ in 0..reader.count(29)? {
         let id = reader.u32()?;

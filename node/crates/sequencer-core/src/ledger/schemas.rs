@@ -1,6 +1,6 @@
-//! Schemas: owner and newest version of each.
+//! Schemas: owner, newest version and newest output of each.
 
-use sequencer_wire::SchemaOwner;
+use sequencer_wire::{Position, SchemaOwner};
 
 /// Highest schema id; the table is an array.
 pub const SCHEMA_ID_MAX: u16 = 4095;
@@ -8,10 +8,14 @@ pub const SCHEMA_ID_MAX: u16 = 4095;
 /// Owner and newest version of a schema; `None` if it is not registered.
 pub(crate) type SchemaEntry = Option<(SchemaOwner, u16)>;
 
+/// Sender and cause of the newest output of a schema since cluster version 4. It outlasts a change of the owner. Service 0 means that there is none.
+pub(crate) type Answered = (u32, Position);
+
 /// Entries by id, up to the highest registered id.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Schemas {
     entries: Vec<SchemaEntry>,
+    answered: Vec<Answered>,
 }
 
 impl Schemas {
@@ -25,8 +29,22 @@ impl Schemas {
         let index = usize::from(id);
         if index >= self.entries.len() {
             self.entries.resize(index + 1, None);
+            self.answered.resize(index + 1, Answered::default());
         }
         std::mem::replace(&mut self.entries[index], entry)
+    }
+
+    #[inline]
+    pub(crate) fn answered(&self, id: u16) -> Answered {
+        self.answered.get(usize::from(id)).copied().unwrap_or_default()
+    }
+
+    /// Sets the newest output of a registered schema. Bytes without a schema have no owner, so they are left out.
+    #[inline]
+    pub(crate) fn set_answered(&mut self, id: u16, answered: Answered) {
+        if let Some(known) = self.answered.get_mut(usize::from(id)).filter(|_| id != 0) {
+            *known = answered;
+        }
     }
 
     /// Registered schemas, ordered by id.

@@ -33,6 +33,12 @@ impl Retention {
 }
 
 impl Ledger {
+    /// Name of a service that is registered or announced.
+    pub fn service_name(&self, id: u32) -> Option<&str> {
+        let announced = || self.retention.expected.iter().find(|it| it.id == id).map(|it| &*it.name);
+        self.service(id).map(|it| &*it.name).or_else(announced)
+    }
+
     /// Whether an announcement changes anything for one of its services.
     pub(crate) fn is_news(&self, expectation: &Expectation<'_>, (id, name): (u32, &str)) -> bool {
         let lacks_history = |known: &Expected| expectation.has_history != 0 && known.from > Position::START;

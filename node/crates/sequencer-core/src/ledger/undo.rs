@@ -57,7 +57,8 @@ impl Ledger {
                 self.sessions.restore(id, session.map(|session| *session));
                 self.sessions.next_id = next_id;
             }
-            Before::Output { service, last_cause } => {
+            Before::Output { service, last_cause, schema, answered_by, answered_to } => {
+                self.schemas.set_answered(schema, (answered_by, answered_to));
                 let state =
                     self.services.get_mut(&service).expect("the service of an admitted output exists");
                 state.last_k -= 1;

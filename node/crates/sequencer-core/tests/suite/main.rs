@@ -18,6 +18,7 @@ mod ledger;
 mod log_repair;
 mod membership;
 mod outputs;
+mod owners;
 mod passing_over;
 mod random_network;
 mod readers;

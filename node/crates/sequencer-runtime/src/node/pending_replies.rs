@@ -209,11 +209,19 @@ fn add_names(refusal: &Refusal, core: &Core, message: &mut String, facts: &mut M
             }
         }
         Refusal::NotOwner { owner: SchemaOwner::Service(id), .. }
-        | Refusal::SchemaInUse { service: id, .. } => {
-            if let Some(owner) = core.ledger().service(id) {
-                *message = message.replace(&format!("service {id}"), &format!("service {}", owner.name));
-                facts.insert("owner_name".into(), (*owner.name).into());
+        | Refusal::SchemaInUse { service: id, .. }
+        | Refusal::AlreadyAnswered { service: id, .. }
+        | Refusal::SnapshotNotStored { service: id, .. }
+        | Refusal::TrimHeld { holder: Holder::Service(id), .. } => {
+            if let Some(name) = core.ledger().service_name(id) {
+                *message = message.replace(&format!("service {id}"), &format!("service {name}"));
+                facts.insert("owner_name".into(), name.into());
             }
+        }
+        Refusal::TrimHeld { holder: Holder::Snapshot, limit, .. } => {
+            *message = format!(
+                "{message}; it saves the next one after `limits.snapshot_every_bytes` of log, so trim to {limit} now, or lower that setting"
+            );
         }
         _ => {}
     }

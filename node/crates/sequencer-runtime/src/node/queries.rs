@@ -178,7 +178,7 @@ impl Queries {
         if !replica.core().admits() {
             return Err(QueryRefusal::NotLeader { leader: replica.core().leader().1 });
         }
-        if replica.core().ledger().service(query.service).is_none() {
+        if replica.core().ledger().service_name(query.service).is_none() {
             // Another leader may know the service, so a majority has to confirm the refusal.
             let (_, mut answer) = replica.read_point().map_err(QueryRefusal::from)?;
             answer.result = Err(Refusal::UnknownService { service: query.service });
@@ -385,8 +385,10 @@ impl Queries {
             }
             let id = self.due.pop_front().expect("the queue has this length");
             let Some(waiting) = self.waiting.get_mut(&id) else { continue };
-            let service = core.ledger().service(waiting.service).expect("the ledger keeps every service");
-            let chosen = match choose(&self.offers, self.turn, waiting, service, out) {
+            // A service that is only announced has no version yet.
+            let service = core.ledger().service(waiting.service);
+            let choice = service.map_or(Choice::None, |it| choose(&self.offers, self.turn, waiting, it, out));
+            let chosen = match choice {
                 Choice::Offer(index) => index,
                 Choice::AllBusy => {
                     self.due.push_back(id);
@@ -396,10 +398,12 @@ impl Queries {
                     waiting.is_due = false;
                     waiting.again_ns = now.monotonic_ns + PATIENCE_NS;
                     if waiting.declined >= waiting.asked.len() {
-                        let (service, version) =
-                            (waiting.service, LogVersion::read(service.current.version).runner);
-                        let why = waiting.why.take();
-                        let why = why.unwrap_or(QueryRefusal::NoReplica { service, version });
+                        let version = service.map(|it| LogVersion::read(it.current.version).runner);
+                        let service = waiting.service;
+                        let why = waiting.why.take().unwrap_or(match version {
+                            Some(version) => QueryRefusal::NoReplica { service, version },
+                            None => QueryRefusal::NotStarted { service },
+                        });
                         self.refuse(id, &why, out);
                     }
                     continue;

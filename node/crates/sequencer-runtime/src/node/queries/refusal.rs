@@ -26,6 +26,9 @@ pub(crate) enum QueryRefusal {
         "no replica of service {service} with version {version} is connected to the leader, or all of them have diverged; start one, or try again"
     )]
     NoReplica { service: u32, version: u64 },
+    /// The service is only announced.
+    #[error("service {service} is announced, but no replica of it has started; start one, or try again")]
+    NotStarted { service: u32 },
     /// The query has timed out.
     #[error(
         "none of the {asked} queried replicas of service {service} has applied position {at_least} and answered in time; \
@@ -64,7 +67,7 @@ impl QueryRefusal {
         match self {
             Self::NotLeader { .. } => "not_leader",
             Self::TooManyQueries { .. } | Self::NoRoom { .. } => "too_many_queries",
-            Self::NoReplica { .. } => "no_replica",
+            Self::NoReplica { .. } | Self::NotStarted { .. } => "no_replica",
             Self::TimedOut { .. } => "query_timed_out",
             Self::ClientLags => "client_lags",
             Self::ByReplica { outcome, .. } => outcome.into(),
