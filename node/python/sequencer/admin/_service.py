@@ -136,8 +136,8 @@ class Service:
         status = view or self.status()
         numbers = [status.version, status.run_by, *(one.version for one in status.connected or ())]
         if view is not None:
-            numbers += [one.version for one in (*view.history, *view.withdrawn, *view.objections)]
-            numbers += [number for one in view.history for number in (one.run_by, one.continues)]
+            numbers += [one.version for one in view.withdrawn] + [one.version for one in view.objections]
+            numbers += [number for one in view.history for number in (one.version, one.run_by, one.continues)]
         return max(LogVersion.read(number).runner for number in numbers if number is not None)
 
     def canary(self, version: int | None = None, *, states: Sequence[str | Path] = ()) -> Canary:
