@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 import pytest
+from sequencer.admin import Admin, Connection
 from sequencer.client import Client as AsyncClient
 from sequencer.client.blocking import Client
 from sequencer.errors import NoAnswerError, RejectedError
@@ -98,6 +99,19 @@ def test_a_wrong_chain_publishes_nothing(house, session):
     after = session.publish(Bid(0, IGNORED))
     with house.connect() as client, client.subscribe(before, schemas=[Bid]) as frames:
         assert [next(frames).at, next(frames).at] == [before, after]
+
+
+def test_a_service_that_is_only_announced_is_waited_for_like_one_that_is_down(house, session):
+    admin = Admin(Connection(addresses=tuple(house.cluster.addresses.values()), cluster=house.cluster.name))
+    admin.expect(["fraud"])
+
+    def text():
+        with pytest.raises(NoAnswerError) as raised:
+            bid(session, 1, IGNORED, through=["auctions", "fraud"], timeout_s=0.5)
+        return str(raised.value) if "waits for" in str(raised.value) else None
+
+    assert "fraud. See `sequencer service status`" in wait_for(text, "a timeout behind the message")
+    assert bid(session, 2, 5, through=["auctions", "fraud"]) == Accepted(2)
 
 
 def test_a_timeout_names_the_service_that_is_behind(house, session):

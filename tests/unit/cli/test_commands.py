@@ -173,6 +173,7 @@ def test_a_refusal_has_its_own_exit_code(leader: str, capsys: pytest.CaptureFixt
     assert run(["trim", "64", "--node", leader]) == ExitCode.REFUSED
     out, err = capsys.readouterr()
     assert (out, err.endswith(" (trim_held)\n")) == ("", True)
+    assert "limits.snapshot_every_bytes" in err
     assert run(["trim", "64", "--node", leader, "-o", "json"]) == ExitCode.REFUSED
     assert json.loads(capsys.readouterr().out)["facts"] == {"floor": 64, "limit": 0, "holder": "snapshot"}
 

@@ -128,7 +128,7 @@ def test_a_name_that_never_arrives_holds_the_log_visibly_until_it_is_deleted(ban
     admin.expect(["typo"])
     floor = bank.cluster.end_segment()
     bank.cluster.start_node()
-    with pytest.raises(RefusedError, match="needs the log"):
+    with pytest.raises(RefusedError, match="service typo needs the log"):
         admin.trim(floor)
     shown = " ".join(headlines(admin.status()))
     assert "Service typo holds the log" in shown
