@@ -132,9 +132,16 @@ class History:
 
     def _emit(self, cause, paid):
         payload = b"\xc1" if paid.flaw == "decoder" else msgspec.msgpack.encode(paid)
-        self.cluster.append(
-            FrameKind.OUTPUT, payload, paid, source_id=7, cause=cause, schema_id=301, schema_version=1
-        )
+        # After a restore, other messages get the output sequences of lost ones.
+        sequence = 1 + sum(one.message is not None for one in self.cluster.entries)
+        head = {
+            "source_id": 7,
+            "source_sequence": sequence,
+            "cause": cause,
+            "schema_id": 301,
+            "schema_version": 1,
+        }
+        self.cluster.append(FrameKind.OUTPUT, payload, paid, **head)
 
     async def poison(self, dice):
         """Emit a message that fails."""

@@ -11,7 +11,7 @@ SEEDS = mutations.SEEDS
 _DELIVERER = "sequencer.reading._delivering:Deliverer"
 _RESUME = "sequencer.reading._resume"
 _TURN = "sequencer.reading._turn:Turn"
-_NUMBERS = "sequencer.reader.dispatch:Pass"
+_PASS = "sequencer.reader.dispatch:Pass"
 
 
 def _mutation(hint, needs, *edits):
@@ -93,14 +93,18 @@ MUTATIONS = {
         9, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")
     ),
     "undecodable-message-is-skipped": _mutation(
-        11, "poison", (f"{_NUMBERS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
+        11, "poison", (f"{_PASS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
     ),
     # Keys.
-    "numbers-begin-again-in-each-batch": _mutation(
-        1, "pay", (f"{_NUMBERS}.calls", "", "self._counts.clear()")
+    "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_PASS}.calls", "sequence if", "1 if")),
+    "key-is-the-position": _mutation(1, "restore", (f"{_PASS}.calls", "kind == _OUTPUT", "False")),
+    "key-lacks-the-cause": _mutation(
+        1, "restore", (f"{_PASS}.calls", "source, cause, schema_id", "source, 0, schema_id")
     ),
-    "outputs-of-an-older-cause-are-numbered": _mutation(
-        75, "restore", (f"{_NUMBERS}.calls", " and cause >= since", "")
+    "key-depends-on-the-start": _mutation(
+        75,
+        "restore",
+        (f"{_PASS}.calls", "kind == _OUTPUT", "kind == _OUTPUT and cause >= self._checkpoint.since"),
     ),
 }
 

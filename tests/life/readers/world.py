@@ -132,7 +132,7 @@ class Target:
             raise Violation("a copy has no effects", f"{paid} in {cluster.uuid}")
         if self.keys.setdefault(delivery.key, paid.number) != paid.number:
             raise Violation("different messages have different keys", delivery.key)
-        if delivery.number and self.keys.setdefault(paid.number, delivery.key) != delivery.key:
+        if self.keys.setdefault(paid.number, delivery.key) != delivery.key:
             raise Violation("a repeat has the same key", f"{delivery.key} and {self.keys[paid.number]}")
         self.delivered.add(delivery.position)
         return paid.number, delivery.key

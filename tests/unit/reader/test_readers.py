@@ -79,7 +79,7 @@ def test_a_reader_begins_now_and_gets_the_same_keys_again(log):
     tested = log.read(notes := Notes())
     first, second = log.publish(Split(2)), log.publish(Split(1))
     keys = [key.split("-", 1)[1] for _, key in notes.seen]
-    assert keys == [f"{first}-302-1", f"{first}-302-2", f"{second}-302-1"]
+    assert keys == [f"{first}-302-6", f"{first}-302-7", f"{second}-302-8"]
     tested.rebuild()
     assert notes.seen[3:] == notes.seen[:3]
 

@@ -24,8 +24,6 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """Position, end and time of the frame in front of `position`, by which the host recognises the history."""
     last: tuple[int, int, int] | None = None
     """The same for the newest message that was delivered."""
-    counts: tuple[tuple[int, int, int], ...] = ()
-    """For each schema: its id, the cause of its newest output, and the number of that output within the cause."""
     schemas: tuple[int, ...] = ()
     """Ids of the messages that the reader has handled; empty if it cannot remove its effects."""
 

@@ -30,11 +30,8 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     cause: int
     """Position of the frame that it answers; 0 for none."""
     schema_id: int
-    number: int
-    """Its number among the outputs of this schema and cause, from 1 on.
-
-    It is 0 for the message of a client, and for an output whose cause lies before the reader's start.
-    """
+    output_sequence: int
+    """Its number among all outputs of its service's epoch, from 1 on; 0 for the message of a client."""
 
     @property
     def time(self) -> datetime:
@@ -45,11 +42,12 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     def key(self) -> str:
         """Idempotency key for the receiver. Each message has its own key, and keeps it in a repeated delivery.
 
-        The key of an output names the position of its cause. So it stays the same if a restore has lost the output but
-        kept the cause. A lost command that is published again, or a lost timer, gives new keys.
+        It comes from the message's frame alone, so it is the same for every reader, wherever that began. The key of an
+        output names the position of its cause. So it stays the same if a restore has lost the output but kept the
+        cause. A lost command that is published again, or a lost timer, gives new keys.
         """
-        if self.number:
-            return f"{self.source_id}-{self.cause}-{self.schema_id}-{self.number}"
+        if self.output_sequence:
+            return f"{self.source_id}-{self.cause}-{self.schema_id}-{self.output_sequence}"
         return str(self.position)
 
 

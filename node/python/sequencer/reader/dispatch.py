@@ -74,7 +74,7 @@ class Dispatcher:
 
 
 class Pass:
-    """Numbers consecutive messages. Its numbers are lost unless the checkpoint of `after` is stored.
+    """Turns consecutive messages into calls, and into the checkpoint behind them.
 
     Attributes:
         current: The newest message that `calls` has begun with.
@@ -84,7 +84,6 @@ class Pass:
         self, handlers: dict[int, Handler], decoders: Decoders, checkpoint: Checkpoint, skips: Container[int]
     ) -> None:
         self._handlers, self._decoders, self._checkpoint, self._skips = handlers, decoders, checkpoint, skips
-        self._counts = {schema_id: (cause, number) for schema_id, cause, number in checkpoint.counts}
         self.current: Input | None = None
 
     def calls(self, inputs: Iterable[Input]) -> Iterator[tuple[Handler, msgspec.Struct, Delivery]]:
@@ -93,23 +92,13 @@ class Pass:
         Raises:
             UndecodableError: A message cannot be decoded.
         """
-        counts, since, skips = self._counts, self._checkpoint.since, self._skips
-        handlers, decode = self._handlers, self._decoders.decode
+        handlers, decode, skips = self._handlers, self._decoders.decode, self._skips
         for item in inputs:
             self.current = item
-            at, _, time_ns, kind, source, _, _, schema_id, _, cause, _ = item
-            number = 0
-            # Earlier outputs of a cause before `since` were not counted.
-            if kind == _OUTPUT and cause >= since:
-                known = counts.get(schema_id)
-                number = known[1] + 1 if known is not None and known[0] == cause else 1
-                counts[schema_id] = cause, number
+            at, _, time_ns, kind, source, _, sequence, schema_id, _, cause, _ = item
             if at not in skips:
-                yield (
-                    handlers[schema_id],
-                    decode(item),
-                    Delivery(at, time_ns, source, cause, schema_id, number),
-                )
+                delivery = Delivery(at, time_ns, source, cause, schema_id, sequence if kind == _OUTPUT else 0)
+                yield handlers[schema_id], decode(item), delivery
 
     def after(self, anchor: tuple[int, int, int]) -> Checkpoint:
         """Return the checkpoint behind a frame, before which `calls` has yielded all messages."""
@@ -118,5 +107,4 @@ class Pass:
             position=anchor[1],
             anchor=anchor,
             last=self._checkpoint.last if self.current is None else self.current[:3],
-            counts=tuple(sorted((schema_id, *count) for schema_id, count in self._counts.items())),
         )
