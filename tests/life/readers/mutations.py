@@ -11,7 +11,7 @@ SEEDS = mutations.SEEDS
 _DELIVERER = "sequencer.reading._delivering:Deliverer"
 _RESUME = "sequencer.reading._resume"
 _TURN = "sequencer.reading._turn:Turn"
-_PASS = "sequencer.reader.dispatch:Pass"
+_CALLS = "sequencer.reader.dispatch:Pass"
 
 
 def _mutation(hint, needs, *edits):
@@ -93,18 +93,18 @@ MUTATIONS = {
         9, "poison", (f"{_DELIVERER}._blame", "len(suspects) > 1", "False")
     ),
     "undecodable-message-is-skipped": _mutation(
-        11, "poison", (f"{_PASS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
+        11, "poison", (f"{_CALLS}.calls", "at not in skips", "at not in skips and item[-1] != b'\\xc1'")
     ),
     # Keys.
-    "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_PASS}.calls", "sequence if", "1 if")),
-    "key-is-the-position": _mutation(1, "restore", (f"{_PASS}.calls", "kind == _OUTPUT", "False")),
+    "outputs-of-one-cause-share-a-key": _mutation(1, "pay", (f"{_CALLS}.calls", "sequence if", "1 if")),
+    "key-is-the-position": _mutation(1, "restore", (f"{_CALLS}.calls", "kind == _OUTPUT", "False")),
     "key-lacks-the-cause": _mutation(
-        1, "restore", (f"{_PASS}.calls", "source, cause, schema_id", "source, 0, schema_id")
+        1, "restore", (f"{_CALLS}.calls", "source, cause, schema_id", "source, 0, schema_id")
     ),
     "key-depends-on-the-start": _mutation(
         75,
         "restore",
-        (f"{_PASS}.calls", "kind == _OUTPUT", "kind == _OUTPUT and cause >= self._checkpoint.since"),
+        (f"{_CALLS}.calls", "kind == _OUTPUT", "kind == _OUTPUT and cause >= self._checkpoint.since"),
     ),
 }
 
