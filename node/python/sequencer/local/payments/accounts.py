@@ -51,7 +51,7 @@ class Accounts(StateMachine, name="accounts"):
         if (first := self.requests.get(pay.key, ctx)) is not None:
             ctx.emit(first.outcome if first.pay == pay else Outcome("key_reused"))
             return
-        payment = Payment(f"pay-{ctx.new_id()}", pay.payer, pay.payee, pay.cents)
+        payment = Payment(f"pay-{ctx.new_id()}", pay.payer, pay.payee, pay.cents, pay.key)
         self.requests.put(pay.key, Request(pay, Outcome("in_progress", payment.id)), ctx, keep=KEEP_KEYS)
         if pay.payer == pay.payee or pay.payer not in self.balances or pay.payee not in self.balances:
             self._decide(pay, payment, "invalid account", ctx)
@@ -66,7 +66,7 @@ class Accounts(StateMachine, name="accounts"):
     def assessed(self, assessed: Assessed, ctx: Context) -> None:
         """Authorize the payment, or give the money back."""
         pay = self.reserved.pop(assessed.id)
-        payment = Payment(assessed.id, pay.payer, pay.payee, pay.cents)
+        payment = Payment(assessed.id, pay.payer, pay.payee, pay.cents, pay.key)
         if assessed.objection:
             self.balances[pay.payer] += pay.cents
         else:

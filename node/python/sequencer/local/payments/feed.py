@@ -6,11 +6,16 @@ from sequencer.reader import Delivery, handles
 
 
 class Feed(KafkaSink):
-    """Each payment enters the topic exactly once, also those from before the reader's first start."""
+    """Each payment enters the topic exactly once, also those from before the reader's first start.
+
+    The exception is a restore that has lost the settlement, or a rebuild: the topic then gets the payment again.
+    Consumers drop such repeats by the header `payment-key`.
+    """
 
     start = "beginning"
 
     @handles(Settled)
     def settled(self, event: Settled, delivery: Delivery) -> None:
         """The key keeps the payments of a payer in order."""
-        self.produce("payments", event, key=event.payment.payer)
+        payment = event.payment
+        self.produce("payments", event, key=payment.payer, headers={"payment-key": payment.business_key})

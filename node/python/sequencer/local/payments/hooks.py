@@ -10,5 +10,5 @@ class Hooks(Webhook):
 
     @handles(Settled)
     def settled(self, event: Settled, delivery: Delivery) -> None:
-        """Notify the receiver."""
-        self.post("payment.settled", event, delivery)
+        """A restore can settle a payment again, with another `delivery.key`. So pass the business key."""
+        self.post("payment.settled", event, delivery, key=event.payment.business_key)

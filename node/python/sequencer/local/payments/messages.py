@@ -23,6 +23,13 @@ class Payment(Struct, frozen=True):
     payer: str
     payee: str
     cents: int
+    key: str
+    """That of the request."""
+
+    @property
+    def business_key(self) -> str:
+        """Names the request. `id` does not: a request that a restore has lost gets another one when it comes again."""
+        return f"{self.key}/{self.payer}/{self.payee}/{self.cents}"
 
 
 @message(schema=101)

@@ -10,7 +10,7 @@ FEE_PERCENT = 1
 
 
 class Settlement(StateMachine, name="settlement"):
-    """Its timers are its whole state. They survive restarts, and each fires once."""
+    """Its timers are its whole state. They survive restarts, and each fires once, unless a restore loses that."""
 
     @handles(Authorized)
     def authorized(self, authorized: Authorized, ctx: Context) -> None:

@@ -1,14 +1,20 @@
 """Tests on a log in memory. The fixture runs all services, checks the invariants, and replays the log at the end."""
 
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
 import pytest
 from accounts import FEES, KEEP_KEYS, Accounts
 from feed import Feed
+from hooks import Hooks
 from messages import Assessed, Balance, GetBalance, Outcome, Pay
 from report import Report
-from risk import DAILY_LIMIT_CENTS
+from risk import DAILY_LIMIT_CENTS, Risk
+from sequencer.connectors.webhook import WebhookConfig
 from sequencer.errors import RejectedError
 from sequencer.testing import MemoryLog
-from settlement import DELAY
+from settlement import DELAY, Settlement
 
 
 def pay(log: MemoryLog, key: str, cents: int, payee: str = "acct-2") -> Outcome:
@@ -92,3 +98,49 @@ def test_report_and_feed_have_each_payment_once(project_log: MemoryLog) -> None:
     rows = sorted((row["cents"], row["status"], row["fee_cents"]) for row in report.rows("payments"))
     assert rows == [(2500, "settled", 25), (200_000, "declined", None)]
     assert [(record.topic, record.key) for record in feed.records] == [("payments", b"acct-1")]
+
+
+@pytest.fixture
+def endpoint() -> Iterator[tuple[WebhookConfig, list[str]]]:
+    """A receiver on this host, and the `webhook-id` of each request."""
+    ids: list[str] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["content-length"]))
+            ids.append(self.headers["webhook-id"])
+            self.send_response(204)
+            self.end_headers()
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.serve_forever, args=(0.01,)).start()
+        yield WebhookConfig(url=f"http://127.0.0.1:{server.server_port}", secret="whsec_" + "A" * 32), ids
+        server.shutdown()
+
+
+@pytest.mark.parametrize("lost", ["timer", "request"])
+def test_receivers_recognize_a_payment_that_a_restore_repeats(
+    endpoint: tuple[WebhookConfig, list[str]], lost: str
+) -> None:
+    config, webhook_ids = endpoint
+    headers = []
+    for is_restored in (False, True):
+        log, feed = MemoryLog(), Feed.in_memory()
+        for service in (Accounts, Risk, Settlement):
+            log.start(service)
+        log.read(feed)
+        log.read(Hooks(config))
+        # In a restored log, all that was lost comes again at a later position.
+        if is_restored and lost == "request":
+            log.advance(1)
+        pay(log, "a", 100)
+        if is_restored:
+            log.advance(1)
+        log.advance(DELAY.total_seconds())
+        pay(log, "b", 100)
+        log.advance(DELAY.total_seconds())
+        headers += [dict(record.headers) for record in feed.records]
+    assert len({one["sequencer-key"] for one in headers}) == 4
+    for keys in (webhook_ids, [one.get("payment-key") for one in headers]):
+        assert keys[:2] == keys[2:]
+        assert keys[0] != keys[1]

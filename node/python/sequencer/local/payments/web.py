@@ -72,7 +72,10 @@ app = FastAPI(title="Payments", lifespan=lifespan)
 async def pay(
     body: PaymentBody, idempotency_key: Annotated[str, Header(min_length=1, max_length=255)], request: Request
 ) -> JSONResponse:
-    """Make a payment. For a day, a repeat with the same Idempotency-Key gets the same answer, and pays nothing."""
+    """Make a payment. For a day, a repeat with the same Idempotency-Key gets the same answer, and pays nothing.
+
+    Never use a key for a second payment: receivers would take its announcement for a repeat.
+    """
     cluster: Cluster = request.state.cluster
     # The caller chooses the key, so its text stays out of the log.
     message = Pay(hashlib.sha256(idempotency_key.encode()).hexdigest(), body.payer, body.payee, body.cents)
