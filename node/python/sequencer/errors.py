@@ -193,7 +193,8 @@ class SubscriptionEndedError(RejectedError):
         reason: `trimmed`: the log begins later; `no_such_position`: no frame begins at the position; `restored`: the
             cluster was restored from a backup that ends before the position; `other_history`: the cluster has lost
             frames that were read, and has written others.
-        position: First position of the log, or the end of the committed log or of the backup, or that of a lost frame.
+        position: First position of the log, in the stores if they continue that of the nodes; or the end of the
+            committed log or of the backup; or that of a lost frame.
     """
 
     def __init__(self, message: str, *, reason: str, position: Position) -> None:

@@ -1,7 +1,12 @@
 """Where a rebuild begins, with a reader in its host on a real node, and the real commands."""
 
+import pytest
 from sequencer._reader_records import OrderKind
+from sequencer.backup import LogArchive
+from sequencer.client import Client
+from sequencer.errors import SubscriptionEndedError
 from sequencer.node.config import Limits
+from sequencer.object_store import ObjectStore
 from sequencer.reader import Reader, handles
 from support.kafka.connectors import Sent
 from support.kafka.scene import running_scene
@@ -61,3 +66,62 @@ def test_the_advice_after_a_trim_without_a_store_works(tmp_path):
         with scene.reader(History, "history") as reader:
             scene.follow(scene.problem("history", "no store gave it the rest"), "rebuild", "--yes")
             assert reader.up_to(2) == [2]
+
+
+@pytest.fixture(scope="module")
+def partly_stored(tmp_path_factory):
+    """A trimmed log with Sent(1) to Sent(4). Its store has a hole at the second; the nodes have only the last."""
+    directory = tmp_path_factory.mktemp("partly_stored")
+    limits = Limits(reserve_bytes=0, segment_bytes=2 << 20, snapshot_every_bytes=1 << 20)
+    with running_scene(directory / "cluster", limits) as scene:
+        admin, store = scene.cluster.admin, str(directory / "store")
+        scene.allow(3701)
+        _, second, third = scene.publish([Sent(1), Sent(2), Sent(3)])
+        beyond = scene.publish([bytes(1 << 16)] * 52)[32]
+        wait_for(lambda: admin.leader().positions.snapshot > beyond or None, "a snapshot")
+        floor = admin.leader().positions.snapshot
+
+        async def read():
+            return b"".join([batch.bytes async for batch in scene.client.subscribe_batches(0, live=False)])
+
+        log, term = scene.wait(read()), scene.frames(second)[0].term
+        archive = LogArchive(ObjectStore(store), cluster=scene.cluster.description.cluster)
+        archive.save(log[:second], 0, 0)
+        archive.save(log[third:], third, term)
+        admin.trim(floor)
+        scene.publish([Sent(4)])
+        wait_for(lambda: admin.leader().positions.start or None, "the trim")
+        yield scene, store, third
+
+
+def first_message(scene, store, position):
+    async def read():
+        found = scene.cluster.connection
+        async with Client(found.addresses, cluster=found.cluster, stores=[store]) as client:
+            return [one.value async for one in client.subscribe_messages(Sent, position, live=False)][0]
+
+    return scene.wait(read())
+
+
+def test_the_advice_names_the_first_position_of_stores_and_nodes(partly_stored):
+    scene, store, first = partly_stored
+    with scene.reader(History, "history", stores=(store,)) as reader:
+        problem = scene.problem("history", "needs the log")
+        assert f"--from {first}`" in problem
+        assert "Give the reader the stores" not in problem
+        scene.follow(problem, "rebuild", "--yes", "--store", store)
+        assert reader.up_to(4) == [3, 4]
+
+        options = ("--yes", "--store", store, "--dir", scene.cluster.directory)
+        refused = sequencer("reader", "rebuild", "history", "--from", 0, *options)
+        assert refused.returncode
+        scene.follow(" ".join(refused.stderr.split()), "rebuild", "--yes", "--store", store)
+        assert reader.up_to(4) == [3, 4]
+
+
+def test_a_subscription_learns_the_first_position_of_stores_and_nodes(partly_stored):
+    scene, store, first = partly_stored
+    with pytest.raises(SubscriptionEndedError, match=f"only from {first} on") as ended:
+        first_message(scene, store, 0)
+    assert (ended.value.reason, ended.value.position) == ("trimmed", first)
+    assert first_message(scene, store, first) == Sent(3)

@@ -1,5 +1,6 @@
 """Administers one reader. Each order enters the log, where the active instance finds it and reports back."""
 
+import contextlib
 import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
@@ -18,6 +19,7 @@ from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer.admin._admin import Admin, Change
+    from sequencer.backup import ArchivedLog
 
 REACTION_WAIT_S: Final = 30.0
 
@@ -185,19 +187,25 @@ class ReaderAdmin:
         return last
 
     def _check_stores(self, leader: NodeStatus, reader: ReaderStatus, position: int) -> None:
-        floor, connection = leader.retention.floor, self._admin.resolved()
+        floor, stored_from = leader.retention.floor, None
         if not reader.reads_archive:
             why = f"{self.name} reads no store. If one has the rest, restart the reader with --store."
-        elif not connection.stores:
+        elif not self._admin.resolved().stores:
             why = "this command knows no store in which to check the rest. Name the reader's stores with --store."
-        elif not self._is_stored(position, floor):
-            why = f"no store has the log from {position} to there. `sequencer backup status` shows what they have."
         else:
-            return
+            with contextlib.closing(self._stored_log()) as log:
+                if log.open(Position(position), floor) and log.read() is not None:
+                    return
+                stored_from = log.first(floor)
+            why = f"no store has the log from {position} to there. `sequencer backup status` shows what they have."
         first = self._first_frame(leader)
+        advice = f"run {self._command('rebuild', f' --from {first}')}"
+        if stored_from is not None:
+            why = f"the stores have the rest without a gap only from {stored_from} on."
+            advice = f"run {self._command('rebuild', f' --from {stored_from}')} with the same stores"
         raise FailedError(
             f"Nothing was changed: the nodes have the log only from position {first} on, and {why} To do without the "
-            f"older messages, run {self._command('rebuild', f' --from {first}')}."
+            f"older messages, {advice}."
         )
 
     def _first_frame(self, leader: NodeStatus) -> Position:
@@ -205,18 +213,14 @@ class ReaderAdmin:
         floor = leader.retention.floor
         return self._admin.log.find(leader.positions.start, lambda frame: frame.at >= floor).at
 
-    def _is_stored(self, position: int, end: int) -> bool:
+    def _stored_log(self) -> "ArchivedLog":
         # The libraries of the stores load slowly.
         from sequencer.backup import ArchivedLog, LogArchive
         from sequencer.object_store import ObjectStore
 
         connection = self._admin.resolved()
         stores = [ObjectStore(url, environment=self._admin.environment) for url in connection.stores]
-        log = ArchivedLog([LogArchive(store, cluster=connection.cluster) for store in stores])
-        try:
-            return log.open(Position(position), Position(end)) and log.read() is not None
-        finally:
-            log.close()
+        return ArchivedLog([LogArchive(store, cluster=connection.cluster) for store in stores])
 
     def _command(self, verb: str, more: str = "") -> str:
         return f"`sequencer reader {verb} {shlex.quote(self.name)}{more}{self._options}`"

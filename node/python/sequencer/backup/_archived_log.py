@@ -39,6 +39,17 @@ class ArchivedLog:
         """Return whether a store lists the log between two positions. This does not disturb a `read`."""
         return ArchivedLog(self._archives).open(position, upto)
 
+    def first(self, upto: Position) -> Position | None:
+        """Return the earliest position at which `open` succeeds. This lists the whole log.
+
+        It is None if no store has the log in front of `upto`, and if one cannot be listed, since that may have more.
+        """
+        try:
+            runs = [run for archive in self._archives for run in archive.runs()]
+        except SequencerError:
+            return None
+        return min((first for first, end in runs if first < upto <= end), default=None)
+
     def open(self, position: Position, upto: Position, after: Anchor | None = None) -> bool:
         """Begin at a position; return False if no store has the log from there up to `upto`.
 

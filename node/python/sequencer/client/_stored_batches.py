@@ -7,6 +7,7 @@ from sequencer._anchors import Anchor
 from sequencer._threads import DaemonThreads
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.client._batch import Batch
+from sequencer.client.refusals import NotStoredError
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -32,10 +33,20 @@ class StoredBatches:
         """Begin at a position; return False if no store has the log from there to `end`.
 
         Raises:
-            SubscriptionEndedError: As for `ArchivedLog.open`.
+            SubscriptionEndedError: As for `ArchivedLog.open`; or the stores have the log only from a later position on.
         """
         self.end = end
-        return await asyncio.wrap_future(self._reader.submit(self._log.open, begin, end, after))
+        if await asyncio.wrap_future(self._reader.submit(self._log.open, begin, end, after)):
+            return True
+        first = await asyncio.wrap_future(self._reader.submit(self._log.first, end))
+        if first is not None and first > begin:
+            raise NotStoredError(
+                f"The log cannot be read from position {begin} on (trimmed): the stores and the nodes have it without "
+                f"a gap only from {first} on.",
+                reason="trimmed",
+                position=first,
+            )
+        return False
 
     async def __aiter__(self) -> AsyncIterator[Batch]:
         while (piece := await asyncio.wrap_future(self._reader.submit(self._log.read))) is not None:

@@ -14,6 +14,7 @@ from sequencer.errors import (
     NotLeaderError,
     RejectedError,
     SequencerError,
+    SubscriptionEndedError,
     TooLargeError,
     UnavailableError,
 )
@@ -29,6 +30,10 @@ CLUSTER_GONE = frozenset({"wrong_cluster", "restored"})
 """Kinds of a lasting error that no change of the credentials ends."""
 # Normal reasons for the end of a connection.
 _USUAL = frozenset({"redirected", "unneeded", "stopping"})
+
+
+class NotStoredError(SubscriptionEndedError):
+    """The log is trimmed, and the stores have only a later part of it, which begins at `position`."""
 
 
 def refusal_error(why: "Why") -> SequencerError:

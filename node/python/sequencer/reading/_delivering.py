@@ -17,6 +17,7 @@ from typing import Final
 
 from sequencer._anchors import Anchor
 from sequencer.client import Batch
+from sequencer.client.refusals import NotStoredError
 from sequencer.errors import SubscriptionEndedError, UndecodableError
 from sequencer.reader import Checkpoint, EffectRefused, Reader, Sink, StopReading
 from sequencer.reader.calling import Caller
@@ -219,13 +220,21 @@ class Deliverer:
     def _unreadable(self, turn: Turn, error: SubscriptionEndedError) -> StopReading:
         if error.reason != "trimmed":
             return lost_history(self._reader, turn.facts, turn.cursor)
-        # A node may still have some log below the floor, but the leader admits no rebuild from there.
-        first = max(error.position, turn.facts.floor)
+        if isinstance(error, NotStoredError):
+            first = error.position
+            lack = f"its stores and the nodes have it without a gap only from {first} on. Add a store with the rest"
+        else:
+            # A node may still have some log below the floor, but the leader admits no rebuild from there.
+            first = max(error.position, turn.facts.floor)
+            step = (
+                "Check that the reader can read its stores, or add another"
+                if turn.settings.stores
+                else "Give the reader the stores of the cluster"
+            )
+            lack = f"the nodes have it only from {first} on, and no store gave it the rest. {step}"
         return StopReading(
-            f"The reader needs the log from position {turn.cursor} on, but the nodes have it only from "
-            f"{first} on, and no store gave it the rest. Give the reader the stores of the cluster with "
-            f"--store. To do without the older messages, run `sequencer reader rebuild {turn.settings.name} --from "
-            f"{first}`."
+            f"The reader needs the log from position {turn.cursor} on, but {lack} with --store. To do without the "
+            f"older messages, run `sequencer reader rebuild {turn.settings.name} --from {first}`."
         )
 
 
