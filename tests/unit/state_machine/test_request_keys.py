@@ -25,10 +25,11 @@ from sequencer.state_machine import (
     invariant,
     message,
     migrates,
+    on_timer,
     validates,
 )
 from sequencer.state_machine._state import StateCodec
-from sequencer.state_machine.exports import read_export, short_hash
+from sequencer.state_machine.exports import compare_way_back, read_export, short_hash
 from sequencer.testing import MemoryLog
 
 MINUTE = timedelta(minutes=1)
@@ -154,7 +155,7 @@ def test_the_bytes_behind_a_digest_never_change(annotation, value, expected):
 
 
 def test_a_later_version_may_rename_members_and_add_members_and_fields():
-    @message(schema=902, version=2)
+    @message(schema=902)
     class Declined(msgspec.Struct, frozen=True):
         key: str
         reason: str = "unknown"
@@ -164,7 +165,7 @@ def test_a_later_version_may_rename_members_and_add_members_and_fields():
 
 
 def test_a_conversion_names_a_lost_field_of_one_member():
-    @message(schema=902, version=2)
+    @message(schema=902)
     class Declined(msgspec.Struct, frozen=True):
         pass
 
@@ -215,6 +216,84 @@ def second_version():
         key: str
 
     return Done2
+
+
+@pytest.mark.parametrize(
+    ("declare", "fill"),
+    [
+        (lambda cls: cls | None, lambda one: one),
+        (lambda cls: dict[str, cls], lambda one: {"a": one}),
+        (lambda cls: list[cls | Refused], lambda one: [one]),
+        (lambda cls: ExpiringMap[str, cls | Refused], lambda one: ExpiringMap.of({"a": one}, until=SOMEDAY)),
+    ],
+)
+def test_a_message_in_the_state_is_not_read_as_another_version(declare, fill):
+    with pytest.raises(
+        HandoverError, match=r"Books.x: it holds version 1 of schema 901.*@migrates\(from_version=1"
+    ):
+        convert(declare(Done), fill(Done("a")), machine(declare(second_version()), None))
+
+
+def test_a_migration_converts_the_messages_of_a_map_and_a_rehearsal_misses_the_way_back():
+    done2 = second_version()
+
+    class Before:
+        x: ExpiringMap[str, Done | Refused]
+
+    @migrates(from_version=1)
+    def up(self, before: Before):
+        self.x = before.x.converted(lambda one: done2(one.key * 2) if isinstance(one, Done) else one)
+
+    @migrates(to_version=1)
+    def down(self, before: Before):
+        before.x = self.x.converted(lambda one: Done(one.key[0]) if isinstance(one, done2) else one)
+
+    def way_back(**methods):
+        new = machine(ExpiringMap[str, done2 | Refused], ExpiringMap, **methods)
+        kernel = Kernel.continue_from(export, [new], epoch=2, service=1, version=2).kernel
+        doubled = {"a": done2("aa"), "b": Refused("b"), "c": done2("cc")}
+        assert kernel.machines[0].x == ExpiringMap.of(doubled, until=SOMEDAY)
+        return compare_way_back(read_export(export), read_export(kernel.export(1)))
+
+    old = Before.__annotations__["x"]
+    export = kernel_with(machine(old, ExpiringMap), ExpiringMap.of(BOTH, until=SOMEDAY)).export(2)
+    assert way_back(up=up, down=down) == ([], [])
+    assert way_back(up=up).obstacles == [
+        "Books.x: it holds version 2 of schema 901, which would be read as version 1"
+    ]
+    assert convert(old, ExpiringMap(), machine(ExpiringMap[str, done2 | Refused], ExpiringMap)) == (
+        ExpiringMap(),
+        [],
+    )
+
+
+def reminder(payload):
+    class Reminder(StateMachine):
+        @handles(Request)
+        def request(self, request: Request, ctx: Context) -> None:
+            ctx.schedule("remind", at=ctx.time + MINUTE, payload=payload(request.key))
+
+        @on_timer("remind")
+        def remind(self, done: payload, ctx: Context) -> None:
+            ctx.emit(done)
+
+    return Reminder
+
+
+def test_a_pending_timer_is_not_read_as_another_version_of_its_message():
+    log = MemoryLog()
+    service = log.start(reminder(Done))
+    log.publish(Request("a"))
+    with pytest.raises(HandoverError, match="pending timer 'remind': it holds version 1 of schema 901"):
+        log.upgrade(service, reminder(second_version()))
+    log.advance(MINUTE)
+    assert service.outputs == [Done("a")]
+    assert log.upgrade(service, reminder(second_version())).lost == []
+
+
+def test_a_union_as_the_payload_of_a_timer_names_the_timer():
+    with pytest.raises(MisuseError, match=r"Reminder: timer 'remind'.*a timer of its own"):
+        MemoryLog().start(reminder(Done | Refused))
 
 
 @pytest.mark.parametrize(
@@ -318,6 +397,10 @@ def test_a_put_after_a_pause_frees_only_a_few_entries_and_later_ones_free_the_re
 def test_misuse_of_the_map_names_the_remedy():
     with pytest.raises(MisuseError, match=r"use `get\(key, moment\)`"):
         assert "a" in ExpiringMap()
+    with pytest.raises(MisuseError, match=r"as in `y: ExpiringMap\[...\]`"):
+        MemoryLog().start(
+            type("Books", (StateMachine,), {"__init__": lambda it: setattr(it, "y", ExpiringMap())})
+        )
     for keep in (60, timedelta(0)):
         with pytest.raises(MisuseError, match="positive timedelta"):
             ExpiringMap().put("a", 1, at(0), keep=keep)

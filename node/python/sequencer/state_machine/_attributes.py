@@ -15,10 +15,12 @@ from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._exact_form import ExactForm
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, outline
+from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, message_versions, outline
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
 from sequencer.state_machine._state import Kept, StateCodec
+from sequencer.state_machine._unions import is_blank
+from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
 from sequencer.state_machine.instances import NoFormError
 
@@ -92,6 +94,7 @@ class LiveAttribute:
             is_declared=self.is_declared,
             outline=outline(shape, [self.found], is_exact=is_exact),
             classes=ExactForm(shape).class_names if is_exact else (),
+            versions={} if _is_unfilled(self.found) else message_versions(shape),
         )
 
     def moves_to(self, codec: StateCodec, like: object) -> bool:
@@ -191,6 +194,10 @@ def summarize(
         else:
             found[name] = source.facts
     return found
+
+
+def _is_unfilled(found: object) -> bool:
+    return not found.stored if isinstance(found, ExpiringMap) else is_blank(found)
 
 
 def _is_descriptor(found: object) -> bool:

@@ -1,7 +1,7 @@
 """Converts the state of one state machine for another version. The higher version does it in both directions.
 
 1. Attributes are matched by name, and decoded by the types that the continuing version declares. One that does not fit
-   is an error, unless a method marked with `@migrates` assigns it.
+   is an error, unless a method marked with `@migrates` assigns it. So is one that holds another version of a message.
 2. That method gets the attributes of the lower version in `before`, whose annotation declares their types.
 3. An attribute or a field that holds something, and that neither the continuing version nor the method takes, is lost.
 4. On the way down, the higher version converts the result up again. An attribute that comes back changed is lost as
@@ -29,7 +29,7 @@ from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._guard import LeakError
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import built_in_type, describe
+from sequencer.state_machine._outline import built_in_type, compare_versions, describe, message_versions
 from sequencer.state_machine._round_trip import ATOMS
 from sequencer.state_machine._state import StateCodec, declared_types, is_empty
 
@@ -201,6 +201,10 @@ def convert(state: MachineState, codec: StateCodec, migration: Migration | None)
         if name in unchanged and isinstance(attribute, LiveAttribute) and attribute.moves_to(codec, like):
             assign(codec, machine, name, attribute.found)
             continue
+        if name in unchanged and (
+            why := compare_versions(attribute.facts.versions, message_versions(codec.shape(name)))
+        ):
+            raise MisfitError(why, path=codec.path(name))
         try:
             found, lost = decode_attribute(attribute, codec, name, like)
         except MisfitError:

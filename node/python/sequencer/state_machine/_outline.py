@@ -8,7 +8,7 @@ the outline of each attribute: its places, and whether they hold anything.
 import ast
 import enum
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from itertools import chain, repeat
@@ -30,8 +30,10 @@ from sequencer.state_machine._round_trip import (
     Record,
     Shape,
     Tuple,
+    shapes_in,
 )
 from sequencer.state_machine.instances import field_defaults
+from sequencer.state_machine.messages import is_message, schema_of
 
 UNDECLARED = "undeclared"
 """Description of an attribute without a declared type."""
@@ -173,6 +175,25 @@ def compare_outlines(old: Iterable[Place], new: Iterable[Place], *, is_decoded: 
                 f"the other type cannot hold its {_CONTENTS.get(step, step[1:].rstrip('>'))}{where}", []
             )
     return Comparison("", list(dict.fromkeys(lost)))
+
+
+def message_versions(shape: Shape) -> dict[int, int]:
+    """Return the versions of the messages in a type, by schema id."""
+    classes = (cls for one in shapes_in(shape) for cls in one.classes if is_message(cls))
+    return dict(sorted(schema_of(cls, "")[:2] for cls in classes))
+
+
+def compare_versions(old: Mapping[int, int], new: Mapping[int, int]) -> str:
+    """Return why messages of the old versions cannot be read as the new ones; empty if they can.
+
+    Equal fields prove nothing: a new version may differ only in its unit. Upcasters convert only frames.
+    """
+    for schema, version in old.items():
+        if new.get(schema, version) != version:
+            return (
+                f"it holds version {version} of schema {schema}, which would be read as version {new[schema]}"
+            )
+    return ""
 
 
 class _Field(NamedTuple):

@@ -99,7 +99,13 @@ def make_routes(
                 )
             queries[schema.schema_id] = _route(struct, schema, [(context, getattr(machine, name))], ())
         for timer, name in spec.timers.items():
-            decode = Decoder(payloads[index][timer]).decode
+            try:
+                decode = Decoder(payloads[index][timer]).decode
+            except TypeError as error:
+                raise MisuseError(
+                    f"the type of its payload is not supported ({error}); give each class a timer of its own",
+                    path=f"{spec.name}: timer {timer!r}",
+                ) from error
             timers[index, timer] = ((context, _with_payload(getattr(machine, name))), decode)
     messages = {}
     for struct in dict.fromkeys((*handlers, *validators)):

@@ -334,7 +334,7 @@ class StateCodec:
             return
         cls = type(found)
         if isinstance(found, CONTAINERS) or field_names(cls) is not None:
-            more = "[...]" if isinstance(found, CONTAINERS) else ""
+            more = "[...]" if isinstance(found, CONTAINERS) or hasattr(cls, "__class_getitem__") else ""
             raise MisuseError(
                 f"its type must be declared in the class, so that snapshots can save it, as in `{name}: "
                 f"{cls.__name__}{more}`",

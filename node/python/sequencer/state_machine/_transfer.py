@@ -26,7 +26,7 @@ from sequencer.state_machine._attributes import (
 from sequencer.state_machine._conversion import Converted, MachineState, Migration, convert, lower
 from sequencer.state_machine._errors import HandoverError, MisuseError
 from sequencer.state_machine._machine import START, StateMachine
-from sequencer.state_machine._outline import describe
+from sequencer.state_machine._outline import compare_versions, describe, message_versions
 from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._running_machines import RunningMachines
 from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedMachine, SavedTimer
@@ -53,6 +53,7 @@ class ServiceState(NamedTuple):
     next_timer: int
     started: Sequence[str]
     """State machines that have a method marked with `@on_start`."""
+    timer_facts: Mapping[str, ExportedAttribute]
     lost: Sequence[str] = ()
     """What the way down has lost so far."""
 
@@ -76,7 +77,7 @@ def live_state(running: RunningMachines, version: int, *, is_encoded: bool) -> S
             )
         deleted = codec.deleted(machine)
         machines.append(MachineState(machine._spec.name, attributes, deleted, context.random.state))
-    return ServiceState(version, machines, *running.save_timers(), running.started)
+    return ServiceState(version, machines, *running.save_timers(), running.started, timer_facts(running))
 
 
 def exported_state(export: Export, body: ExactBody) -> ServiceState:
@@ -91,7 +92,13 @@ def exported_state(export: Export, body: ExactBody) -> ServiceState:
         former_name = export.former_names.get(saved.name, "")
         machines.append(MachineState(saved.name, attributes, deleted, saved.random, former_name, derived))
     return ServiceState(
-        export.version, machines, body.timers, body.next_timer, export.started, export.dropped
+        export.version,
+        machines,
+        body.timers,
+        body.next_timer,
+        export.started,
+        export.attributes,
+        export.dropped,
     )
 
 
@@ -121,6 +128,7 @@ def timer_facts(running: RunningMachines) -> dict[str, ExportedAttribute]:
             type=describe(shape_of(payload)),
             hash=short_hash(msgspec.msgpack.encode(pending.get((index, name), []))),
             is_initial=(index, name) not in pending,
+            versions=message_versions(shape_of(payload)) if (index, name) in pending else {},
         )
         for index, cls in enumerate(running.classes)
         for name, payload in running.payloads[index].items()
@@ -271,6 +279,15 @@ def _continue_timers(
     names = [successors[it.name]._spec.name if it.name in successors else "" for it in state.machines]
     running.load_timers(names, timers, state.next_timer)
     running.check_timers()
+    for timer in {(it.machine, it.name): it for it in timers}.values():
+        owner = state.machines[timer.machine].name
+        payload = running.payloads[running.classes.index(successors[owner])][timer.name]
+        held = state.timer_facts.get(f"{owner}.timers({timer.name})")
+        if held is not None and (why := compare_versions(held.versions, message_versions(shape_of(payload)))):
+            raise MisuseError(
+                f"{why}; keep the method and the old class for these timers, and give the new timers another name",
+                path=f"{successors[owner].__qualname__}: pending timer {timer.name!r}",
+            )
 
 
 def _shaped(migration: Migration | None, shape: type | None) -> Migration | None:

@@ -9,7 +9,7 @@ their names and the name of this module.
 """
 
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import Generic, Protocol, Self, TypeVar
 
@@ -20,6 +20,7 @@ from sequencer.state_machine.log_time import duration_ns, to_ns
 
 K = TypeVar("K")
 V = TypeVar("V")
+W = TypeVar("W")
 
 _FREED_MAX = 8
 """Entries that one `put` frees at most. This bounds its time after a pause, and still shrinks the map."""
@@ -57,6 +58,11 @@ class ExpiringMap(msgspec.Struct, Generic[K, V]):
             deque(entries),
             deque([end_ns] * len(entries)),
         )
+
+    def converted(self, convert: Callable[[V], W]) -> "ExpiringMap[K, W]":
+        """Return a map with converted values and the same times of expiry, for a method marked with `migrates`."""
+        entries = {key: (end_ns, convert(value)) for key, (end_ns, value) in self._entries.items()}
+        return ExpiringMap(entries, deque(self._keys), deque(self._ends_ns))
 
     def get(self, key: K, moment: Timed) -> V | None:
         """Return the value of a key; None if there is none, or if it has expired at the time of `moment`."""

@@ -21,7 +21,7 @@ import msgspec
 
 from sequencer.errors import RejectedError, UnsupportedError
 from sequencer.state_machine._errors import DamagedSnapshotError, HandoverError
-from sequencer.state_machine._outline import Place, compare_outlines
+from sequencer.state_machine._outline import Place, compare_outlines, compare_versions
 from sequencer.state_machine.inputs import Record
 from sequencer.types import Position
 
@@ -55,6 +55,8 @@ class ExportedAttribute(AttributeFacts, frozen=True, kw_only=True):
     outline: tuple[Place, ...] = ()
     classes: tuple[str, ...] = ()
     """Classes of the declared type, as the exact form names them."""
+    versions: dict[int, int] = {}
+    """Versions of the messages in the declared type, by schema id; empty if it holds nothing."""
 
 
 class SampledQuery(msgspec.Struct, frozen=True):
@@ -174,6 +176,8 @@ def compare_way_back(original: Export, returned: Export) -> WayBack:
     result = WayBack([], [])
     for name, before in original.attributes.items():
         after = found.get(name)
+        if after is not None and (why := compare_versions(after.versions, before.versions)):
+            result.obstacles.append(f"{name}: {why}")
         if after is None or after.hash == before.hash:
             is_lost = after is None and not before.is_initial
         elif after.type == before.type or not (after.outline and before.outline):
