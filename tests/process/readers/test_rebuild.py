@@ -94,11 +94,11 @@ def partly_stored(tmp_path_factory):
         yield scene, store, third
 
 
-def first_message(scene, store, position):
+def messages_from(scene, store, position):
     async def read():
         found = scene.cluster.connection
         async with Client(found.addresses, cluster=found.cluster, stores=[store]) as client:
-            return [one.value async for one in client.subscribe_messages(Sent, position, live=False)][0]
+            return [one.value async for one in client.subscribe_messages(Sent, position, live=False)]
 
     return scene.wait(read())
 
@@ -122,6 +122,6 @@ def test_the_advice_names_the_first_position_of_stores_and_nodes(partly_stored):
 def test_a_subscription_learns_the_first_position_of_stores_and_nodes(partly_stored):
     scene, store, first = partly_stored
     with pytest.raises(SubscriptionEndedError, match=f"only from {first} on") as ended:
-        first_message(scene, store, 0)
+        messages_from(scene, store, 0)
     assert (ended.value.reason, ended.value.position) == ("trimmed", first)
-    assert first_message(scene, store, first) == Sent(3)
+    assert messages_from(scene, store, first) == [Sent(3), Sent(4)]

@@ -187,7 +187,7 @@ class ReaderAdmin:
         return last
 
     def _check_stores(self, leader: NodeStatus, reader: ReaderStatus, position: int) -> None:
-        floor, stored_from = leader.retention.floor, None
+        floor, stored_from = Position(leader.retention.floor), None
         if not reader.reads_archive:
             why = f"{self.name} reads no store. If one has the rest, restart the reader with --store."
         elif not self._admin.resolved().stores:
