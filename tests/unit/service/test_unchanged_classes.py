@@ -161,7 +161,7 @@ CHANGES = {
     "member of an enum": {"new": [("FROZEN = 2", "FROZEN = 2\n    CLOSED = 3")]},
     "class in a string": {"new": [("number: int = 0", "number: int = 1")]},
     "new type": {"new": [('"Cents", int', '"Cents", float')]},
-    "schema": {"new": [("version=2", "version=3")]},
+    "schema": {"new": [("schema=70", "schema=79")]},
     "upcaster": {"both": [(AFTER, UPCASTER)]},
     "replaced method": {"old": [(AFTER, "Account.fee = lambda self: 0")]},
     "added attribute": {"new": [(AFTER, "Account.BONUS = 1")]},
