@@ -125,3 +125,20 @@ def test_a_subscription_learns_the_first_position_of_stores_and_nodes(partly_sto
         messages_from(scene, store, 0)
     assert (ended.value.reason, ended.value.position) == ("trimmed", first)
     assert messages_from(scene, store, first) == [Sent(3), Sent(4)]
+
+
+def test_a_position_within_a_stored_frame_is_refused_as_by_the_nodes(partly_stored, caplog):
+    scene, store, first = partly_stored
+    for position in (
+        scene.frames(scene.cluster.admin.leader().positions.start)[0].at + 8,
+        first + 8,
+        first + 1,
+    ):
+        with pytest.raises(SubscriptionEndedError, match="no frame begins there") as ended:
+            messages_from(scene, store, position)
+        assert (ended.value.reason, ended.value.position) == ("no_such_position", position)
+    assert "cannot be read" not in caplog.text
+    with scene.reader(Notes, "notes", stores=(store,)):
+        options = ("--yes", "--store", store, "--dir", scene.cluster.directory)
+        refused = sequencer("reader", "rebuild", "notes", "--from", first + 8, *options)
+        assert refused.returncode and f"No frame begins at position {first + 8}" in refused.stderr

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from sequencer._native import Client, short_hashes
 from sequencer.archiving import Archiver
 from sequencer.backup import ArchivedLog, LogArchive, LogPart, chain_from, log_archives
+from sequencer.backup._log_archive import NoFrameError
 from sequencer.backup._manifests import short_hash
 from sequencer.backup._part_reading import fetch_parts
 from sequencer.errors import CorruptionError, StorageError, UnavailableError
@@ -66,6 +67,16 @@ def test_a_log_is_read_back_from_any_frame_on(tmp_path: Path) -> None:
         assert b"".join(piece.frames for piece in pieces) == data[position:]
         assert pieces[-1].end == len(data)
     assert [found.cluster for found in log_archives(ObjectStore(str(tmp_path)))] == [CLUSTER]
+
+
+def test_no_position_within_a_frame_can_be_read(tmp_path: Path) -> None:
+    archive = archive_in(tmp_path)
+    _, at = filled(archive, [3])
+    log = ArchivedLog([archive])
+    for position in set(range(at[2], at[5])) - set(at):
+        assert log.open(Position(position), at[9])
+        with pytest.raises(NoFrameError):
+            log.read()
 
 
 class Trimmed:

@@ -110,9 +110,7 @@ class ReaderAdmin:
             try:
                 self._admin.log.find(position, lambda _: True)
             except SubscriptionEndedError as error:
-                raise FailedError(
-                    f"No frame begins at position {position}. `sequencer subscribe` shows the positions of messages."
-                ) from error
+                raise _no_frame(position) from error
         return Position(position)
 
     def rebuild(self, position: int | None = None, *, wait_s: float = REACTION_WAIT_S) -> Reaction:
@@ -193,9 +191,14 @@ class ReaderAdmin:
         elif not self._admin.resolved().stores:
             why = "this command knows no store in which to check the rest. Name the reader's stores with --store."
         else:
+            from sequencer.backup._log_archive import NoFrameError
+
             with contextlib.closing(self._stored_log()) as log:
-                if log.open(Position(position), floor) and log.read() is not None:
-                    return
+                try:
+                    if log.open(Position(position), floor) and log.read() is not None:
+                        return
+                except NoFrameError as error:
+                    raise _no_frame(position) from error
                 stored_from = log.first(floor)
             why = f"no store has the log from {position} to there. `sequencer backup status` shows what they have."
         first = self._first_frame(leader)
@@ -224,6 +227,12 @@ class ReaderAdmin:
 
     def _command(self, verb: str, more: str = "") -> str:
         return f"`sequencer reader {verb} {shlex.quote(self.name)}{more}{self._options}`"
+
+
+def _no_frame(position: int) -> FailedError:
+    return FailedError(
+        f"No frame begins at position {position}. `sequencer subscribe` shows the positions of messages."
+    )
 
 
 def _outcome(reader: ReaderStatus, order: int, must_pass: int) -> str:

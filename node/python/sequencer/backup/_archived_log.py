@@ -4,7 +4,7 @@ import logging
 from collections.abc import Iterator, Sequence
 
 from sequencer._anchors import OTHER_HISTORY, Anchor, anchor_at
-from sequencer.backup._log_archive import LogArchive
+from sequencer.backup._log_archive import LogArchive, NoFrameError
 from sequencer.backup._log_parts import LogPiece
 from sequencer.backup._stored_anchors import contradicts
 from sequencer.errors import (
@@ -100,10 +100,13 @@ class ArchivedLog:
         At most one frame ends behind `upto`. A reader can compare it with the nodes, which may have lost the rest.
 
         Raises:
+            NoFrameError: No frame begins at the position of `open`.
             CorruptionError, StorageError, UnavailableError: No other store has an intact copy.
         """
         try:
             piece = next(self._pieces, None)
+        except NoFrameError:
+            raise
         except (CorruptionError, StorageError, RetryableError) as error:
             assert self._archive is not None  # noqa: S101  # it is open
             self._damaged.add(self._archive)

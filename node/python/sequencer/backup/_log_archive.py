@@ -40,6 +40,10 @@ _OVERSIZED_MAX: Final = 8
 """Parts that are examined before the usual start of a listing, in case one is larger than `PART_BYTES_MAX`."""
 
 
+class NoFrameError(CorruptionError):
+    """An intact part has no frame that begins at `position`. That is damage only if a stored state names it."""
+
+
 class LogArchive:
     """Log of one cluster in one store. All methods block.
 
@@ -290,7 +294,13 @@ def _piece(part: LogPart, frames: bytes, position: Position) -> LogPiece:
         _check_history(part, frames)
     term, skipped = part.term_before, position - part.first
     if skipped and frames:
-        term = decode_frames(frames[:skipped], at=part.first, previous_term=term)[-1].term
+        try:
+            term = decode_frames(frames[:skipped], at=part.first, previous_term=term)[-1].term
+        except CorruptionError as error:
+            # The hash of the part has matched, so the cut is to blame.
+            raise NoFrameError(
+                f"No frame of the stored log begins at {position}.", position=position
+            ) from error
     return LogPiece(position, term, frames[skipped:], part.end)
 
 

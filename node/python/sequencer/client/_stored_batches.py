@@ -6,8 +6,9 @@ from collections.abc import AsyncIterator, Sequence
 from sequencer._anchors import Anchor
 from sequencer._threads import DaemonThreads
 from sequencer.backup import ArchivedLog, LogArchive
+from sequencer.backup._log_archive import NoFrameError
 from sequencer.client._batch import Batch
-from sequencer.client.refusals import NotStoredError
+from sequencer.client.refusals import NotStoredError, no_frame_at
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -49,7 +50,10 @@ class StoredBatches:
         return False
 
     async def __aiter__(self) -> AsyncIterator[Batch]:
-        while (piece := await asyncio.wrap_future(self._reader.submit(self._log.read))) is not None:
-            if piece.frames:
-                yield Batch(piece.at, piece.term_before, piece.end, piece.frames)
-            self.end = piece.end
+        try:
+            while (piece := await asyncio.wrap_future(self._reader.submit(self._log.read))) is not None:
+                if piece.frames:
+                    yield Batch(piece.at, piece.term_before, piece.end, piece.frames)
+                self.end = piece.end
+        except NoFrameError as error:
+            raise no_frame_at(error.position) from None

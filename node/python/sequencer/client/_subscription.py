@@ -10,7 +10,7 @@ from sequencer._native import Client as NativeClient
 from sequencer.client._batch import Batch
 from sequencer.client._driver import Driver
 from sequencer.client.continuity import ContinuousSubscription
-from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, read_not_permitted
+from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, no_frame_at, read_not_permitted
 from sequencer.errors import SequencerError, SubscriptionEndedError
 from sequencer.types import Position
 
@@ -119,11 +119,7 @@ class Feed:
                 )
                 self._fail(SubscriptionEndedError(text, reason=reason, position=position))
             case ("subscription_ended", "no_such_position", position) if position == self._position:
-                text = (
-                    f"The log cannot be read from position {position} on (no_such_position): no frame begins there. "
-                    "Use the position of a frame, or the end of a batch."
-                )
-                self._fail(SubscriptionEndedError(text, reason="no_such_position", position=position))
+                self._fail(no_frame_at(position))
             case ("subscription_ended", reason, position):
                 where = "the log begins at" if reason == "trimmed" else "the committed log ends at"
                 text = f"The log cannot be read from position {self._position} on ({reason}): {where} {position}."

@@ -18,6 +18,7 @@ from sequencer.errors import (
     TooLargeError,
     UnavailableError,
 )
+from sequencer.types import Position
 
 if TYPE_CHECKING:
     from sequencer._native import _Why as Why
@@ -34,6 +35,15 @@ _USUAL = frozenset({"redirected", "unneeded", "stopping"})
 
 class NotStoredError(SubscriptionEndedError):
     """The log is trimmed, and the stores have only a later part of it, which begins at `position`."""
+
+
+def no_frame_at(position: Position) -> SubscriptionEndedError:
+    """Return the error for a subscription that begins within a frame, of the nodes or of a store."""
+    text = (
+        f"The log cannot be read from position {position} on (no_such_position): no frame begins there. "
+        "Use the position of a frame, or the end of a batch."
+    )
+    return SubscriptionEndedError(text, reason="no_such_position", position=position)
 
 
 def refusal_error(why: "Why") -> SequencerError:
