@@ -2,12 +2,14 @@
 
 - crds/*.yaml, and their copies in the chart, which helm keeps when the release is uninstalled
 - docs/reference/resources.md: every field of both resources
+- resource_schemas.json in `sequencer.local`: the schemas with which `sequencer manifests` checks its output
 - manifests/install.yaml: the rendered chart, if helm is available
 
 With `--check`, the script writes nothing, and the exit status is 1 if a file is outdated.
 """
 
 import argparse
+import json
 import os
 import shutil
 import subprocess
@@ -59,6 +61,28 @@ def definition_text(definition: Schema, *, is_kept: bool) -> str:
         metadata = {**definition["metadata"], "annotations": {"helm.sh/resource-policy": "keep"}}
         definition = {**definition, "metadata": metadata}
     return HEAD + yaml.safe_dump(definition, sort_keys=False, width=120, allow_unicode=True)
+
+
+def schemas_text() -> str:
+    """Write the parts of both schemas that decide whether the API server accepts a new resource."""
+    found = {}
+    for definition in definitions().values():
+        schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+        spec = schema["properties"]["spec"]
+        found[definition["spec"]["names"]["kind"]] = _for_creation(schema | {"properties": {"spec": spec}})
+    return json.dumps(found, indent=1) + "\n"
+
+
+def _for_creation(schema: Schema) -> Schema:
+    found = {key: value for key, value in schema.items() if key != "description"}
+    for key, value in found.items():
+        if key == "properties":
+            found[key] = {name: _for_creation(inner) for name, inner in value.items()}
+        elif key in {"items", "additionalProperties"}:
+            found[key] = _for_creation(value)
+        elif key == "x-kubernetes-validations":
+            found[key] = [one for one in value if "oldSelf" not in one["rule"]]
+    return found
 
 
 def resources_page() -> str:
@@ -184,6 +208,7 @@ def install_text(helm: str) -> str:
 def generated() -> dict[Path, str]:
     """Return the content of all files that are generated without helm, by path."""
     files = {ROOT / "docs" / "reference" / "resources.md": resources_page()}
+    files[ROOT / "node" / "python" / "sequencer" / "local" / "resource_schemas.json"] = schemas_text()
     for plural, definition in definitions().items():
         files[ROOT / "crds" / f"{plural}.yaml"] = definition_text(definition, is_kept=False)
         files[CHART / "files" / "crds" / f"{plural}.yaml"] = definition_text(definition, is_kept=True)

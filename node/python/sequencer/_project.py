@@ -286,11 +286,15 @@ def _suggestion(word: str, known: Collection[str]) -> str:
     return f" Did you mean {spelt[close[0]]}?" if close else ""
 
 
+def field_advice(key: str, known: Collection[str]) -> str:
+    """Return the sentence that follows the refusal of an unknown field, with a space in front."""
+    return _suggestion(key, known) or f" Its fields: {', '.join(sorted(known))}."
+
+
 def _check_fields(entry: Entry, known: Collection[str]) -> None:
     for key in entry.table:
         if key not in known:
-            advice = _suggestion(key, known) or f" Its fields: {', '.join(sorted(known))}."
-            raise entry.error(f"this table takes no {key}.{advice}")
+            raise entry.error(f"this table takes no {key}.{field_advice(key, known)}")
 
 
 def _entrypoint(entry: Entry, text: str) -> str:

@@ -307,7 +307,12 @@ def test_a_gateway_gets_its_configuration_and_port(printed, lines, network):
             "",
             "no entrypoint handles schema 7",
         ),
-        ("services.audit", 'entrypoints = ["more:Audit"]\nresources = {cpu = 0.5}', "", "0.5 is neither"),
+        (
+            "services.audit",
+            'entrypoints = ["more:Audit"]\nresources = {cpu = 0.5}',
+            "",
+            "resources.cpu must be a text or",
+        ),
         ("services.audit", 'entrypoints = ["more:Second"]', "", "set version to 2 or more"),
         ("readers.report", 'entrypoint = "more:Audit"', "", "is not a reader"),
         ("readers.report", REPORT + "config = {databse = ''}", "", "missing required field `database`"),
@@ -329,6 +334,33 @@ def test_a_project_that_would_fail_on_kubernetes_is_refused(printed, table, line
     Path("door.toml").write_text(config)
     out, err = printed(code=ExitCode.CONFIGURATION)
     assert (out, says in err) == ("", True), err
+
+
+@pytest.mark.parametrize(
+    ("table", "line", "says"),
+    [
+        ("services.audit", 'env = {A = "1"}', "env must be a list of tables with the fields name, value"),
+        ("services.audit", 'env = [{name = "A", value = 1}]', "env[0].value must be a text, not 1."),
+        (
+            "services.audit",
+            'env = [{name = "A"}, {name = "A"}]',
+            "env must not have two items with the same name",
+        ),
+        ("services.audit", 'env = [{name = "SEQUENCER_CLUSTER"}]', "env[0] is invalid: env must not set"),
+        ("services.audit", 'replicas = "3"', "replicas must be an integer, not '3'."),
+        ("services.audit", "replicas = true", "replicas must be an integer, not True."),
+        ("services.audit", "replicas = -1", "replicas must be at least 0."),
+        ("services.audit", "replicas = 1\nagree = 2", "agree must not exceed replicas."),
+        ("services.audit", 'resources = {cpus = "1"}', "resources takes no cpus. Did you mean cpu?"),
+        ("services.audit", 'state = {type = "Claim"}', "state.size is required"),
+        ("services.main", "", "metadata.name must not be the cluster's name"),
+        ("cluster", "replica = 3", "this table takes no replica. Did you mean replicas?"),
+    ],
+)
+def test_a_resource_that_the_api_server_would_refuse_names_table_and_field(printed, table, line, says):
+    add(table, line if table == "cluster" else f'entrypoints = ["more:Audit"]\n{line}')
+    out, err = printed(code=ExitCode.CONFIGURATION)
+    assert (out, f"[tool.sequencer.{table}] in pyproject.toml: {says}" in err) == ("", True), err
 
 
 def test_a_project_without_tables_is_told_what_to_add(printed):

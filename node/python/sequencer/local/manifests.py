@@ -37,6 +37,7 @@ from sequencer.gateway.loader import convert_config, read_config
 from sequencer.hosting.loading import load_object
 from sequencer.local._client_schemas import SchemaChoice, SchemaUse, choose_client_schemas
 from sequencer.local._fix_files import CONFIG_KEY, MOUNT_PATH, fix_files
+from sequencer.local._resource_check import check_resource
 from sequencer.local.project import emitters, project_files
 from sequencer.reader import Reader
 from sequencer.reader.config import make_reader
@@ -87,7 +88,8 @@ def project_manifests(
     check_name(cluster, "cluster")
     project, notes, resources = load_list(), list[str](), list[str]()
     if with_cluster or project.cluster is not None:
-        resources.append(_resource("SequencerCluster", cluster, project.cluster or {}))
+        table = Entry(name=cluster, path="tool.sequencer.cluster")
+        resources.append(_resource("SequencerCluster", table, project.cluster or {}))
     machines = {one.name: load_machines(one.entrypoints) for one in project.services}
     choices = _client_schemas(project, machines)
     together = {
@@ -111,7 +113,7 @@ def project_manifests(
         if sources:
             derived["envFrom"] = [one for at, one in enumerate(sources) if one not in sources[:at]]
         own = {key: entry.table[key] for key in sorted(entry.table.keys() - _NOT_IN_SPEC)}
-        resources.append(_resource("StateMachineService", entry.name, spec | derived | own | derived))
+        resources.append(_resource("StateMachineService", entry, spec | derived | own | derived))
     if project.programs:
         notes.append(
             f"Programs get no resources: {', '.join(one.name for one in project.programs)}. Write a Deployment for "
@@ -339,12 +341,15 @@ def _is_loopback(host: object) -> bool:
         return host == "localhost"
 
 
-def _resource(kind: str, name: str, spec: dict[str, Any]) -> str:
+def _resource(kind: str, entry: Entry, spec: dict[str, Any]) -> str:
+    resource: dict[str, object] = {
+        "apiVersion": "sequencer.dev/v1alpha1",
+        "kind": kind,
+        "metadata": {"name": entry.name},
+        "spec": spec,
+    }
     try:
-        return yaml_text(
-            {"apiVersion": "sequencer.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-        )
-    except TypeError as error:
-        raise ConfigError(
-            f"The table of {name} in {PROJECT_FILE}: {error}. Put it in quotes.", path=name
-        ) from error
+        check_resource(resource)
+        return yaml_text(resource)
+    except ConfigError as error:
+        raise entry.error(str(error)) from error
