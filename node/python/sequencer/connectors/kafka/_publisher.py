@@ -11,6 +11,7 @@ from typing import Final, Self
 import msgspec
 
 from sequencer.client import Positions
+from sequencer.client.messages import encoding_of
 from sequencer.connectors.kafka._history import find_sources, read_offsets
 from sequencer.connectors.kafka._marks import Mark, Offsets, Summary, TopicOffsets, apply_mark
 from sequencer.connectors.kafka._obstacles import Obstacle, bad_record, begin_at, shared, shared_subject
@@ -24,6 +25,24 @@ _IDLE_NS: Final = 60 * 10**9
 """Without records, the cursor follows the log after so many bytes, or after this time."""
 _TICKETS_MAX: Final = 8
 """A successor may meet the obstacles of several partitions in another order."""
+
+
+class Unregistered(Retry):
+    """The cluster does not know the schema of a command yet. The service may be starting."""
+
+    def __init__(self, refusal: Exception, command: msgspec.Struct, turn: Turn) -> None:
+        super().__init__(
+            f"{refusal} The source goes on when a service that handles the command has registered."
+        )
+        self._schema, self._turn, self._ordered = encoding_of(type(command))[:2], turn, turn.facts.ordered
+
+    async def lasts(self, turn: Turn) -> bool:
+        """Ask the leader, since each attempt to publish leaves a mark in the log. An order asks for an attempt."""
+        if turn is not self._turn or turn.facts.ordered != self._ordered:
+            return False
+        # Each page lists all schemas.
+        (schema, version), page = self._schema, await turn.client._facts().lookup("inputs", "0")
+        return page is not None and not any(row[0] == schema and row[1] >= version for row in page["schemas"])
 
 
 class Publisher:
@@ -106,6 +125,7 @@ class Publisher:
 
         Raises:
             Obstacle: A command is invalid, or the cluster refuses it.
+            Unregistered: See there.
         """
         turn, positions, offsets = self._turn, Positions(), apply_mark(self.offsets, mark, len(commands))
         if offsets == self.offsets and not commands:
@@ -119,7 +139,10 @@ class Publisher:
             except SessionClosedError:
                 raise
             except (RejectedError, ConfigError) as error:
-                raise _refusal(mark, len(positions) - 1, error) from error
+                index = len(positions) - 1
+                if index >= 0 and isinstance(error, RejectedError) and error.kind == "unknown_schema":
+                    raise Unregistered(error, commands[index], turn) from error
+                raise _refusal(mark, index, error) from error
             turn.counts["messages"] += len(commands)
             self.offsets, self._is_sound = offsets, True
             self._note(turn.facts.end)
@@ -159,9 +182,6 @@ def _refusal(mark: Mark, index: int, error: RejectedError | ConfigError) -> Exce
             f"The cluster refuses the marks of this source, which are messages without a schema: {error} Permit its "
             "identity to publish schema 0; lower `batch_size` if they are too large."
         )
-    if kind == "unknown_schema":
-        # The service may be starting.
-        return Retry(f"{error} The source goes on when a service that handles the command has registered.")
     # The text of this refusal may quote a value.
     why = "a value does not match its field" if kind == "invalid_message" else str(error)
     run, offset = [(run, offset) for run in mark.runs for offset in run.offsets][index]

@@ -8,9 +8,10 @@ import msgspec
 
 from sequencer.connectors.kafka._marks import Mark
 from sequencer.connectors.kafka._obstacles import Obstacle
-from sequencer.connectors.kafka._publisher import Publisher
+from sequencer.connectors.kafka._publisher import Publisher, Unregistered
 from sequencer.connectors.kafka._settings import SourceSettings, check_config_type, require_library
 from sequencer.errors import ConfigError
+from sequencer.reader import Retry
 from sequencer.reading import Source, Turn
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ class KafkaSource(Source):
     batch_size: int = 1000
     _stopped: tuple[Turn, Obstacle] | None = None
     _publisher: Publisher | None = None
+    _unregistered: Unregistered | None = None
 
     def __init__(self, config: Any = None) -> None:  # noqa: ANN401  # a subclass may have its own type
         check_config_type(type(self), SourceSettings)
@@ -70,6 +72,9 @@ class KafkaSource(Source):
                 publisher = self._publisher = await Publisher.recover(turn)
             # An empty mark lets the cursor follow the log.
             await publisher.publish(Mark([], []))
+            if self._unregistered is not None and await self._unregistered.lasts(turn):
+                raise Retry(str(self._unregistered))
+            self._unregistered = None
             # The records of another partition may come first this time, so do not wait to meet the obstacle again.
             if stopped is not None and stopped[0] is turn:
                 await publisher.skip_if_ordered(stopped[1])
@@ -77,6 +82,9 @@ class KafkaSource(Source):
             try:
                 with contextlib.suppress(TopicsChanged):
                     await _pump(turn, records, publisher)
+            except Unregistered as error:
+                self._unregistered = error
+                raise
             except Obstacle as obstacle:
                 publisher = self._publisher = await Publisher.recover(turn)
                 if not await publisher.skip_if_ordered(obstacle):
