@@ -325,6 +325,15 @@ def test_a_profile_selects_its_own_cluster_in_a_store(backup, stored, tmp_path, 
     assert f"It replaces {OLD}" in restore(backup, "new", "--profile", "own", *REPLACE)[1]
 
 
+def test_a_directory_selects_its_own_cluster_and_not_its_ancestor(backup, stored):
+    copy = json.loads(restore(backup, "copy", "-o", "json")[1])["cluster"]
+    drill = ["drill", "sequencer.service.echo:Echo", "--service", "bank"]
+    assert backup(*drill, "--dir", "copy") == backup(*drill, "--cluster", copy) != backup(*drill)
+    assert copy in backup("fetch", "--into", "own", "--dir", "copy")[1]
+    assert OLD in backup("fetch", "--into", "old", "--dir", "copy", "--cluster", OLD)[1]
+    assert f"It replaces {copy}" in restore(backup, "new", "--dir", "copy", *REPLACE)[1]
+
+
 def test_a_snapshot_of_another_cluster_in_the_same_store_is_not_deleted(backup, stored, tmp_path):
     assert restore(backup, "new")[0] == ExitCode.OK
     stored.save_snapshot(4)

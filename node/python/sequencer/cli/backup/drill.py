@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from sequencer.cli.backup.stores import open_stores, stored_cluster
+from sequencer.cli.backup.stores import open_stores, source_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.old_spellings import OldFlag, old_option, without_variable
 from sequencer.cli.output import Output, OutputOption
@@ -71,7 +71,7 @@ def drill(
     """
     from sequencer.replay import run_drill
 
-    cluster = stored_cluster(options, old_cluster, default=os.environ.get("SEQUENCER_CLUSTER") or None)
+    cluster = source_cluster(options, old_cluster, default=os.environ.get("SEQUENCER_CLUSTER") or None)
     policy, stores = policy_of(bad_input), open_stores(options)
     collect_rarely()
     with byte_progress(core="reading the log", survey="verifying", replay="replaying") as show:

@@ -13,7 +13,7 @@ from sequencer.cli.backup.restore_options import (
     SkipStoreOption,
     WaitOption,
 )
-from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_stores, stored_cluster
+from sequencer.cli.backup.stores import IgnoreOption, OldClusterOption, open_stores, source_cluster
 from sequencer.cli.connection import ConnectionOptions
 from sequencer.cli.log_level import LogLevelOption
 from sequencer.cli.old_spellings import OldFlag
@@ -57,8 +57,8 @@ def restore(
     Sessions, services and schemas continue. The new cluster has another UUID, and continues at higher positions.
     On other hosts and on Kubernetes, each founder restores itself: see `sequencer node --restore`.
 
-    If the stores contain several clusters, select one with --cluster. The command refuses a point that the core or a
-    service cannot reach, before it changes anything. If it is interrupted, repeat it.
+    If the stores contain several clusters, select one with --cluster or --dir. The command refuses a point that the
+    core or a service cannot reach, before it changes anything. If it is interrupted, repeat it.
 
     Example: sequencer backup restore --into restored --at 2026-05-31T14:30:00Z --store s3://backups/main
     """
@@ -66,7 +66,7 @@ def restore(
     from sequencer.local import ClusterSettings, restore_local_cluster
 
     start_logging({}, level=log_level)
-    cluster, wanted = stored_cluster(options, old_cluster), LogPoint.parse(point)
+    cluster, wanted = source_cluster(options, old_cluster), LogPoint.parse(point)
     stores = open_stores(options, changes=True, skipped=skipped or ())
 
     def note_wait(old: str) -> None:
@@ -124,14 +124,14 @@ def fetch(
 ) -> None:
     """Write the stored log to a directory, for `sequencer replay`, `sequencer log` and audits.
 
-    The directory has the format of a node's data. If the stores contain several clusters, select one with --cluster.
-    The log of a restored cluster begins where it was restored; the older part is that of its ancestor.
+    The directory has the format of a node's data. If the stores contain several clusters, select one with --cluster or
+    --dir. The log of a restored cluster begins where it was restored; the older part is that of its ancestor.
 
     Example: sequencer backup fetch --into audit --snapshots --store s3://backups/main
     """
     from sequencer.backup import snapshot_folder
 
-    cluster = stored_cluster(options, old_cluster)
+    cluster = source_cluster(options, old_cluster)
     with byte_progress(log="fetching the log") as show:
         found = open_stores(options).fetch(
             into, cluster=cluster, with_snapshots=snapshots, on_progress=partial(show, "log")

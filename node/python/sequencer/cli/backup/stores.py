@@ -78,6 +78,13 @@ def stored_cluster(
     return default and cluster_uuid(default)
 
 
+def source_cluster(options: ConnectionOptions, old: str | None, *, default: str | None = None) -> str | None:
+    """As `stored_cluster`, for a command that reads the log of one cluster. For these, --dir selects it too."""
+    if options.directory is not None and not given_cluster(options, old):
+        default = directory_cluster(options) or default
+    return stored_cluster(options, old, default=default)
+
+
 def directory_cluster(options: ConnectionOptions) -> str | None:
     """Return the cluster of `sequencer dev` that the command is for. With --store, only --dir selects one."""
     if options.store and options.directory is None and options.profile is None:
