@@ -84,6 +84,13 @@ def test_a_default_is_kept_unless_code_computes_it():
     assert (decoded.fee, decoded.token) == (Decimal("0.10"), UNSET)
 
 
+def test_the_json_schema_allows_the_texts_for_floats_that_are_not_finite():
+    fields = [("x", float), ("y", float | None), ("z", float | str)]
+    schema = json_schema(describe(msgspec.defstruct("M", fields)))["properties"]
+    texts = {"enum": ["-Infinity", "Infinity", "NaN"]}
+    assert [texts in schema[name]["anyOf"] for name in "xyz"] == [True, True, False]
+
+
 def test_the_json_schema_names_the_fields_of_an_array():
     schema = json_schema(describe(Order))
     assert (schema["title"], schema["type"]) == ("Order", "object")
@@ -182,6 +189,7 @@ SIZE, ENTRY = enum.IntEnum("Size", "SMALL LARGE"), tagged("Credit", "c") | tagge
         (SIZE, enum.IntEnum("Size", "LARGE SMALL"), "1 for SMALL, but read as LARGE"),
         (list[SIZE], list[enum.IntEnum("Size", "TINY SMALL LARGE") | None], "1 for SMALL, but read as TINY"),
         (SIZE, enum.IntEnum("Size", "SMALL BIG HUGE"), None),
+        (Side, enum.Enum("Side", {"BUY": "sell", "SELL": "buy"}), "'buy' for BUY, but read as SELL"),
         (ENTRY, tagged("Credit", "d") | tagged("Debit", "c"), "'c' for Credit, but read as Debit"),
         (ENTRY, tagged("Entry", False), "Credit or Debit, but read without a tag"),
         (ENTRY, tagged("Credit", "c") | tagged("Charge", "d") | tagged("Fee", "f"), None),

@@ -3,6 +3,7 @@
 import itertools
 import json
 from decimal import Decimal
+from typing import Annotated, Literal
 
 import msgspec
 import pytest
@@ -10,6 +11,7 @@ import typer
 from sequencer.cli.input_lines import join_objects
 from sequencer.cli.json_messages import parse_message
 from sequencer.errors import FailedError
+from sequencer.state_machine.json_values import json_fields
 
 
 class Leg(msgspec.Struct, frozen=True, omit_defaults=True, tag="leg"):
@@ -60,6 +62,42 @@ def test_a_refusal_names_the_mistake(text, said):
     with pytest.raises(typer.BadParameter) as raised:
         parse_message(Order, text)
     assert said in raised.value.message
+
+
+class Sample(msgspec.Struct, frozen=True):
+    value: float | None = 0.0
+    name: str | int | None = ""
+    count: int = 0
+
+
+class Series(msgspec.Struct, frozen=True):
+    top: Annotated[float, msgspec.Meta(ge=0)] = 0.0
+    samples: tuple[Sample, ...] = ()
+    by_level: dict[float, float] = {}
+    either: float | str = ""
+    limit: float | Literal["none"] = "none"
+
+
+def test_floats_that_are_not_finite_are_read_as_they_are_printed():
+    inf = float("inf")
+    samples = (Sample(float("nan"), "NaN", 1), Sample(None, "null"), Sample(1.0, "5"))
+    series = Series(inf, samples, {1.5: -inf, inf: 2.0}, "NaN", inf)
+    assert repr(parse_message(Series, json.dumps(json_fields(series)))) == repr(series)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"top": "1.5"},
+        {"top": "-Infinity"},
+        {"samples": [{"value": "NaN", "count": "1"}]},
+        {"samples": [{"value": "NaN", "count": 1.0}]},
+        {"samples": [{"count": "NaN"}]},
+    ],
+)
+def test_no_other_text_is_read_as_a_number(given):
+    with pytest.raises(typer.BadParameter, match="do not match Series"):
+        parse_message(Series, json.dumps(given))
 
 
 @pytest.mark.parametrize("indent", [None, 0, 2, "\t"])

@@ -11,8 +11,10 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from msgspec import UNSET, Struct
+from msgspec.structs import replace
 
 from sequencer.catalogue.forms import Field, Form, Record, Shape
+from sequencer.state_machine.json_values import NOT_FINITE
 
 _TYPES: Final[dict[str, Any]] = {
     "none": None,
@@ -30,6 +32,7 @@ _TYPES: Final[dict[str, Any]] = {
     "ext": msgspec.msgpack.Ext,
     "raw": msgspec.Raw,
 }
+_TEXTS: Final = frozenset({"str", "bytes", "datetime", "date", "time", "timedelta", "uuid", "decimal"})
 
 
 def build_class(form: Form) -> type[Struct] | None:
@@ -42,18 +45,44 @@ def build_class(form: Form) -> type[Struct] | None:
     return struct
 
 
+def json_class(form: Form) -> type[Struct] | None:
+    """Return a class for a message as tools read and print it in JSON; None as for `build_class`.
+
+    It is an object even if the message is an array, and its floats may be the texts for NaN and the infinities.
+    """
+    name, records = f"{form.name}_itself", {}
+    for key, record in (form.records | {name: Record(form.root.fields, is_closed=True)}).items():
+        fields = tuple(replace(one, shape=_with_float_texts(one.shape)) for one in record.fields)
+        records[key] = replace(record, fields=fields)
+    return build_class(Form(name, records))
+
+
+def _with_float_texts(shape: Shape) -> Shape:
+    def inside(one: Shape) -> Shape:
+        # Keys are text anyway.
+        keys = one.of[: one.kind == "dict"]
+        return replace(one, of=(*keys, *map(_with_float_texts, one.of[len(keys) :])))
+
+    members = tuple(map(inside, shape.of if shape.kind == "union" else (shape,)))
+    # A union has at most one type that JSON writes as text, and that type gets all texts.
+    has_text = any(
+        one.kind in _TEXTS or (one.kind == "enum" and str in map(type, one.values)) for one in members
+    )
+    if any(one.kind == "float" for one in members) and not has_text:
+        members += (Shape("literal", values=tuple(NOT_FINITE.values())),)
+    return members[0] if len(members) == 1 else Shape("union", members)
+
+
 def json_schema(form: Form) -> dict[str, Any] | None:
-    """Return the JSON Schema of a message as `sequencer publish` takes it: an object, even if the class is an array."""
-    name = f"{form.name}_itself"
-    by_name = Record(form.root.fields, is_closed=True)
-    if (struct := build_class(Form(name, {**form.records, name: by_name}))) is None:
+    """Return the JSON Schema of a message as `sequencer publish` takes it."""
+    if (struct := json_class(form)) is None:
         return None
     try:
         definitions = msgspec.json.schema(struct)["$defs"]
     except TypeError:
         # JSON has no extension types.
         return None
-    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **definitions.pop(name)}
+    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **definitions.pop(struct.__name__)}
     return schema | {"title": form.name} | ({"$defs": definitions} if definitions else {})
 
 

@@ -20,6 +20,7 @@ DEPTH_MAX: Final = 100
 """Deepest nesting of objects and arrays. Python's stack limits a replica to several hundred levels."""
 
 _STRING: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?')
+_NOT_FINITE: Final = re.compile(rb'"(NaN|-?Infinity)"')
 _NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _fields = cache(msgspec.structs.fields)
 
@@ -42,7 +43,7 @@ def parse_message(struct: type[msgspec.Struct], text: str | bytes) -> msgspec.St
                     f"the class has no field {name!r} (it has {', '.join(fields) or 'none'})"
                 )
             where = f"{name}: "
-            value = values[fields[name].name] = msgspec.json.decode(raw, type=fields[name].type)
+            value = values[fields[name].name] = _decode_field(struct, fields[name], raw)
             where = ""
             check_nothing_ignored(given[name], value, name)
         message = struct(**values)
@@ -52,6 +53,26 @@ def parse_message(struct: type[msgspec.Struct], text: str | bytes) -> msgspec.St
         why = error.__cause__ if isinstance(error, RejectedError) else error
         raise typer.BadParameter(f"the fields do not match {struct.__qualname__}: {where}{why}.") from None
     return message
+
+
+def _decode_field(struct: type[msgspec.Struct], field: msgspec.structs.FieldInfo, raw: msgspec.Raw) -> object:
+    try:
+        return msgspec.json.decode(raw, type=field.type)
+    except msgspec.ValidationError:
+        if not _NOT_FINITE.search(raw) or (printed := _printed_types(struct).get(field.encode_name)) is None:
+            raise
+    # Only the lax mode reads these texts as floats. It would read "1" as a number too, so check all else first.
+    msgspec.json.decode(raw, type=printed)
+    return msgspec.json.decode(raw, type=field.type, strict=False)
+
+
+@cache
+def _printed_types(struct: type[msgspec.Struct]) -> dict[str, object]:
+    from sequencer.catalogue.classes import json_class
+    from sequencer.catalogue.forms import describe
+
+    printed = json_class(describe(struct))
+    return {} if printed is None else {one.encode_name: one.type for one in _fields(printed)}
 
 
 def depths(data: bytes) -> list[int]:
@@ -92,7 +113,9 @@ def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise typer.BadParameter(f"{name} is not a number in JSON. Write a finite number.")
+    raise typer.BadParameter(
+        f'{name} is not a number in JSON. Write a finite number, or "{name}" for a float.'
+    )
 
 
 def _explain(error: json.JSONDecodeError) -> str:

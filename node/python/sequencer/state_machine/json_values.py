@@ -8,7 +8,7 @@ import math
 
 import msgspec
 
-_NOT_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
+NOT_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 
 
 def json_fields(message: msgspec.Struct) -> dict[str, object]:
@@ -34,7 +34,7 @@ def _unpack(value: object) -> object:
 
 def _repair(value: object) -> object:
     if isinstance(value, float) and not math.isfinite(value):
-        return _NOT_FINITE[str(value)]
+        return NOT_FINITE[str(value)]
     if isinstance(value, list | tuple):
         return type(value)(map(_repair, value))
     if isinstance(value, dict):
