@@ -68,7 +68,10 @@ def findings(new, deployed=DEPLOYED):
             [("note", "clients", ""), ("note", "reader report", "")],
         ),
         ([part("audit", reads=[struct(2, TEXT)])], [("break", "reader audit", "Out.n")]),
-        ([part("bank", reads=[IN], emits=[struct(3, N)])], [("break", "service bank", "")]),
+        (
+            [part("bank", reads=[IN], emits=[struct(3, N)])],
+            [("break", "service bank", ""), ("note", "reader report", "")],
+        ),
         ([part("report", reads=[struct(3, N)])], [("break", "reader report", "")]),
         ([part("shop", emits=[OUT])], [("break", "service shop", "")]),
         ([part("bank", emits=[OUT])], [("note", "clients", "")]),
@@ -76,6 +79,16 @@ def findings(new, deployed=DEPLOYED):
 )
 def test_a_change_names_who_breaks(new, expected):
     assert findings(new) == expected
+
+
+def test_an_input_that_loses_its_sender_is_a_note():
+    catalogue = Catalogue(DEPLOYED, {1: Owner(1, None), 2: Owner(1, BANK)}, {BANK: "bank"}, 4)
+    (removed,) = check([DEPLOYED[1]], catalogue, is_project=True).findings
+    assert (removed.who, removed.is_break) == ("reader report", False)
+    assert "the project does not list service bank" in removed.text
+    assert check([DEPLOYED[1]], catalogue).findings == []
+    assert findings([part("bank", reads=[IN])]) == [("note", "reader report", "")]
+    assert findings([part("bank", reads=[IN]), part("report")]) == []
 
 
 def test_a_field_cannot_return_with_another_type():

@@ -45,8 +45,12 @@ class Report(Struct, frozen=True):
     compared: list[int]
 
 
-def check(new: Sequence[Part], catalogue: Catalogue) -> Report:
-    """Check the parts of a project, which replace those of the same names, against a catalogue."""
+def check(new: Sequence[Part], catalogue: Catalogue, *, is_project: bool = False) -> Report:
+    """Check the parts of a project, which replace those of the same names, against a catalogue.
+
+    Args:
+        is_project: Whether these are all parts of the project, so that a missing one may have been removed.
+    """
     replaced = {(one.kind, one.name) for one in new}
     deployed = {(one.kind, one.name): one for one in catalogue.parts}
     others = [one for one in catalogue.parts if (one.kind, one.name) not in replaced]
@@ -62,6 +66,7 @@ def check(new: Sequence[Part], catalogue: Catalogue) -> Report:
                 findings += _clients(part, entry, before)
                 for reader in (*new, *others):
                     findings += _reader(part, entry, reader, before, deployed.get((reader.kind, reader.name)))
+    findings += _lost_outputs(new, others, catalogue, is_project=is_project)
     known = {entry.schema for part in catalogue.parts for entry in part.entries}
     compared = known & {entry.schema for part in new for entry in part.entries}
     unique = {(one.schema, one.who, one.field, one.text): one for one in findings}
@@ -237,6 +242,34 @@ def _ownership(part: Part, entry: Entry, new: Sequence[Part], catalogue: Catalog
     else:
         return
     yield Finding(schema=entry.schema, message=entry.form.name, who=str(part), text=text, advice=advice)
+
+
+def _lost_outputs(
+    new: Sequence[Part], others: Sequence[Part], catalogue: Catalogue, *, is_project: bool
+) -> Iterator[Finding]:
+    """Find the parts that would wait for an output that the project no longer sends."""
+    sent = {one.schema for part in new for one in part.current(WRITES) if catalogue.is_writer(part, one)}
+    for writer in catalogue.parts:
+        if writer not in others:
+            readers, why = [*new, *others], f"the new code of {writer} does not seem to send it"
+            advice = "Make sure that nobody still waits for it."
+        elif is_project:
+            readers, why = [*new], f"the project does not list {writer}, which sends it"
+            advice = f"Unless another project runs {writer}, make sure that nobody still waits for it."
+        else:
+            continue
+        lost = {one.schema for one in writer.current(Use.EMITS) if writer.kind == "service"} - sent
+        for reader in readers:
+            for entry in reader.current(Use.HANDLES):
+                if entry.schema in lost:
+                    yield Finding(
+                        schema=entry.schema,
+                        message=catalogue.names()[entry.schema],
+                        who=str(reader),
+                        text=f"{reader} handles it, but {why}",
+                        advice=advice,
+                        is_break=False,
+                    )
 
 
 def _dropped_inputs(

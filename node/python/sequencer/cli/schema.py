@@ -139,7 +139,7 @@ def check(
         raise typer.BadParameter("--name needs the state machines of the service, as MODULE:CLASS.")
     parts = [machines_part(machines, name)] if machines else project_parts(require_project())
     catalogue = read_catalogue(options) if against is None else _read_file(against)
-    report = check_parts(parts, catalogue)
+    report = check_parts(parts, catalogue, is_project=not machines)
     if not report.compared:
         why = "Select the cluster that runs this project." if catalogue.parts else catalogue.why_empty()
         raise FailedError(
