@@ -240,6 +240,29 @@ def test_the_number_of_a_version_that_was_taken_back_is_not_used_again():
         assert cluster.event("serving")["version"] == 3
 
 
+STOPPING = """
+from messages import Confirmed
+from sequencer.reader import Reader, StopReading, handles
+class Receipts(Reader):
+    @handles(Confirmed)
+    async def send(self, confirmed, delivery):
+        raise StopReading("no paper")
+"""
+
+
+def test_a_project_with_a_stopped_reader_is_not_ready():
+    save("receipts.py", STOPPING)
+    edit("pyproject.toml", "config = { sender", "# config = { sender")
+    with dev("--reload") as cluster:
+        until(cluster, "ready")
+        order("tea")
+        assert until(cluster, "not_ready")[-1]["text"].startswith("Not ready: receipts.")
+        edit("receipts.py", "raise StopReading", "print")
+        until(cluster, "restarting")
+        events = until(cluster, "ready")
+        assert (named(events, "output"), named(events, "not_ready")) == (["receipts"], [])
+
+
 COUNTING_DOOR = """
 from messages import Confirmed
 from sequencer.gateway import Gateway, State

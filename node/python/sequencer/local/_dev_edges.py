@@ -32,8 +32,9 @@ from sequencer.node.status import NodeStatus
 
 _E = TypeVar("_E", EdgeEntry, ProgramEntry)
 _ACTIVE: Final = re.compile(r'message(=|": ?")active([ "]|$)')
+_STOPPED: Final = re.compile(r'message(=|": ?")stopped([ "]|$)')
 _LOGGED: Final = re.compile(r'time=|\{"time"')
-"""Both match both formats of the log."""
+"""These match both formats of the log."""
 _LINES_SHOWN: Final = 40
 """Largest number of lines of one process in one turn."""
 
@@ -65,7 +66,8 @@ class EdgeSupervisor(ABC, Generic[_E]):
     @property
     def is_ready(self) -> bool:
         """Whether one process is active with the present code, or the cluster lets none be active."""
-        return bool(self._processes) and not (self.is_starting or self.has_failed or self._is_outdated)
+        is_troubled = self.has_failed or self.is_stopped
+        return bool(self._processes) and not (self.is_starting or is_troubled or self._is_outdated)
 
     @property
     def is_inactive(self) -> bool:
@@ -76,6 +78,11 @@ class EdgeSupervisor(ABC, Generic[_E]):
     def has_failed(self) -> bool:
         """Whether the entry waits for its developer."""
         return bool(self._error) or any(one.is_given_up for one in self._processes.values())
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the active process runs, but does no work until a person acts."""
+        return False
 
     @property
     def is_starting(self) -> bool:
@@ -246,6 +253,27 @@ class ReaderSupervisor(_ClassSupervisor):
     """The instances of a reader. What its handlers print is shown."""
 
     kind = "Reader"
+    _is_reported_stopped = False
+    _has_logged_stop = False
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the reader has stopped with its present code."""
+        return self._is_reported_stopped and self._has_logged_stop
+
+    @property
+    def is_starting(self) -> bool:
+        """As for others. A new instance also inherits a stop, until its first attempt has a result."""
+        is_trying = self._is_reported_stopped and not self._has_logged_stop and self._active is not None
+        return super().is_starting or is_trying
+
+    def turn(self, leader: NodeStatus) -> None:
+        """As for others, and note the state that the reader has reported."""
+        self._is_reported_stopped = any(
+            (one.name, one.state) == (self.entry.name, "stopped") for one in leader.readers
+        )
+        super().turn(leader)
+        self._has_logged_stop &= self._active is not None
 
     def _start(self, leader: NodeStatus, *, is_edited: bool) -> dict[str, Process]:
         entry, options = self.entry, self._config_options()
@@ -256,7 +284,9 @@ class ReaderSupervisor(_ClassSupervisor):
 
     def _read(self, instance: str, process: Process, lines: list[str]) -> None:
         if text := self._activation(instance, process, lines):
+            self._has_logged_stop = False
             self._notify("reader_active", text, process.pid)
+        self._has_logged_stop |= any(map(_STOPPED.search, lines))
         self._show(process, [line for line in lines if not _LOGGED.match(line)])
 
     def _report_end(self, instance: str, process: Process, text: str) -> None:

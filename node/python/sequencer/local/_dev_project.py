@@ -191,7 +191,8 @@ class ProjectSupervisor:
         """Report the state of the whole project each time that it has settled."""
         parts: dict[str, ServiceSupervisor | EdgeSupervisor[Any]] = {**self._services, **self._edges}
         blocked = [one for one in self._services.values() if self._schemas.blocks(one)]
-        failed = [name for name, one in parts.items() if one.has_failed or one in blocked]
+        stopped = [one for one in self._edges.values() if one.is_stopped]
+        failed = [name for name, one in parts.items() if one.has_failed or one in (*blocked, *stopped)]
         is_settled = all(one.is_steady for one in self._services.values())
         if failed and is_settled and not any(one.is_starting for one in self._edges.values()):
             notice = ProjectNotice(
