@@ -191,7 +191,12 @@ SIZE, ENTRY = enum.IntEnum("Size", "SMALL LARGE"), tagged("Credit", "c") | tagge
         (SIZE, enum.IntEnum("Size", "SMALL BIG HUGE"), None),
         (Side, enum.Enum("Side", {"BUY": "sell", "SELL": "buy"}), "'buy' for BUY, but read as SELL"),
         (ENTRY, tagged("Credit", "d") | tagged("Debit", "c"), "'c' for Credit, but read as Debit"),
-        (ENTRY, tagged("Entry", False), "Credit or Debit, but read without a tag"),
+        (
+            ENTRY,
+            msgspec.defstruct("Credit", [], tag="c", tag_field="kind"),
+            "Credit or Debit, but read without their tag",
+        ),
+        (ENTRY, tagged("Entry", False), "Credit or Debit, but read without their tag"),
         (ENTRY, tagged("Credit", "c") | tagged("Charge", "d") | tagged("Fee", "f"), None),
     ],
 )

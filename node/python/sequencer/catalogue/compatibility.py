@@ -114,11 +114,18 @@ class _Comparison:
                 yield from self.shapes(one, other, path + step)
 
     def _merged(self, union: Shape, read: Shape, path: str) -> Iterator[Difference]:
-        """Find the classes of a union that a reader without a tag cannot tell apart."""
+        """Find the classes of a union that a reader cannot tell apart, because it ignores their tag."""
         tagged = _classes_by_tag(union, self._written).values()
         members = {self._member_for(Shape("record", name=name), read) is not None for name in tagged}
-        if len(tagged) > 1 and members == {True} and not _classes_by_tag(read, self._read):
-            yield Difference(path, f"is written as {' or '.join(tagged)}, but read without a tag", True)
+        seen = {self._read.records[name].tag_field for name in _classes_by_tag(read, self._read).values()}
+        is_ignored = all(self._written.records[name].tag_field not in seen for name in tagged)
+        if (
+            len(tagged) > 1
+            and members == {True}
+            and is_ignored
+            and len(_classes_by_tag(read, self._read)) < 2
+        ):
+            yield Difference(path, f"is written as {' or '.join(tagged)}, but read without their tag", True)
 
     def _member_for(self, written: Shape, read: Shape) -> Shape | None:
         """Return the member of a union, or the single type, that `msgspec` would decode the value with."""
