@@ -5,6 +5,7 @@ from collections import defaultdict
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+import msgspec
 import pytest
 from ledger import Booked, Ledger, Refused, Transfer
 from sequencer.gateway import Gateway, GatewaySettings, State
@@ -13,7 +14,7 @@ from sequencer.gateway._role import RoleView
 from sequencer.gateway._snapshots import GatewaySnapshots
 from sequencer.gateway.testing import MemoryGateways
 from sequencer.hosting.snapshots import SnapshotDirectory
-from sequencer.state_machine import ExpiringMap, MisuseError
+from sequencer.state_machine import ExpiringMap, MisuseError, message
 from sequencer.testing import MemoryLog, ReplayMismatchError
 from support.machines.chain import Accepted, TooLow
 
@@ -105,6 +106,23 @@ def test_annotations_without_the_mark_are_no_state():
 def test_a_snapshot_of_other_declarations_is_refused(state):
     with pytest.raises(MisuseError, match=r"Door\.x.*raise `state_version`"):
         gateway(State[int], 0).restore(state)
+
+
+def test_a_snapshot_with_another_version_of_a_message_is_refused():
+    def paid(version):
+        @message(schema=77, version=version)
+        class Paid(msgspec.Struct, frozen=True):
+            amount: int
+
+        return Paid
+
+    euros, cents = paid(1), paid(2)
+    state = gateway(State[list[euros]], [euros(5)]).snapshot()
+    same = gateway(State[list[euros]], [])
+    same.restore(state)
+    assert same.x == [euros(5)]
+    with pytest.raises(MisuseError, match=r"Door\.x.*version 1 of schema 77.*raise `state_version`"):
+        gateway(State[list[cents]], []).restore(state)
 
 
 class Unset(Gateway):

@@ -1,7 +1,7 @@
 """Saves and restores the attributes that a gateway declares as `State[...]`, by the rules for state machines.
 
 A snapshot is a map by attribute. Values in the plain form are part of it, so that comparisons can name their parts;
-those in the exact form are opaque bytes under another key.
+those in the exact form are opaque bytes under another key. One more key has the versions of messages.
 """
 
 import sys
@@ -11,11 +11,13 @@ from typing import Annotated, Any, Final, TypeAlias, TypeVar
 import msgspec
 
 from sequencer.state_machine import MisuseError, StateMachine
+from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._state import Kept, StateCodec, join_attributes
 
 T = TypeVar("T")
 _MARK: Final = "state of a gateway"
 _EXACT: Final = " (exact)"
+_VERSIONS: Final = "(versions of messages)"
 
 State: TypeAlias = Annotated[T, _MARK]
 """Marks an attribute of a gateway as its state, as in `balances: State[dict[str, int]]`."""
@@ -76,6 +78,8 @@ class TypedState:
         holder = type(cls.__name__, (StateMachine,), {"__init__": take_values})
         self._codec = StateCodec(holder, self._types)
         self._codec.learn(holder())
+        versions = ((name, message_versions(self._codec.shape(name))) for name in sorted(self._types))
+        self._versions = {name: found for name, found in versions if found}
         self.encode()
 
     def encode(self) -> bytes:
@@ -85,7 +89,7 @@ class TypedState:
             MisuseError: Two attributes share a mutable object, or a value cannot be saved.
         """
         reached: dict[int, str] = {}
-        parts: dict[str, bytes | msgspec.Raw] = {}
+        parts: dict[str, object] = {_VERSIONS: self._versions} if self._versions else {}
         for name in sorted(self._types):
             data, is_exact = self._codec.keep_one(name, getattr(self._gateway, name), reached)
             parts[name + _EXACT * is_exact] = bytes(data) if is_exact else msgspec.Raw(data)
@@ -95,19 +99,24 @@ class TypedState:
         """Assign the attributes of an encoded state.
 
         Raises:
-            MisuseError: The state lacks an attribute, or has another type.
+            MisuseError: The state lacks an attribute, or has another type, or another version of a message.
         """
         try:
+            parts = msgspec.msgpack.decode(state, type=dict[str, msgspec.Raw])
+            versions = msgspec.msgpack.decode(parts.pop(_VERSIONS, b"\x80"), type=dict[str, dict[int, int]])
             kept = {
                 key.removesuffix(_EXACT): Kept(msgspec.msgpack.decode(data, type=bytes), is_exact=True)
                 if key.endswith(_EXACT)
                 else Kept(data, is_exact=False)
-                for key, data in msgspec.msgpack.decode(state, type=dict[str, msgspec.Raw]).items()
+                for key, data in parts.items()
             }
         except msgspec.MsgspecError:
-            kept = {}
+            kept, versions = {}, {}
         # A value from `__init__` would make the state depend on the snapshot at which a process has started.
         reasons = dict.fromkeys(self._types.keys() - kept.keys(), "it is missing")
+        for name, held in versions.items():
+            if why := compare_versions(held, self._versions.get(name, {})):
+                reasons[name] = why
         restored = self._codec.decode(*join_attributes(kept, ()), unread=reasons)
         if reasons:
             name = min(reasons)
