@@ -6,6 +6,7 @@ Input: edits of the files, and signals. All processes are real. Checked: the eve
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -213,14 +214,25 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
         assert sequencer(*advice.split()).returncode == 0
         assert any(one["event"] == "released" for one in until(cluster, "ready"))
 
-        # The deleted service would bill this order again.
+        def rename(old, new):
+            edit("pyproject.toml", f"services.{old}]", f"services.{new}]")
+            advice = until(cluster, "removed")[-1]["text"].rpartition("sequencer ")[2]
+            assert sequencer(*advice.split()).returncode == 0
+
+        def billed():
+            done = sequencer("subscribe", "--class", "Billed", "--no-follow")
+            return re.findall(r"Billed\(number=(\d+)", done.stdout)
+
+        # The deleted service would bill this order again. Its advice leads back, and loses no order.
         order("tea")
-        edit("pyproject.toml", "services.prices]", "services.billing]")
-        events = until(cluster, "rejected")
-        assert "this service was deleted" in events[-1]["text"]
-        events += until(cluster, "not_ready")
-        assert "billing" in events[-1]["text"]
-        assert not named(events, "serving")
+        wait_for(lambda: "3" in billed() or None, "the bill")
+        rename("prices", "billing")
+        order("tea")
+        while "run its code as prices" not in until(cluster, "replica_ended")[-1]["text"]:
+            pass
+        rename("billing", "prices")
+        wait_for(lambda: "4" in billed() or None, "the next bill")
+        assert billed() == ["0", "1", "2", "3", "4"]
 
 
 def test_the_number_of_a_version_that_was_taken_back_is_not_used_again():

@@ -119,7 +119,7 @@ class SchemaKeeper:
                 name = catalogue.services.get(owner or 0)
                 if name is not None and all(one.code.name != name for one in services):
                     command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
-                    text += f"\nIf {name} is no longer needed, delete it, and do not use its name again: {command}"
+                    text += f"\nIf {name} is no longer needed, delete it: {command}"
                 self._report(ProjectNotice(kind="not_released", text=text))
                 if is_in_use and emitting:
                     self._taken[schema] = True

@@ -42,12 +42,6 @@ def directory_option(directory: Path) -> str:
     return "" if directory == DEFAULT_DIRECTORY else f" --dir {shlex.quote(str(directory))}"
 
 
-_DELETED: Final = (
-    "this service was deleted. It would continue at its old position, and answer inputs that another service may have "
-    "answered since. Give it a name that the cluster has not had."
-)
-
-
 class ServiceSupervisor:
     """See the module's description.
 
@@ -164,10 +158,7 @@ class ServiceSupervisor:
         """Start, restart and promote the replicas. With None for the schemas, new replicas have to wait."""
         if client_schemas is not None:
             is_outdated = not self._replicas or self._words != self._options_for(client_schemas)
-            if self._options.is_listed and not self._replicas and self._is_deleted(leader):
-                if not self.is_rejected:
-                    self._reject(str(self.entry.error(_DELETED)))
-            elif is_outdated and self._is_current():
+            if is_outdated and self._is_current():
                 self._stop_replicas()
                 self._start(leader, client_schemas)
         for number, one in self._replicas.items():
@@ -204,9 +195,6 @@ class ServiceSupervisor:
 
     def _own(self, leader: NodeStatus) -> list[ServiceStatus]:
         return [one for one in leader.services if one.name == self.code.name]
-
-    def _is_deleted(self, leader: NodeStatus) -> bool:
-        return any(one.is_deleted for one in self._own(leader))
 
     def _is_current(self) -> bool:
         return self.code.machines == self.entry.entrypoints and self.code.is_current()
