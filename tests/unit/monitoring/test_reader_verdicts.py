@@ -80,6 +80,11 @@ def cluster(*, led_s=600, retention=None, **changes):
             "has no active instance, and holds 3.0 MiB of log.",
         ),
         (cluster(**GONE, held_from=None), "reader_absent", "has no active instance."),
+        (
+            cluster(**GONE, state="stopped", problem="No table", problem_at=96),
+            "reader_absent",
+            "Its last instance has stopped at position 96: No table.",
+        ),
         (cluster(**GONE, vacant_ns=ago(1)), "unknown", "No instance has taken"),
         (cluster(**GONE, led_s=1), "unknown", "No instance has taken"),
         (cluster(holder_name=""), "unknown", "No instance has taken"),

@@ -120,17 +120,21 @@ def _absent(reader: ReaderStatus) -> PerformanceVerdict:
         "Start it, or look at the log of its process. If it is no longer needed, run "
         f"`sequencer reader delete {shlex.quote(reader.name)}`."
     )
-    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.", advice, is_critical=True)
+    stop = f" Its last instance {_stop_text(reader)}" if reader.state == "stopped" else ""
+    return _verdict(VerdictKind.READER_ABSENT, reader.name, f"{text}{held}.{stop}", advice, is_critical=True)
+
+
+def _stop_text(reader: ReaderStatus) -> str:
+    where = f" at position {reader.problem_at}" if reader.problem_at else ""
+    return f"has stopped{where}: {_ADVICE.split(reader.problem)[0].rstrip('. ')}."
 
 
 def _stopped(reader: ReaderStatus) -> PerformanceVerdict:
     # The reader knows best what helps, and says so behind the problem.
-    problem, *remedy = _ADVICE.split(reader.problem, maxsplit=1)
-    where = f" at position {reader.problem_at}" if reader.problem_at else ""
+    remedy = _ADVICE.split(reader.problem, maxsplit=1)[1:]
     name = shlex.quote(reader.name)
     advice = remedy[0] if remedy else f"Remove the cause, and run `sequencer reader retry {name}`."
-    text = f"has stopped{where}: {problem.rstrip('. ')}."
-    return _verdict(VerdictKind.READER_STOPPED, reader.name, text, advice, is_critical=True)
+    return _verdict(VerdictKind.READER_STOPPED, reader.name, _stop_text(reader), advice, is_critical=True)
 
 
 def _retrying(reader: ReaderStatus, behind_s: float) -> PerformanceVerdict:
