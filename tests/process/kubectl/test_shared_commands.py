@@ -119,7 +119,10 @@ def test_commands_use_a_cluster_with_tls_and_the_classes_of_this_host(stage, tmp
         cluster.finalize()
         cluster.admin(cluster.leader()).send("POST", "/v1/readers/report/orders", {"kind": "expect"})
         assert "`kubectl sequencer reader status report`" in stage.run("reader", "skip", "report", "8").stderr
-        assert "the next one carries it out" in stage.run("reader", "rebuild", "report", "--yes").stdout
+        assert (
+            "the next one carries it out"
+            in stage.run("reader", "rebuild", "report", "--from=0", "--yes").stdout
+        )
 
         cluster.kill(next(node for node in cluster.configs if node != cluster.leader()))
 
