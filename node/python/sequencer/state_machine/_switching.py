@@ -114,7 +114,7 @@ class Switching(Applying):
             digest=digest_of(
                 facts, {it.name: it.random for it in state.machines}, state.timers, state.next_timer
             ),
-            attributes=facts | timer_facts(running),
+            attributes={**facts, **state.timer_facts},
             timer_due_ns=min((max(timer.due_ns, 1) for timer in state.timers), default=0),
             dropped=tuple(state.lost),
             former_names={
