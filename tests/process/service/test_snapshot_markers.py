@@ -16,7 +16,7 @@ import msgspec
 import pytest
 from sequencer.cli.exits import ExitCode
 from sequencer.client.blocking import Client
-from sequencer.hosting.snapshots import Snapshot, read_snapshot
+from sequencer.hosting.snapshots import Snapshot, list_snapshots, position_of, read_snapshot
 from sequencer.service.echo import ECHO_MESSAGE, EchoMessage
 from sequencer.types import FrameKind
 from support.processes.cluster import Cluster
@@ -67,14 +67,20 @@ def test_all_replicas_keep_equal_snapshots_of_the_position_of_a_marker(cluster: 
         first = want(cluster, asker, "marked")
         second = want(cluster, asker, "marked")
         assert first["snapshot"] < second["snapshot"]
-        asker.ask(2000)
-        asker.until_answered()
         position = second["snapshot"]
+
+        def has_two_newer() -> bool | None:
+            # A replica takes no snapshot while it writes one, so no fixed amount of log is sure to give two.
+            asker.ask(500)
+            asker.until_answered()
+            return sum(position_of(path) > position for path in list_snapshots(one.state)) >= 2 or None
+
+        wait_for(has_two_newer, "two snapshots behind the marker")
         kept = [snapshot_of(replica, position) for replica in (one, two)]
         assert kept[0].kernel == kept[1].kernel
         assert {f"{snapshot.head.digest:#018x}" for snapshot in kept} == {second["digest"]}
         # It is kept in addition to the two newest snapshots, and replaces the one of the previous marker.
-        wait_for(lambda: len(list(one.state.glob("snapshot-*"))) == 3 or None, "two others")
+        wait_for(lambda: len(list_snapshots(one.state)) == 3 or None, "two others")
         wait_for(lambda: list(one.state.glob("*-marker")) == [kept[0].path] or None, "one of a marker")
         # Another version that counts differently has another state at the same position.
         assert snapshot_of(shadow, position).head.digest not in {None, kept[0].head.digest}
