@@ -117,14 +117,10 @@ class _Comparison:
         """Find the classes of a union that a reader cannot tell apart, because it ignores their tag."""
         tagged = _classes_by_tag(union, self._written).values()
         members = {self._member_for(Shape("record", name=name), read) is not None for name in tagged}
-        seen = {self._read.records[name].tag_field for name in _classes_by_tag(read, self._read).values()}
+        known = _classes_by_tag(read, self._read).values()
+        seen = {self._read.records[name].tag_field for name in known}
         is_ignored = all(self._written.records[name].tag_field not in seen for name in tagged)
-        if (
-            len(tagged) > 1
-            and members == {True}
-            and is_ignored
-            and len(_classes_by_tag(read, self._read)) < 2
-        ):
+        if len(tagged) > 1 and members == {True} and is_ignored and len(known) < 2:
             yield Difference(path, f"is written as {' or '.join(tagged)}, but read without their tag", True)
 
     def _member_for(self, written: Shape, read: Shape) -> Shape | None:
