@@ -1,9 +1,11 @@
-"""The latest release reads what this build adds to snapshots, manifests and origins, as its restored replicas do."""
+"""The releases read what this build adds to snapshots, manifests and origins, as their replicas do."""
 
 import subprocess
 from datetime import UTC, datetime
 from uuid import uuid4
 
+from released.build import CURRENT, FIRST, LATEST
+from released.mixed_cluster import with_each_release
 from sequencer._anchors import Anchor
 from sequencer.backup import Origin, SnapshotFacts, SnapshotStore
 from sequencer.backup._origin import create_origin
@@ -26,6 +28,41 @@ place.fetch(next(place.usable()), path)
 change_cluster(path, new)
 [OwnerKind(kind) for _, kind, _ in read_snapshot(path).head.schemas.values()]
 """
+_KEEP = """
+import sys
+from pathlib import Path
+import msgspec
+from sequencer.state_machine import Context, Kernel, StateMachine, handles, message
+
+@message(schema=901, version=3)
+class Order(msgspec.Struct, frozen=True):
+    cents: int
+
+class Book(StateMachine):
+    orders: list[Order]
+
+    def __init__(self):
+        self.orders = []
+
+    @handles(Order)
+    def take(self, order: Order, ctx: Context) -> None:
+        self.orders.append(order)
+
+path, options = Path(sys.argv[1]), {"service": 7, "version": 1}
+kernel = Kernel.restore(path.read_bytes(), [Book], **options) if path.exists() else Kernel([Book], **options)
+kernel.machine(Book).orders.append(Order(5))
+path.write_bytes(kernel.snapshot())
+print(sum(order.cents for order in kernel.machine(Book).orders))
+"""
+
+
+@with_each_release(FIRST, LATEST)
+def test_a_state_with_messages_passes_between_a_release_and_this_build(tmp_path, released):
+    def add_order(build):
+        command = [build.python, "-I", "-c", _KEEP, tmp_path / "snapshot"]
+        return int(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+
+    assert [add_order(build) for build in (CURRENT, released, CURRENT)] == [5, 10, 15]
 
 
 def test_the_release_takes_a_snapshot_with_an_anchor_into_a_restored_cluster(tmp_path, latest):

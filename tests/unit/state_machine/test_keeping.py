@@ -156,7 +156,7 @@ def test_a_piece_is_no_snapshot(size: int) -> None:
 
 def test_a_snapshot_of_the_format_before_is_read() -> None:
     snapshot = three_puts()[1].snapshot()
-    *kept, reported = msgspec.msgpack.decode(snapshot[52:])
+    *kept, reported, _exact, _versions = msgspec.msgpack.decode(snapshot[52:])
     assert reported == []
     body = msgspec.msgpack.encode(kept)
     digest = hashlib.blake2b(body, digest_size=32).digest()

@@ -218,7 +218,7 @@ def second_version():
     return Done2
 
 
-@pytest.mark.parametrize(
+HOLDERS = pytest.mark.parametrize(
     ("declare", "fill"),
     [
         (lambda cls: cls | None, lambda one: one),
@@ -227,6 +227,24 @@ def second_version():
         (lambda cls: ExpiringMap[str, cls | Refused], lambda one: ExpiringMap.of({"a": one}, until=SOMEDAY)),
     ],
 )
+
+
+@HOLDERS
+def test_changed_code_of_the_same_version_does_not_load_a_message_as_another_version(declare, fill):
+    snapshot = kernel_with(machine(declare(Done), None), fill(Done("a"))).snapshot()
+    same = Kernel.restore(snapshot, [machine(declare(Done), None)], service=1, version=1)
+    assert same.snapshot() == snapshot
+    with pytest.raises(MisuseError, match=r"Books.x: .*holds version 1 of schema 901.*higher version"):
+        Kernel.restore(snapshot, [machine(declare(second_version()), None)], service=1, version=1)
+
+
+def test_a_snapshot_without_the_message_is_loaded_by_code_with_another_version_of_it():
+    snapshot = kernel_with(machine(dict[str, Done], dict), {}).snapshot()
+    kernel = Kernel.restore(snapshot, [machine(dict[str, second_version()], dict)], service=1, version=1)
+    assert kernel.machines[0].x == {}
+
+
+@HOLDERS
 def test_a_message_in_the_state_is_not_read_as_another_version(declare, fill):
     with pytest.raises(
         HandoverError, match=r"Books.x: it holds version 1 of schema 901.*@migrates\(from_version=1"
@@ -286,8 +304,15 @@ def test_a_pending_timer_is_not_read_as_another_version_of_its_message():
     log.publish(Request("a"))
     with pytest.raises(HandoverError, match="pending timer 'remind': it holds version 1 of schema 901"):
         log.upgrade(service, reminder(second_version()))
+
+    def restart():
+        return Kernel.restore(service.snapshot(), [reminder(second_version())], service=service.id, version=1)
+
+    with pytest.raises(MisuseError, match=r"timers\(remind\): .*holds version 1 of schema 901"):
+        restart()
     log.advance(MINUTE)
     assert service.outputs == [Done("a")]
+    assert restart().pending_timers() == {}
     assert log.upgrade(service, reminder(second_version())).lost == []
 
 

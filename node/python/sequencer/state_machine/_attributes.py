@@ -94,7 +94,7 @@ class LiveAttribute:
             is_declared=self.is_declared,
             outline=outline(shape, [self.found], is_exact=is_exact),
             classes=ExactForm(shape).class_names if is_exact else (),
-            versions={} if _is_unfilled(self.found) else message_versions(shape),
+            versions={} if is_unfilled(self.found) else message_versions(shape),
         )
 
     def moves_to(self, codec: StateCodec, like: object) -> bool:
@@ -196,7 +196,8 @@ def summarize(
     return found
 
 
-def _is_unfilled(found: object) -> bool:
+def is_unfilled(found: object) -> bool:
+    """Return whether a value is None or an empty container, so that it holds no message."""
     return not found.stored if isinstance(found, ExpiringMap) else is_blank(found)
 
 

@@ -285,7 +285,9 @@ class Kernel(Switching):
         """
         if self.stopped is not None:
             raise self.stopped
-        return self._pack(self._machines.keep(), is_continued=self.is_observer)
+        return self._pack(
+            self._machines.keep(), self._machines.message_versions, is_continued=self.is_observer
+        )
 
     @classmethod
     def restore(
@@ -373,5 +375,6 @@ class Kernel(Switching):
             )
         self._machines.restore(KeptMachines(body.machines, body.exact))
         self._machines.load_timers([machine.name for machine in body.machines], body.timers, body.next_timer)
+        self._machines.check_versions(body.versions)
         self._native.reload()
         self._start()

@@ -1,18 +1,22 @@
 """Running state machines of a service with their contexts, timers and routes; created, saved and restored together."""
 
 import sys
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from types import ModuleType
 from typing import TypeVar
 
 import msgspec
 
 from sequencer._native import ServiceClock
+from sequencer.state_machine._attributes import is_unfilled
 from sequencer.state_machine._errors import MisuseError, UnkeptStateError
 from sequencer.state_machine._field_types import find_in_type
 from sequencer.state_machine._machine import START, StateMachine
+from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._random import Random
+from sequencer.state_machine._round_trip import shape_of
 from sequencer.state_machine._routes import check_machines, make_routes
 from sequencer.state_machine._running_context import RunningContext, Shared
 from sequencer.state_machine._snapshot import KeptMachines, SavedMachine, SavedTimer
@@ -21,6 +25,11 @@ from sequencer.state_machine._state import StateCodec
 M = TypeVar("M", bound=StateMachine)
 _NAME_BITS = 16
 """Number of low bits in a timer's kind that encode its name; the other bits are the index of its state machine."""
+
+
+def timers_name(machine: str, timer: str) -> str:
+    """Return the name under which the pending timers of one method stand among the attributes."""
+    return f"{machine}.timers({timer})"
 
 
 class RunningMachines:
@@ -143,6 +152,41 @@ class RunningMachines:
                     "these timers, and give the timers with the new payload another name",
                     path=self.classes[timer.machine].__qualname__,
                 ) from error
+
+    @cached_property
+    def message_versions(self) -> dict[str, dict[int, int]]:
+        """Versions of the messages that the classes declare, by `Machine.attribute` or `timers_name`, and schema id."""
+        shapes = {}
+        for cls, codec, payloads in zip(self.classes, self.codecs, self.payloads, strict=True):
+            shapes |= {f"{cls._spec.name}.{name}": codec.shape(name) for name in codec.types}
+            shapes |= {timers_name(cls._spec.name, name): shape_of(it) for name, it in payloads.items()}
+        return {name: found for name in sorted(shapes) if (found := message_versions(shapes[name]))}
+
+    def check_versions(self, saved: Mapping[str, Mapping[int, int]]) -> None:
+        """Check a restored state against the `message_versions` of the code that has saved it.
+
+        Invariant: no message of one version is read as another one, which may have equal fields in other units.
+
+        Raises:
+            MisuseError: An attribute or a pending timer may hold such a message.
+        """
+        own = self.message_versions
+        reasons = {
+            name: why for name, it in saved.items() if (why := compare_versions(it, own.get(name, {})))
+        }
+        if reasons and (held := sorted(reasons.keys() & set(self._filled()))):
+            raise MisuseError(
+                f"the snapshot does not fit this code: {reasons[held[0]]}. Start the previous code again, and deploy "
+                "the change as a higher version of the service, whose `@migrates` method converts the state",
+                path=held[0],
+            )
+
+    def _filled(self) -> Iterator[str]:
+        for machine, codec in zip(self.machines, self.codecs, strict=True):
+            values = codec.values(machine).items()
+            yield from (f"{machine._spec.name}.{name}" for name, it in values if not is_unfilled(it))
+        for timer in self.save_timers()[0]:
+            yield timers_name(self.classes[timer.machine]._spec.name, timer.name)
 
     def timer_kind(self, index: int, name: str) -> int:
         """Return the number by which the engine knows a timer name of a state machine."""

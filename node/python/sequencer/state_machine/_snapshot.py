@@ -6,11 +6,12 @@
              previous version, which the replica's own version continues later
 12  u64      bytes of the body
 20  32 bytes BLAKE2b of the body
-52           the body: `Body` in msgpack, in formats 3 and 4 with `exact` behind it
+52           the body: `Body` in msgpack, in formats 3 and 4 with `exact` behind it; in any format with `exact` and
+             `versions`, if the state or a timer may hold messages
 ```
 A release that only knows format 2 would misread state in the exact form, so it must reject such a snapshot. One that
-does not know format 4 would apply the rules of the new version too early. All other snapshots are byte for byte as
-these releases write them.
+does not know format 4 would apply the rules of the new version too early. These releases ignore `versions`. All
+other snapshots are byte for byte as they write them.
 """
 
 import hashlib
@@ -91,9 +92,12 @@ class Body(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ExactBody(Body, frozen=True, array_like=True):
-    """Body with the exact form of the state, one entry for each state machine."""
+    """Body with the fields that format 2 may lack."""
 
     exact: list[bytes] = msgspec.field(default_factory=list)
+    """Exact form of the state, one entry for each state machine."""
+    versions: dict[str, dict[int, int]] = msgspec.field(default_factory=dict)
+    """`RunningMachines.message_versions` of the code that has written the snapshot."""
 
 
 _ENCODER = Encoder()
@@ -108,7 +112,7 @@ def pack(body: ExactBody, *, is_continued: bool = False) -> bytes:
     """
     layout = _FORMAT_CONTINUED if is_continued else _FORMAT_EXACT if any(body.exact) else _FORMAT
     parts = msgspec.structs.astuple(body)
-    data = _ENCODER.encode(parts[:-1] if layout == _FORMAT else parts)
+    data = _ENCODER.encode(parts if body.versions else parts[:-2] if layout == _FORMAT else parts[:-1])
     return _HEAD.pack(_MAGIC, layout, len(data), _digest(data)) + data
 
 

@@ -114,7 +114,7 @@ class Switching(Applying):
             digest=digest_of(
                 facts, {it.name: it.random for it in state.machines}, state.timers, state.next_timer
             ),
-            attributes={**facts, **state.timer_facts},
+            attributes={**facts, **timer_facts(running)},
             timer_due_ns=min((max(timer.due_ns, 1) for timer in state.timers), default=0),
             dropped=tuple(state.lost),
             former_names={
@@ -123,7 +123,7 @@ class Switching(Applying):
             started=running.started,
             schemas={schema_id: route.version for schema_id, route in running.routes.messages.items()},
             # Unlike a snapshot, an export does not depend on whether an observer has made it.
-            state=memoryview(self._pack(kept, is_continued=False)),
+            state=memoryview(self._pack(kept, {}, is_continued=False)),
             queries=sample_queries(self.answer, queries),
         )
         return write_export(export)
@@ -241,8 +241,8 @@ class Switching(Applying):
         self._native.reload()
         self._start()
 
-    def _pack(self, kept: KeptMachines, *, is_continued: bool) -> bytes:
-        """Encode a snapshot at `position` with these state machines."""
+    def _pack(self, kept: KeptMachines, versions: dict[str, dict[int, int]], *, is_continued: bool) -> bytes:
+        """Encode a snapshot at `position` with these state machines, and the versions of their messages."""
         position, time_ns, mark, index, epochs, reported = self._native.place()
         timers, next_timer = self._machines.save_timers()
         body = ExactBody(
@@ -258,5 +258,6 @@ class Switching(Applying):
             mark=mark,
             reported=[Divergence(*report) for report in reported],
             exact=kept.exact,
+            versions=versions,
         )
         return pack(body, is_continued=is_continued)

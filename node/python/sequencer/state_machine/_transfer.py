@@ -28,7 +28,7 @@ from sequencer.state_machine._errors import HandoverError, MisuseError
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._outline import compare_versions, describe, message_versions
 from sequencer.state_machine._round_trip import shape_of
-from sequencer.state_machine._running_machines import RunningMachines
+from sequencer.state_machine._running_machines import RunningMachines, timers_name
 from sequencer.state_machine._snapshot import ExactBody, KeptMachines, SavedMachine, SavedTimer
 from sequencer.state_machine._state import join_attributes, split_attributes
 from sequencer.state_machine.exports import (
@@ -53,7 +53,8 @@ class ServiceState(NamedTuple):
     next_timer: int
     started: Sequence[str]
     """State machines that have a method marked with `@on_start`."""
-    timer_facts: Mapping[str, ExportedAttribute]
+    timer_versions: Mapping[str, Mapping[int, int]]
+    """Versions of the messages in the payloads of timers, by `timers_name`."""
     lost: Sequence[str] = ()
     """What the way down has lost so far."""
 
@@ -77,7 +78,7 @@ def live_state(running: RunningMachines, version: int, *, is_encoded: bool) -> S
             )
         deleted = codec.deleted(machine)
         machines.append(MachineState(machine._spec.name, attributes, deleted, context.random.state))
-    return ServiceState(version, machines, *running.save_timers(), running.started, timer_facts(running))
+    return ServiceState(version, machines, *running.save_timers(), running.started, running.message_versions)
 
 
 def exported_state(export: Export, body: ExactBody) -> ServiceState:
@@ -97,7 +98,7 @@ def exported_state(export: Export, body: ExactBody) -> ServiceState:
         body.timers,
         body.next_timer,
         export.started,
-        export.attributes,
+        {name: it.versions for name, it in export.attributes.items()},
         export.dropped,
     )
 
@@ -124,7 +125,7 @@ def timer_facts(running: RunningMachines) -> dict[str, ExportedAttribute]:
     for timer in running.save_timers()[0]:
         pending.setdefault((timer.machine, timer.name), []).append((timer.due_ns, timer.payload))
     return {
-        f"{cls._spec.name}.timers({name})": ExportedAttribute(
+        timers_name(cls._spec.name, name): ExportedAttribute(
             type=describe(shape_of(payload)),
             hash=short_hash(msgspec.msgpack.encode(pending.get((index, name), []))),
             is_initial=(index, name) not in pending,
@@ -282,8 +283,8 @@ def _continue_timers(
     for timer in {(it.machine, it.name): it for it in timers}.values():
         owner = state.machines[timer.machine].name
         payload = running.payloads[running.classes.index(successors[owner])][timer.name]
-        held = state.timer_facts.get(f"{owner}.timers({timer.name})")
-        if held is not None and (why := compare_versions(held.versions, message_versions(shape_of(payload)))):
+        held = state.timer_versions.get(timers_name(owner, timer.name), {})
+        if why := compare_versions(held, message_versions(shape_of(payload))):
             raise MisuseError(
                 f"{why}; keep the method and the old class for these timers, and give the new timers another name",
                 path=f"{successors[owner].__qualname__}: pending timer {timer.name!r}",
