@@ -53,7 +53,7 @@ class History:
     def __init__(self, ground):
         self.ground, self.setting, self.target = ground, ground.setting, Target(ground)
         self.cluster = Cluster(ground, "cluster-0")
-        self.instances, self.outputs = [], {}
+        self.instances, self.outputs, self.earlier = [], {}, []
         self.numbers = self.restores = self.since = 0
         self.may_stop = {"skip"}
         """Reasons for a stop that this history has given."""
@@ -221,16 +221,26 @@ class History:
         return bool(ledger.data) and (checkpoint is None or checkpoint.rewind == ledger.rewind)
 
     async def restore(self, dice):
-        """Restore the cluster, with or without a loss. The old cluster and its readers may go on."""
+        """Restore the cluster. The point may turn out to be the wrong one, so that an earlier cluster is restored."""
         if not self.setting.has_stores:
             return
         if dice.random() < 0.3:
             await self.noise(dice)
             await asyncio.sleep(TIMEOUT_S)
+        await self._restore(dice, self.cluster)
+        if dice.random() < 0.5:
+            await self.advice(dice)
+            await (self.pay if dice.random() < 0.5 else self.wait)(dice)
+            self.ground.counts["restores of an earlier cluster"] += 1
+            await self._restore(dice, dice.choice(self.earlier))
+
+    async def _restore(self, dice, source):
+        """Restore a cluster, with or without a loss. The present cluster and its readers may go on."""
         old, mode = self.cluster, dice.choice(("copy", "replacement"))
         self.restores += 1
-        count = max(1, len(old.entries) - dice.choice((0, 1, 2, 5, 30)))
-        new = self.cluster = old.restore(f"cluster-{self.restores}", count, self.restores, mode)
+        self.earlier.append(old)
+        count = max(1, len(source.entries) - dice.choice((0, 1, 2, 5, 30)))
+        new = self.cluster = source.restore(f"cluster-{self.restores}", count, self.restores, mode)
         new.is_inactive_copy = mode == "copy"
         self.since = new.ledger.rewind_to if self.setting.kind == "webhook" else self.since
         if dice.random() < 0.5:
@@ -240,7 +250,7 @@ class History:
             for paid in self.outputs.get(entry.at, ()):
                 if paid not in kept:
                     self._emit(entry.at, paid)
-        self.may_stop.add("ahead")
+        self.may_stop |= {"ahead"} if source is old else {"ahead", "another restore"}
         before, self.instances = self.instances, []
         self.start()
         self.start()
@@ -277,7 +287,13 @@ class History:
         if reason == "ahead" and not any(f"message at position {at}," in ledger.problem for at in lost):
             raise Violation("a reader stops only for a reason", ledger.problem)
         found = re.search(r"--from (\d+)", ledger.problem)
-        self._rewind(int(found[1]) if found else 0)
+        position = int(found[1]) if found else 0
+        # A target may have lost its rows after the advice was given.
+        if reason in ("ahead", "another restore") and "no checkpoint" not in self.may_stop:
+            due = target.due(self.cluster, target.checkpoint.since, position)
+            if missing := set(due) - {number for number, _ in target.rows}:
+                raise Violation("advice leaves out no message", f"{sorted(missing)}: {ledger.problem}")
+        self._rewind(position)
         return True
 
     def _rewind(self, position):

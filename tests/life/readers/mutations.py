@@ -63,11 +63,15 @@ MUTATIONS = {
     "sink-ahead-goes-on": _mutation(
         1,
         "restore",
-        (f"{_RESUME}:resume", "stored.last is not None and", "False and"),
+        (f"{_RESUME}:_check_effects", "", "return"),
+        (f"{_RESUME}:resume", "anchor=stored.last", "anchor=None"),
         (f"{_RESUME}:_over_gaps", "anchor=checkpoint.last", "anchor=None"),
     ),
     "idle-sink-counts-as-ahead": _mutation(
-        40, "restore", (f"{_RESUME}:resume", "< stored.last[1] <=", "< stored.position <=")
+        66, "restore", (f"{_RESUME}:_check_effects", "stored.last[1] > shared", "stored.position > shared")
+    ),
+    "another-restore-counts-as-an-ancestor": _mutation(
+        173, "restore", (f"{_RESUME}:_shared_end", "(*one, *other)", "other")
     ),
     "rebuild-is-done-twice": _mutation(1, "rebuild", (f"{_RESUME}:_includes_rewind", "", "return False")),
     "old-cluster-repeats-a-rebuild": _mutation(
@@ -102,7 +106,7 @@ MUTATIONS = {
         1, "restore", (f"{_CALLS}.calls", "source, cause, schema_id", "source, 0, schema_id")
     ),
     "key-depends-on-the-start": _mutation(
-        75,
+        40,
         "restore",
         (f"{_CALLS}.calls", "kind == _OUTPUT", "kind == _OUTPUT and cause >= self._checkpoint.since"),
     ),

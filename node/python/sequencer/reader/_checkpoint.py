@@ -26,6 +26,8 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True):
     """The same for the newest message that was delivered."""
     schemas: tuple[int, ...] = ()
     """Ids of the messages that the reader has handled; empty if it cannot remove its effects."""
+    restores: tuple[tuple[int, int], ...] = ()
+    """For each restore from which that cluster descends, the end of the restored log and the start of the new one."""
 
     def to_text(self) -> str:
         """Encode it as JSON. Equal checkpoints have equal texts."""

@@ -1,10 +1,11 @@
 """Decides where a reader continues, from its stored checkpoint and from the facts in the log.
 
-Invariant: a reader continues only from a checkpoint whose effects all belong to the history that the cluster has now.
+Invariant: a reader continues only from a checkpoint whose effects all belong to the history that the cluster has now,
+and it leaves out no message of that history.
 In any other case it stops, and never takes "the first position that is available".
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -33,9 +34,11 @@ def resume(
     Raises:
         StopReading: The checkpoint does not belong to this history, or is missing.
     """
+    restores = tuple((one.position, one.start) for one in facts.restores)
+    own = Checkpoint(cluster=cluster, position=0, token=token, rewind=facts.rewind, restores=restores)
 
     def begin(at: int) -> Checkpoint:
-        return Checkpoint(cluster=cluster, position=at, token=token, rewind=facts.rewind, since=at)
+        return msgspec.structs.replace(own, position=at, since=at)
 
     if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts)):
         return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)
@@ -57,18 +60,48 @@ def resume(
         )
     if stored.token > token or stored.position > facts.end:
         raise lost_history(reader, facts, stored.position)
-    for restore in facts.restores:
-        if stored.last is not None and restore.position < stored.last[1] <= restore.start:
-            repeats = (
-                ": a source or a client may publish their commands again, which repeats them with new keys"
-            )
-            raise StopReading(
-                f"The target is ahead of the restored cluster: it has the effects of a message at position "
-                f"{stored.last[0]}, but the backup ended at {restore.position}. Check the effects of the lost "
-                f"messages{'' if _can_clear(reader) else repeats}. Then {advice(reader, facts, restore.start)}"
-            )
-    continued = msgspec.structs.replace(stored, cluster=cluster, token=token, rewind=facts.rewind)
-    return Resumption(_over_gaps(continued, facts), clears=False)
+    continued = msgspec.structs.replace(
+        stored, cluster=cluster, token=token, rewind=facts.rewind, restores=restores
+    )
+    shared = _shared_end(stored.restores, restores)
+    if shared is not None and stored.position >= shared:
+        back = msgspec.structs.replace(continued, position=shared, anchor=stored.last)
+        continued = _over_gaps(back, facts)
+        _check_effects(reader, stored, facts, shared=shared, go_on_at=continued.position)
+    return Resumption(continued, clears=False)
+
+
+def _shared_end(one: Sequence[tuple[int, int]], other: Sequence[tuple[int, int]]) -> int | None:
+    """Return the position up to which two clusters with these restores have the same log; None if they are one.
+
+    A cluster remembers only its newest restores, so the comparison begins behind the newest one that both know.
+    """
+    common = max((start for _, start in set(one) & set(other)), default=0)
+    return min((end for end, start in (*one, *other) if start > common), default=None)
+
+
+def _check_effects(
+    reader: Reader, stored: Checkpoint, facts: ReaderFacts, *, shared: int, go_on_at: int
+) -> None:
+    """Check that a target which has followed another log from `shared` on has no effects of that log.
+
+    Raises:
+        StopReading: It has such effects, or may have them, since it has begun in that log.
+    """
+    is_ahead = stored.last is not None and stored.last[1] > shared
+    repeats = ": a source or a client may publish their commands again, which repeats them with new keys"
+    if stored.last is not None and is_ahead and all(start <= shared for _, start in stored.restores):
+        raise StopReading(
+            f"The target is ahead of the restored cluster: it has the effects of a message at position "
+            f"{stored.last[0]}, but the backup ended at {shared}. Check the effects of the lost "
+            f"messages{'' if _can_clear(reader) else repeats}. Then {advice(reader, facts, go_on_at)}"
+        )
+    if is_ahead or go_on_at < stored.since:
+        again = "" if _can_clear(reader) else ", because some of them may be repeated"
+        raise StopReading(
+            f"The target has followed another restore, cluster {stored.cluster}, whose log differs from this one "
+            f"from position {shared} on. Check its effects from there on{again}. Then {advice(reader, facts, go_on_at)}"
+        )
 
 
 def with_schemas(
