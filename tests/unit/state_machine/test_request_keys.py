@@ -252,6 +252,50 @@ def test_a_message_in_the_state_is_not_read_as_another_version(declare, fill):
         convert(declare(Done), fill(Done("a")), machine(declare(second_version()), None))
 
 
+def test_a_migration_must_replace_each_message_that_it_has_read_as_another_version():
+    done2 = second_version()
+
+    class Before:
+        x: dict[str, list[done2]]
+
+    def changes_another_part(self, before):
+        self.x["b"] = []
+
+    def copies(self, before: Before):
+        self.x = before.x
+
+    def replaces_one(self, before: Before):
+        self.x["a"][0] = done2("aa")
+
+    def replaces_all(self, before):
+        self.x = {key: [done2(one.key * 2) for one in found] for key, found in self.x.items()}
+
+    def run(method):
+        new = machine(dict[str, list[done2]], dict, migrate=migrates(from_version=1)(method))
+        return convert(dict[str, list[Done]], {"a": [Done("a"), Done("b")]}, new)
+
+    for method in (changes_another_part, copies, replaces_one):
+        with pytest.raises(HandoverError, match=r"Books.x: it holds version 1 of schema 901.*has kept"):
+            run(method)
+    assert run(replaces_all) == ({"a": [done2("aa"), done2("bb")]}, [])
+
+
+def test_a_migration_for_a_lower_version_must_replace_them_too():
+    done2 = second_version()
+
+    class Before:
+        x: list[Done]
+
+    @migrates(to_version=1)
+    def down(self, before: Before):
+        before.x.reverse()
+
+    kernel = Kernel([machine(list[done2], list, down=down)], service=1, version=2)
+    kernel.machines[0].x = [done2("a")]
+    with pytest.raises(HandoverError, match=r"holds version 2 of schema 901.*has kept"):
+        kernel.export(1)
+
+
 def test_a_migration_converts_the_messages_of_a_map_and_a_rehearsal_misses_the_way_back():
     done2 = second_version()
 

@@ -1,7 +1,8 @@
 """Converts the state of one state machine for another version. The higher version does it in both directions.
 
 1. Attributes are matched by name, and decoded by the types that the continuing version declares. One that does not fit
-   is an error, unless a method marked with `@migrates` assigns it. So is one that holds another version of a message.
+   is an error, unless a method marked with `@migrates` assigns it. So is one that holds another version of a message,
+   until the method has replaced each such message.
 2. That method gets the attributes of the lower version in `before`, whose annotation declares their types.
 3. An attribute or a field that holds something, and that neither the continuing version nor the method takes, is lost.
 4. On the way down, the higher version converts the result up again. An attribute that comes back changed is lost as
@@ -151,6 +152,7 @@ def _run(migration: Migration, own: Draft, before: Draft) -> None:
             ) from error
     own.check()
     before.check()
+    (own if own.is_target else before).check_messages(own.misread | before.misread)
 
 
 def _settled(attribute: LiveAttribute, source: Attribute | None, draft: Draft) -> LiveAttribute:

@@ -11,7 +11,10 @@ from typing import Any
 from sequencer.state_machine._assignments import noting
 from sequencer.state_machine._attributes import Attribute, LiveAttribute, MisfitError, decode_attribute
 from sequencer.state_machine._machine import StateMachine
+from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._state import SAVED, StateCodec, is_empty
+from sequencer.state_machine.instances import instances_in
+from sequencer.state_machine.messages import is_message, schema_of
 
 
 def assign(codec: StateCodec, machine: Any, name: str, found: object) -> None:  # noqa: ANN401  # it may have `restore`
@@ -35,6 +38,7 @@ class Draft:
         lost: Filled fields that decoding has dropped, by attribute.
         assigned: Attributes that were assigned or deleted.
         read: Attributes that were read before any assignment.
+        misread: Messages that were decoded by the class of another version, each with the reason, by `id`.
     """
 
     def __init__(self, codec: StateCodec, attributes: Mapping[str, Attribute], *, is_target: bool) -> None:
@@ -45,6 +49,7 @@ class Draft:
         self.lost: dict[str, list[str]] = {}
         self.assigned: set[str] = set()
         self.read: set[str] = set()
+        self.misread: dict[int, tuple[object, str]] = {}
         self._initial = dict(vars(self.machine))
         self._misfits: dict[str, tuple[MisfitError, bytes | None]] = {}
         """Error for each attribute that did not fit, and the encoded value that it has instead."""
@@ -84,6 +89,8 @@ class Draft:
         self._is_busy = True
         try:
             found, self.lost[name] = decode_attribute(attribute, self.codec, name, self._initial.get(name))
+            if not (isinstance(attribute, LiveAttribute) and attribute.codec is self.codec):
+                self._note_misread(name, found, attribute.facts.versions)
             assign(self.codec, self.machine, name, found)
         except MisfitError as error:
             if not self.is_target:
@@ -103,6 +110,25 @@ class Draft:
         for name, (error, initial) in self._misfits.items():
             if name not in self.assigned and self._encoded(name) == initial:
                 raise error
+
+    def check_messages(self, misread: Mapping[int, tuple[object, str]]) -> None:
+        """Check that the method has kept no message that it has read as another version. Messages are immutable.
+
+        Raises:
+            MisfitError: An attribute contains one.
+        """
+        for name, live in self.touched().items() if misread else ():
+            for one in instances_in(live.found):
+                if id(one) in misread:
+                    text = f"{misread[id(one)][1]}, and the migration has kept such a message"
+                    raise MisfitError(text, path=self.codec.path(name))
+
+    def _note_misread(self, name: str, found: object, held: Mapping[int, int]) -> None:
+        declared = message_versions(self.codec.shape(name))
+        reasons = {schema: compare_versions({schema: version}, declared) for schema, version in held.items()}
+        for one in instances_in(found) if any(reasons.values()) else ():
+            if is_message(type(one)) and (why := reasons.get(schema_of(type(one), name)[0])):
+                self.misread[id(one)] = one, why
 
     def _encoded(self, name: str) -> bytes | None:
         values = self.codec.values(self.machine)

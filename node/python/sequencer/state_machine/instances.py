@@ -2,7 +2,8 @@
 
 import dataclasses
 import sys
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import msgspec
@@ -30,6 +31,24 @@ def field_names(cls: Any) -> tuple[str, ...] | None:  # noqa: ANN401  # a type
     if hasattr(cls, "__attrs_attrs__"):
         return tuple(field.name for field in cls.__attrs_attrs__)
     return tuple(cls._fields) if hasattr(cls, "_fields") else None
+
+
+def instances_in(value: object) -> Iterator[Any]:
+    """Yield the instances of classes with fields that a value is or contains, each once."""
+    waiting, seen = [value], set[int]()
+    while waiting:
+        if id(one := waiting.pop()) in seen:
+            continue
+        if (names := field_names(type(one))) is not None:
+            yield one
+            waiting.extend(getattr(one, name, None) for name in names)
+        elif isinstance(one, dict):
+            waiting.extend((*one, *one.values()))
+        elif isinstance(one, list | tuple | set | frozenset | deque):
+            waiting.extend(one)
+        else:
+            continue
+        seen.add(id(one))
 
 
 def field_defaults(cls: Any) -> dict[str, Any]:  # noqa: ANN401  # a type
