@@ -16,7 +16,7 @@ from sequencer.state_machine._field_types import find_in_type
 from sequencer.state_machine._machine import START, StateMachine
 from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._random import Random
-from sequencer.state_machine._round_trip import shape_of
+from sequencer.state_machine._round_trip import Shape, shape_of
 from sequencer.state_machine._routes import check_machines, make_routes
 from sequencer.state_machine._running_context import RunningContext, Shared
 from sequencer.state_machine._snapshot import KeptMachines, SavedMachine, SavedTimer
@@ -156,7 +156,7 @@ class RunningMachines:
     @cached_property
     def message_versions(self) -> dict[str, dict[int, int]]:
         """Versions of the messages that the classes declare, by `Machine.attribute` or `timers_name`, and schema id."""
-        shapes = {}
+        shapes: dict[str, Shape] = {}
         for cls, codec, payloads in zip(self.classes, self.codecs, self.payloads, strict=True):
             shapes |= {f"{cls._spec.name}.{name}": codec.shape(name) for name in codec.types}
             shapes |= {timers_name(cls._spec.name, name): shape_of(it) for name, it in payloads.items()}
