@@ -96,6 +96,8 @@ class Matching:
             ):
                 continue
             if item[KIND] == FrameKind.PROGRESS:
+                # The leader admits progress only for the current epoch, which may have no output yet.
+                self._newest = max(self._newest, (item[EPOCH], 0))
                 self._progress.append((item[EPOCH], item[SEQUENCE], item[CAUSE]))
                 self._see_progress()
                 continue
