@@ -10,7 +10,7 @@ import pytest
 import standardwebhooks
 from sequencer.connectors.webhook import Webhook, WebhookConfig
 from sequencer.errors import ConfigError
-from sequencer.reader import EffectRefused, Retry, handles
+from sequencer.reader import EffectRefused, Retry, StopReading, handles
 from sequencer.state_machine import message
 from sequencer.testing import MemoryLog
 
@@ -127,3 +127,19 @@ def test_an_invalid_setting_is_refused_without_printing_it(url, secret):
         Hooks(WebhookConfig(url=url, secret=secret))
     assert raised.value.path == ("url" if secret == OLD else "secret")
     assert "u:p" not in str(raised.value) and "c2hvcnQ" not in str(raised.value)
+
+
+def test_two_events_of_one_handler_never_share_an_id(server):
+    class Twice(Webhook):
+        @handles(Paid)
+        def paid(self, paid, delivery):
+            for side in ("from", "to"):
+                self.post("leg.booked", side, delivery, key=side if paid.to == "keyed" else None)
+
+    log = MemoryLog()
+    log.read(Twice(server.hooks.config))
+    log.publish(Paid("keyed"))
+    with pytest.raises(StopReading, match=r"two events of the kind leg\.booked"):
+        log.publish(Paid("plain"))
+    ids = [headers["webhook-id"] for _, _, headers in server.requests]
+    assert len(set(ids)) == len(ids) == 3

@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from sequencer.errors import ConfigError
-from sequencer.reader import Delivery, EffectRefused, Reader, Retry
+from sequencer.reader import Delivery, EffectRefused, Reader, Retry, StopReading
 
 __all__ = ["Webhook", "WebhookConfig"]
 
@@ -68,6 +68,8 @@ class Webhook(Reader):
             )
         self._url = urlsplit(config.url)
         self._connection: http.client.HTTPConnection | None = None
+        self._posted: tuple[Delivery | None, dict[str, bytes]] = None, {}
+        """The current call of a handler, and the bodies that it has posted, by id."""
 
     def post(self, kind: str, data: object, delivery: Delivery, *, key: str | None = None) -> None:
         """Send `{"type": kind, "timestamp": ..., "data": data}` as JSON, and wait for a status of 2xx.
@@ -80,6 +82,7 @@ class Webhook(Reader):
 
         Raises:
             ValueError: The key is empty.
+            StopReading: The handler has posted other data with this kind and key, so the receiver would drop this one.
             EffectRefused: The endpoint refuses this message (400, 413, 422). If it keeps doing so, the reader stops.
             Retry, OSError: Any other failure. The host repeats the message until it succeeds.
         """
@@ -91,6 +94,13 @@ class Webhook(Reader):
         # The specification keeps full stops out of ids, because they separate the signed parts.
         event = delivery.key if key is None else hashlib.sha256(key.encode()).hexdigest()[:32]
         identifier, now = f"msg_{event}_{zlib.crc32(kind.encode()):08x}", str(int(time.time()))
+        if self._posted[0] is not delivery:
+            self._posted = delivery, {}
+        if self._posted[1].setdefault(identifier, body) != body:
+            raise StopReading(
+                f"The handler posts two events of the kind {kind} with one id, so the receiver would drop the second. "
+                "Give each its own kind or `key`."
+            )
         signed = f"{identifier}.{now}.".encode() + body
         signatures = (base64.b64encode(hmac.digest(one, signed, "sha256")).decode() for one in self._keys)
         headers = {
