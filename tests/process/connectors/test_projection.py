@@ -9,6 +9,7 @@ error, and that the advice of an error works. test_faults.py runs the host with 
 import asyncio
 import contextlib
 import random
+import shutil
 import sqlite3
 import traceback
 from datetime import date, datetime, timedelta, timezone
@@ -405,6 +406,15 @@ def test_a_locked_file_is_an_outage(start, tmp_path):
         with pytest.raises(Retry, match=r"report\.db is locked"):
             report.commit(ONE)
     report.commit(ONE)
+
+
+def test_a_deleted_file_gets_no_more_rows_and_is_created_again(start, tmp_path):
+    report = start(f"sqlite:///{tmp_path}/data/report.db")
+    shutil.rmtree(tmp_path / "data")
+    with pytest.raises(Retry, match=r"report\.db was deleted"):
+        report.commit(ONE)
+    report.run(report.projection.close())
+    assert report.read() is None and (tmp_path / "data/report.db").exists()
 
 
 def test_a_file_that_is_no_database_needs_a_person(start, tmp_path):

@@ -58,6 +58,7 @@ class Sqlite:
             table.name: {one.name for one in table.columns if one.kind is Decimal} for table in tables
         }
         self._connection: Any = None
+        self._inode = 0
         # Syncs and waits for locks must not block the event loop. One thread keeps the calls in order, also after
         # a cancellation.
         self._thread = None if path is None else ThreadPoolExecutor(1, "sqlite")
@@ -69,6 +70,7 @@ class Sqlite:
     @contextlib.asynccontextmanager
     async def transaction(self, token: int) -> AsyncIterator[None]:
         """See `Database`."""
+        await self._call(self._check_file)
         await self.fetch("BEGIN IMMEDIATE")
         yield
         await self.fetch("COMMIT")
@@ -122,6 +124,12 @@ class Sqlite:
             self._connection.executescript(
                 f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {BOOKKEEPING}"
             )
+            self._inode = 0 if self._path is None else self._path.stat().st_ino
+
+    def _check_file(self) -> None:
+        """End the attempt if the connection writes to a file that nobody else can open any more."""
+        if self._path is not None and not (self._path.exists() and self._path.stat().st_ino == self._inode):
+            raise Retry(f"{self.place} was deleted or replaced, and is opened again")
 
     def _close(self) -> None:
         if self._connection is not None and self._path is None:
