@@ -19,6 +19,7 @@ from sequencer_operator.plan.service.command import METRICS_PORT
 MORE = """
 import msgspec
 from cash_book import Booked, CashBook, Transfer
+from sequencer.connectors.kafka import KafkaSource
 from sequencer.connectors.sql import Projection, Table
 from sequencer.fix import FixGateway, Mapping
 from sequencer.gateway import Gateway
@@ -71,6 +72,12 @@ class Rows(Projection):
     tables = (Table("rows", {"key": str}, key="key"),)
     @handles(Booked)
     def booked(self, booked, delivery): ...
+
+class Source(KafkaSource):
+    def command(self, record: "Unknown") -> "Fee | Close | None": ...
+
+class Vague(KafkaSource):
+    def command(self, record): ...
 
 class Report(Reader):
     config_type = Target
@@ -240,6 +247,14 @@ def test_services_and_readers_start_together(printed):
     assert (found["door"]["config"], found["door"]["network"]) == ("port = 9001\n", {"port": 9001})
     assert "pods of report need DATABASE" in err and "Programs get no resources: web" in err
     assert "need DATABASE" not in printed("--secret", "database").err
+
+
+def test_a_source_may_publish_what_its_method_returns(printed):
+    config = 'config = {brokers = "${BROKERS}", topics = ["in"]}'
+    add("readers.report", f'entrypoint = "more:Source"\n{config}')
+    assert specs(printed().out)["report"]["publish"] == [201, 202]
+    add("readers.other", f'entrypoint = "more:Vague"\n{config}')
+    assert "Annotate Vague.command" in printed(code=ExitCode.CONFIGURATION).err
 
 
 def test_the_advice_on_sqlite_gives_a_valid_resource(printed):

@@ -13,7 +13,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from types import SimpleNamespace
+from typing import Any, Final, NamedTuple, get_args, get_type_hints
 
 from sequencer._project import (
     PROJECT_FILE,
@@ -29,6 +30,7 @@ from sequencer._project import (
 from sequencer._text_files import read_text_file
 from sequencer._toml_text import toml_text
 from sequencer._yaml_text import Commented, yaml_text
+from sequencer.connectors.kafka import KafkaSource
 from sequencer.connectors.sql import Projection
 from sequencer.errors import ConfigError
 from sequencer.fix import FixConfig
@@ -49,6 +51,7 @@ from sequencer.service.machine_loader import (
     python_machines,
 )
 from sequencer.state_machine import StateMachine
+from sequencer.state_machine.messages import is_message, schema_of
 from sequencer.state_machine.sent_messages import sent_schemas, shared_outputs
 
 _HEAD: Final = "# Written by `sequencer manifests`. Change the code or pyproject.toml, and run it again.\n"
@@ -223,7 +226,29 @@ def _reader_fields(entry: EdgeEntry, notes: list[str], *, has_secrets: bool) -> 
     used = re.findall(r"\$\{(\w+)", database)
     if issubclass(reader, Projection) and not any(may_have_all or one in {*named, *needed} for one in used):
         _note_sqlite(entry, expand_variables(database, {}), notes)
-    return {"kind": "Reader", **({"config": _config_text(entry)} if config else {})}
+    fields: dict[str, object] = {"kind": "Reader", **({"config": _config_text(entry)} if config else {})}
+    if issubclass(reader, KafkaSource) and "publish" not in entry.table:
+        fields["publish"] = _commands_of(reader)
+        if not fields["publish"]:
+            raise entry.error(
+                f"the source may publish nothing. Annotate {reader.__name__}.command with the messages that it "
+                "returns, or add publish = [...] with their schema ids."
+            )
+    return fields
+
+
+def _commands_of(source: type[KafkaSource]) -> list[Commented]:
+    """Return the schemas of the messages in the return type of `command`."""
+    # The annotation of its argument may name a class that exists only for type checkers.
+    returned = source.command.__annotations__.get("return")
+    try:
+        hint = get_type_hints(SimpleNamespace(__annotations__={"it": returned}), source.command.__globals__)[
+            "it"
+        ]
+    except NameError:
+        return []
+    found = {schema_of(cls, "")[0]: cls.__name__ for cls in get_args(hint) or (hint,) if is_message(cls)}
+    return [Commented(*one) for one in sorted(found.items())]
 
 
 def _note_sqlite(entry: EdgeEntry, database: str, notes: list[str]) -> None:
