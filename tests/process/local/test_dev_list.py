@@ -10,10 +10,13 @@ import re
 import shutil
 import signal
 import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 from sequencer.cli.exits import ExitCode
+from sequencer.client.blocking import Client
 from sequencer.local import ClusterSettings, free_ports, run_cluster
 from support.processes.dev_cluster import WAIT_S, is_running, running, sequencer, wait_for
 from support.shown_output import ROOT
@@ -223,10 +226,12 @@ def test_clients_give_a_schema_back_to_a_service_that_is_written_later():
             done = sequencer("subscribe", "--class", "Billed", "--no-follow")
             return re.findall(r"Billed\(number=(\d+)", done.stdout)
 
-        # The deleted service would bill this order again. Its advice leads back, and loses no order.
+        # The deleted service would bill this order again. If the user insists, the advice leads back without a loss.
         order("tea")
         wait_for(lambda: "3" in billed() or None, "the bill")
-        rename("prices", "billing")
+        edit("pyproject.toml", "services.prices]", "services.billing]")
+        assert until(cluster, "not_released")[-1]["text"].endswith("List its code as prices.")
+        assert sequencer("service", "delete", "prices").returncode == 0
         order("tea")
         while "run its code as prices" not in until(cluster, "replica_ended")[-1]["text"]:
             pass
@@ -311,3 +316,77 @@ def test_a_gateway_computes_its_new_state_and_skipped_inputs_are_reported():
         until(cluster, "ready")
         done = sequencer("replay", "orders", "billing", "-ojson")
         assert json.loads(done.stdout)["services"][0]["result"] == "not compared"
+
+
+LATE_BILLING = """
+from datetime import timedelta
+from messages import Billed, Placed
+from sequencer.state_machine import StateMachine, handles, on_timer
+class Billing(StateMachine):
+    @handles(Placed)
+    def placed(self, placed, ctx):
+        ctx.schedule("due", at=ctx.time + timedelta(hours=1), payload=placed.number)
+    @on_timer("due")
+    def due(self, number: int, ctx):
+        ctx.emit(Billed(number, 1))
+"""
+
+
+def test_edits_that_do_not_reach_the_past_get_a_warning():
+    save("billing.py", LATE_BILLING)
+    save("pyproject.toml", '[tool.sequencer.services.orders]\nentrypoints = ["orders:Orders"]\n' + BILLING)
+    with dev("--reload") as cluster:
+        until(cluster, "ready")
+        order("tea")
+        wait_for(lambda: "Placed" in sequencer("subscribe", "--no-follow").stdout or None, "the output")
+        edit("billing.py", "hours=1", "microseconds=1")
+        assert "1 of 1 answers would differ" in until(cluster, "replayed")[-1]["text"]
+        assert "A pending timer" in until(cluster, "warning")[-1]["text"]
+        until(cluster, "ready")
+        save("pyproject.toml", Path("pyproject.toml").read_text() + 'start = "history"\n')
+        assert "give the service a new name" in until(cluster, "warning")[-1]["text"]
+
+
+def back_up():
+    """Store all of the present log."""
+    with Client.from_directory(".sequencer") as client:
+        end = max(one.end for one in client.subscribe(live=False))
+
+    def is_stored():
+        stored = json.loads(sequencer("backup", "show", "-ojson").stdout or "[]")
+        return any(one["end"] >= end for one in stored) or None
+
+    command = [
+        sys.executable,
+        "-m",
+        "sequencer.cli",
+        "backup",
+        "archiver",
+        "--delay=0.1",
+        "--stop-with-stdin",
+    ]
+    with subprocess.Popen(command, stdin=subprocess.PIPE):
+        wait_for(is_stored, "the backup")
+
+
+def test_other_code_replaces_a_restored_state_only_on_request():
+    save("door.py", COUNTING_DOOR)
+    save(
+        "pyproject.toml",
+        Path("pyproject.toml").read_text() + '[tool.sequencer.gateways.door]\nentrypoint = "door:Door"\n',
+    )
+    with dev() as cluster:
+        until(cluster, "ready")
+        order("tea")
+        assert receipt(cluster) == "order 1 costs 350 cents."
+        back_up()
+    assert sequencer("backup", "restore", "--into", "copy", "--nodes", "1").returncode == 0
+    edit("billing.py", "350", "400")
+    with running(Path("copy")) as copy:
+        events = until(copy, "not_ready")
+        assert (named(events, "rejected"), named(events, "serving")) == (["billing"], ["orders", "stock"])
+        assert any("--no-project" in one.get("text", "") for one in events)
+    save("door.py", COUNTING_DOOR + "# edited\n")
+    with running(Path("copy"), "--reload") as copy:
+        events = until(copy, "ready")
+        assert "billing" in named(events, "serving") and named(events, "state_kept") == ["door"]

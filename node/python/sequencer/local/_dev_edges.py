@@ -228,10 +228,17 @@ class GatewaySupervisor(_ClassSupervisor):
         group, options = self.entry.name, ["--share-port", *self._config_options()]
         # Like a new version of a service, new code computes its state from the log, if that is whole.
         record, digest = self._cluster.directory / f"{group}-code.txt", digest_of(sorted(self.files))
-        if (is_edited or _content(str(record)) != digest.encode()) and has_whole_log(leader):
+        is_changed = is_edited or _content(str(record)) != digest.encode()
+        if is_changed and has_whole_log(leader):
             for name in string.ascii_lowercase[:REPLICAS_MAX]:
                 shutil.rmtree(self._cluster.directory / "gateways" / f"{group}-{name}", ignore_errors=True)
             delete_stored_snapshots(self._cluster.directory, leader, reader_group(group))
+        elif is_changed and record.exists():
+            self._notify(
+                "state_kept",
+                f"Gateway {group} keeps the state of its previous code, because the log was trimmed or restored. To "
+                "compute it again, raise its `state_version`.",
+            )
         record.write_text(digest)
         return {
             name: self._cluster.start_gateway(self.entry.entrypoint, group=group, name=name, options=options)

@@ -118,8 +118,7 @@ class SchemaKeeper:
                 text += str(error)
                 name = catalogue.services.get(owner or 0)
                 if name is not None and all(one.code.name != name for one in services):
-                    command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
-                    text += f"\nIf {name} is no longer needed, delete it: {command}"
+                    text += f"\n{self._advice_on_owner(name, emitting)}"
                 self._report(ProjectNotice(kind="not_released", text=text))
                 if is_in_use and emitting:
                     self._taken[schema] = True
@@ -128,6 +127,16 @@ class SchemaKeeper:
                 text = f"{message} was released, so that the service that emits it gets it."
                 self._report(ProjectNotice(kind="released", text=text))
             del self._taken[schema]
+
+    def _advice_on_owner(self, name: str, emitting: Sequence[int]) -> str:
+        """Return what to do about a service outside the list that owns the output of others."""
+        services = self._cluster.admin.leader().services
+        answered = max((one.last_cause for one in services if one.name == name), default=0)
+        for one in services:
+            if one.id in emitting and one.is_deleted and one.last_cause < answered:
+                return f"{one.name} cannot return: it would repeat the answers of {name}. List its code as {name}."
+        command = f"sequencer service delete {name}{directory_option(self._cluster.directory)}"
+        return f"If {name} is no longer needed, delete it: {command}"
 
     def _explain(self, service: ServiceSupervisor, choice: SchemaChoice, proved: set[int]) -> None:
         for schema, why in choice.refused.items():

@@ -140,6 +140,16 @@ class ServiceSupervisor:
             if not self.is_rejected:
                 self._reject(str(self.entry.error(text)))
             return
+        differing = 0 if replayed.shadow is None else replayed.shadow.differing
+        if differing and leader.retention.restores and not self.code.version and not self._options.reload:
+            if not self.is_rejected:
+                self._reject(
+                    f"This code would replace the restored state of {code.name} by one that it computes from the log, "
+                    f"with {differing} other answers. To keep the restored state, start the cluster with --no-project, "
+                    "and its replicas with `sequencer service run`."
+                )
+            return
+        has_timers = self.code.has_timers or code.has_timers
         is_registered = any(one.name == code.name for one in leader.services)
         used = self._cluster.admin.service(code.name).highest_version() if is_registered else 0
         self.code = msgspec.structs.replace(code, version=max(self.code.version, used) + 1)
@@ -148,6 +158,13 @@ class ServiceSupervisor:
         self._retiring, self._replicas = self._retiring | self._replicas, {}
         if replayed.shadow is not None or replayed.log_start > 0:
             self._report(replace(replayed, version=self.code.version))
+        if differing and has_timers:
+            self.notify(
+                "warning",
+                f"Warning: the outputs of {code.name} stay in the log as they are. A pending timer that this code "
+                "would have fired already sends nothing, and a fired one that it fires later sends its outputs again. "
+                f"If you have changed when timers are due, begin anew: stop, and delete {self._cluster.directory}.",
+            )
 
     def start_again_if_given_up(self) -> None:
         """Let the next turn start replicas that kept ending, because the reason may have gone."""
@@ -163,8 +180,12 @@ class ServiceSupervisor:
                 self._start(leader, client_schemas)
         for number, one in self._replicas.items():
             # A connected replica may not have registered its schemas yet.
-            if any("ready: " in line for line in one.new_lines()):
-                self._unready.discard(number)
+            for line in one.new_lines():
+                if "ready: " in line:
+                    self._unready.discard(number)
+                elif "ignores `--start history`" in line and number == min(self._replicas):
+                    text = f'Warning: {self.code.name} has begun without history, so start = "history" has no effect.'
+                    self.notify("warning", f"{text} To get the history, give the service a new name.")
             if (how := one.poll()) is not None:
                 self._unready.add(number)
                 self._report_end(number, one, how)

@@ -103,7 +103,7 @@ class ReplicasStarted:
 
 
 NoticeKind = Literal[
-    "serving", "rejected", "halted", "diverged", "replica_ended", "not_handled", "left_to_service"
+    "serving", "rejected", "halted", "diverged", "replica_ended", "not_handled", "left_to_service", "warning"
 ]
 
 
@@ -114,7 +114,7 @@ class ServiceNotice:
     Attributes:
         kind: `serving`: the version answers. `rejected`: the changed code does not run. `halted`, `diverged`,
             `replica_ended`: trouble of the replicas. `not_handled`, `left_to_service`: a schema is not registered for
-            clients.
+            clients. `warning`: the version runs, but its state may not be what its code suggests.
         text: Sentences for people, in one or more lines.
     """
 
@@ -150,6 +150,7 @@ ProjectNoticeKind = Literal[
     "not_released",
     "restarting",
     "waiting",
+    "state_kept",
     "inactive",
     "output",
     "reader_active",
@@ -169,7 +170,8 @@ class ProjectNotice:
             services one start. `left_out`: a variable of `needs` is not set. `removed`: the name has left the list.
             `released`, `not_released`: the schema of an output had another owner, or still has. `restarting`,
             `waiting`: a gateway, reader or program restarts after an edit, or cannot run. `inactive`: it waits for the
-            activation of a restored copy, and counts as ready. `output`: lines that it has printed.
+            activation of a restored copy, and counts as ready. `output`: lines that it has printed. `state_kept`: a
+            gateway with new code continues the state of its old code.
         name: Name in the list; empty for the whole project.
         pid: Process id; 0 if the notice is not about one process.
         text: Sentences for people, in one or more lines.
