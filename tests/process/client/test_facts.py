@@ -13,8 +13,10 @@ from support.processes.secure_cluster import SecureCluster
 RULES = """
 [identities.report]
 groups = ["report"]
+read = "all"
 [identities.other]
 groups = ["other", "report"]
+read = ["ledger"]
 """
 
 
@@ -68,6 +70,8 @@ async def play(cluster):
         # Each identity has its own groups and sessions, and needs no permission to publish.
         with pytest.raises(NotAuthorizedError, match="groups"):
             await facts.reader("other")
+        with pytest.raises(NotAuthorizedError, match="`read` for the whole log"):
+            await other._facts().reader("other")
         with pytest.raises(NotAuthorizedError, match="sessions"):
             await other._facts().store_cursor("report", **own)
         with pytest.raises(NotAuthorizedError, match="publish"):

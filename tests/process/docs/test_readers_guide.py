@@ -87,7 +87,7 @@ def test_receipts_are_sent_as_printed_and_a_reader_outlasts_its_instances_and_it
     for block in blocks("docs/guides/readers.md"):
         if name := re.match(r"# (\w+\.py)\n", block.text):
             Path(name[1]).write_text(block.text)
-        elif block.language == "toml":
+        elif block.text.startswith("[tool."):
             Path("pyproject.toml").write_text(f"{Path('pyproject.toml').read_text()}\n{block.text}")
     Path("journal.py").write_text(JOURNAL)
     Path("journal").touch()

@@ -69,8 +69,11 @@ class Deliverer:
             StopReading: A person must act.
         """
         checkpoint = await self._claim(turn)
+        batches, decoders = _follow(turn, checkpoint), self.dispatcher.decoders
         try:
-            async with Backlog(_follow(turn, checkpoint), self.dispatcher.decoders) as backlog:
+            async with Backlog(
+                batches, decoders, begin=checkpoint.position, floor=turn.facts.floor
+            ) as backlog:
                 await self._drain(turn, checkpoint, backlog)
         except SubscriptionEndedError as error:
             raise self._unreadable(turn, error) from error
@@ -222,7 +225,8 @@ class Deliverer:
             return lost_history(self._reader, turn.facts, turn.cursor)
         if isinstance(error, NotStoredError):
             first = error.position
-            lack = f"its stores and the nodes have it without a gap only from {first} on. Add a store with the rest"
+            lack = f"its stores and the nodes have it without a gap only from {first} on"
+            step = "Add a store with the rest"
         else:
             # A node may still have some log below the floor, but the leader admits no rebuild from there.
             first = max(error.position, turn.facts.floor)
@@ -231,10 +235,12 @@ class Deliverer:
                 if turn.settings.stores
                 else "Give the reader the stores of the cluster"
             )
-            lack = f"the nodes have it only from {first} on, and no store gave it the rest. {step}"
+            lack = f"the nodes have it only from {first} on, and no store gave it the rest"
+        can_clear = self._sink is not None and self._sink.can_clear
+        loss = "the older messages, and delete all effects so far" if can_clear else "the older messages"
         return StopReading(
-            f"The reader needs the log from position {turn.cursor} on, but {lack} with --store. To do without the "
-            f"older messages, run `sequencer reader rebuild {turn.settings.name} --from {first}`."
+            f"The reader needs the log from position {turn.cursor} on, but {lack}. {step} with --store; or, to do "
+            f"without {loss}, run `sequencer reader rebuild {turn.settings.name} --from {first}`."
         )
 
 

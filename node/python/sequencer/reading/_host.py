@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final
 
 import msgspec
@@ -15,7 +15,14 @@ from sequencer.client import Client, Session
 from sequencer.client._facts import ReaderFacts
 from sequencer.client.declaring import declare
 from sequencer.environment import SYSTEM
-from sequencer.errors import ConfigError, FencedError, RejectedError, RetryableError, SequencerError
+from sequencer.errors import (
+    ConfigError,
+    FencedError,
+    NotAuthorizedError,
+    RejectedError,
+    RetryableError,
+    SequencerError,
+)
 from sequencer.gateway._member import TIMEOUT_REFUSAL
 from sequencer.reader import Reader
 from sequencer.reader.calling import Caller
@@ -76,7 +83,8 @@ class ReaderHost:
         try:
             await asyncio.wait((serving, stop), return_when=asyncio.FIRST_COMPLETED)
             if serving.done():
-                serving.result()
+                with _naming_permissions(self.settings.name):
+                    serving.result()
             if (turn := self.turn) is not None:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(_FINISH_S):
@@ -153,6 +161,19 @@ class ReaderHost:
         if state != self.state:
             self.state = state
             _LOG.info(_WAITS[state])
+
+
+@contextlib.contextmanager
+def _naming_permissions(name: str) -> Iterator[None]:
+    """Add the rules that a reader needs to a refusal, which knows the reader only by the number of its group."""
+    try:
+        yield
+    except NotAuthorizedError as error:
+        if error.kind != "not_permitted":
+            raise
+        rules = f'groups = ["{name}"], sessions = "{name}/" and read = "all"'
+        text = f"{str(error).rstrip('.')}. The identity of this reader needs {rules} in access.toml."
+        raise NotAuthorizedError(text, kind=error.kind, facts=error.facts) from error
 
 
 async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:

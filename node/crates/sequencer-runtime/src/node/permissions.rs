@@ -149,7 +149,12 @@ impl Permissions {
 
     fn check_lookup(&self, lookup: &Lookup<'_>) -> Result<(), Refusal> {
         match lookup.topic.0 {
-            "reader" => self.check_group(group_id(lookup.key.0)),
+            "reader" => {
+                let group = group_id(lookup.key.0);
+                self.check_group(group)?;
+                // A reader cannot tell whether a hidden frame is one of its messages.
+                need(self.read.is_none(), "read", "the whole log, as the reader of group", group)
+            }
             "catalogue" => need(self.read.is_none(), "read", "the catalogue from key", 0),
             "inputs" => need(self.has_sessions(), "publish", "the inputs of class", self.class.into()),
             _ => Ok(()),

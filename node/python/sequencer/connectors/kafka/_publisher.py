@@ -179,8 +179,9 @@ def _refusal(mark: Mark, index: int, error: RejectedError | ConfigError) -> Exce
     kind = error.kind if isinstance(error, RejectedError) else ""
     if index < 0:
         return StopReading(
-            f"The cluster refuses the marks of this source, which are messages without a schema: {error} Permit its "
-            "identity to publish schema 0; lower `batch_size` if they are too large."
+            f"The cluster refuses the marks of this source, which are messages without a schema: "
+            f"{str(error).rstrip('.')}. Permit its identity to publish schema 0; lower `batch_size` "
+            "if they are too large."
         )
     # The text of this refusal may quote a value.
     why = "a value does not match its field" if kind == "invalid_message" else str(error)
