@@ -14,6 +14,7 @@ from sequencer.cli.exits import ExitCode
 from sequencer.hosting.snapshots import Snapshot, read_snapshot
 from sequencer.local.cluster import data_path
 from sequencer.local.setup import free_ports
+from sequencer.state_machine._snapshot import pack, unpack
 from sequencer.types import FrameKind
 from support.processes.audit import check_same
 from support.processes.dev_cluster import wait_for
@@ -131,6 +132,15 @@ def service_command(cluster: MixedCluster, build: Build, *arguments: str) -> str
     return run(build, "service", *arguments, *cluster.access, "-o", "json")
 
 
+def _as_released(kernel: bytes) -> bytes:
+    """Return the snapshot of a kernel without the versions of its messages, which the releases do not write."""
+    if not kernel.startswith(b"seqstate"):
+        return kernel
+    body, is_continued = unpack(kernel)
+    assert pack(body, is_continued=is_continued) == kernel
+    return pack(msgspec.structs.replace(body, versions={}), is_continued=is_continued)
+
+
 def compare_snapshots(
     cluster: MixedCluster, build: Build, service: str, replicas: Iterable[ReplicaProcess]
 ) -> None:
@@ -138,7 +148,7 @@ def compare_snapshots(
     told = json.loads(service_command(cluster, build, "snapshot", service))
     assert told["digest"]
     kept = [read_marked(replica, int(told["snapshot"])) for replica in replicas]
-    assert {snapshot.kernel for snapshot in kept} == {kept[0].kernel}
+    assert len({_as_released(snapshot.kernel) for snapshot in kept}) == 1
     # Fields that a newer build adds to the header must have their defaults, which an older build assumes.
     # Only the anchor, among the schemas, is new.
     assert len({snapshot.head.anchor for snapshot in kept} - {None}) <= 1
