@@ -296,6 +296,37 @@ def test_a_migration_for_a_lower_version_must_replace_them_too():
         kernel.export(1)
 
 
+def test_a_lower_version_refuses_newer_messages_that_a_method_has_passed_on_without_their_class():
+    done2 = second_version()
+
+    class Before:
+        x: list[Unmarked]
+
+    def reorders(self, before: Before):
+        before.x.reverse()
+
+    def copies(self, before):
+        before.x = list(self.x)
+
+    def converts(self, before: Before):
+        before.x = [Unmarked(one.key[0]) for one in self.x]
+
+    def run(method):
+        kernel = Kernel(
+            [machine(list[done2], list, down=migrates(to_version=1)(method))], service=1, version=2
+        )
+        kernel.machines[0].x = [done2("aa")]
+        lower = Kernel.continue_from(
+            kernel.export(1), [machine(list[Done], list)], epoch=3, service=1, version=1
+        )
+        return lower.kernel.machines[0].x
+
+    for method in (reorders, copies):
+        with pytest.raises(HandoverError, match="holds version 2 of schema 901"):
+            run(method)
+    assert run(converts) == [Done("a")]
+
+
 def test_a_migration_converts_the_messages_of_a_map_and_a_rehearsal_misses_the_way_back():
     done2 = second_version()
 

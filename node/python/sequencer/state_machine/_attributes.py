@@ -18,11 +18,12 @@ from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, message_versions, outline
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
-from sequencer.state_machine._state import Kept, StateCodec
+from sequencer.state_machine._state import Kept, StateCodec, is_empty
 from sequencer.state_machine._unions import is_blank
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
-from sequencer.state_machine.instances import NoFormError
+from sequencer.state_machine.instances import NoFormError, instances_in
+from sequencer.state_machine.messages import is_message, schema_of
 
 _ADAPTED = frozenset((defaultdict, OrderedDict, Counter, deque))
 """Containers whose form depends on what `__init__` assigns; see `_containers`."""
@@ -43,6 +44,11 @@ class SavedAttribute(NamedTuple):
     def is_declared(self) -> bool:
         """See `ExportedAttribute`."""
         return self.facts.is_declared
+
+    def also_holding(self, versions: Mapping[int, int]) -> "SavedAttribute":
+        """Return it with these versions of messages, for the schemas that its own type does not name."""
+        held = {} if is_empty(self.kept.data) else {**versions, **self.facts.versions}
+        return self._replace(facts=msgspec.structs.replace(self.facts, versions=held))
 
 
 class LiveAttribute:
@@ -136,7 +142,9 @@ def untyped_attribute(found: object, path: str) -> SavedAttribute:
         data = encode_plain(found, has_sets=True)
     except (*UNSAVABLE, *UNWRITABLE) as error:
         raise MisuseError(f"it cannot be saved without a declared type: {error}", path=path) from error
-    facts = ExportedAttribute(type="", hash=short_hash(data), is_initial=False)
+    classes = {type(one) for one in instances_in(found)}
+    versions = dict(sorted(schema_of(cls, path)[:2] for cls in classes if is_message(cls)))
+    facts = ExportedAttribute(type="", hash=short_hash(data), is_initial=False, versions=versions)
     return SavedAttribute(facts, Kept(data, is_exact=False))
 
 

@@ -240,7 +240,7 @@ def lower(
     old = _codec_for(migration.shape, {} if codec.has_hooks else codec.types)
     bare = _codec_for(migration.shape, {})
     before = Draft(old, _for_class(old, state.attributes), is_target=True)
-    replaced: dict[str, Attribute] = {}
+    replaced: dict[str, SavedAttribute] = {}
     if down is not None:
         _run(down, Draft(codec, state.attributes, is_target=False), before)
         for name, live in before.touched().items():
@@ -251,6 +251,9 @@ def lower(
                 typed = _settled(typed, state.attributes.get(name), before)
                 # The way up may change the value.
                 replaced[name] = SavedAttribute(typed.facts, typed.kept)
+            if name not in before.assigned and name in state.attributes:
+                # A class without `@message` in `before` says nothing about the version of the values that it has read.
+                replaced[name] = replaced[name].also_holding(state.attributes[name].facts.versions)
     attributes = {**state.attributes, **replaced}
     passed = {name: it for name, it in attributes.items() if name in replaced or bare.is_declared(name)}
     equal = _equal_after_return(state, Draft(codec, {}, is_target=True), passed, before, up, replaced.keys())
