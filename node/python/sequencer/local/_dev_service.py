@@ -140,13 +140,14 @@ class ServiceSupervisor:
             if not self.is_rejected:
                 self._reject(str(self.entry.error(text)))
             return
-        differing = 0 if replayed.shadow is None else replayed.shadow.differing
-        if differing and leader.retention.restores and not self.code.version and not self._options.reload:
+        differences = () if replayed.shadow is None else replayed.shadow.differences
+        if differences and leader.retention.restores and not self.code.version and not self._options.reload:
             if not self.is_rejected:
+                active = max(one.run_by or one.version for one in self._own(leader))
                 self._reject(
                     f"This code would replace the restored state of {code.name} by one that it computes from the log, "
-                    f"with {differing} other answers. To keep the restored state, start the cluster with --no-project, "
-                    "and its replicas with `sequencer service run`."
+                    "with other answers. To keep the restored state, start the cluster with --no-project, "
+                    f"and its replicas with `sequencer service run --version {active}`."
                 )
             return
         has_timers = self.code.has_timers or code.has_timers
@@ -158,7 +159,8 @@ class ServiceSupervisor:
         self._retiring, self._replicas = self._retiring | self._replicas, {}
         if replayed.shadow is not None or replayed.log_start > 0:
             self._report(replace(replayed, version=self.code.version))
-        if differing and has_timers:
+        # A timer that fires at another time moves its outputs to another cause.
+        if has_timers and any(one.computed is None or one.logged is None for one in differences):
             self.notify(
                 "warning",
                 f"Warning: the outputs of {code.name} stay in the log as they are. A pending timer that this code "
