@@ -26,7 +26,7 @@ class Entry(NamedTuple):
     ledger: ReaderFacts
 
 
-_UNKNOWN = ReaderFacts(
+UNKNOWN = ReaderFacts(
     **dict.fromkeys(
         ("cursor", "rewind", "rewind_to", "ordered", "problem_at", "waiting_ns", "reported_ns"), 0
     ),
@@ -39,7 +39,7 @@ _UNKNOWN = ReaderFacts(
 class Cluster:
     """One cluster. Every frame is committed at once; the delays are in `Connection`."""
 
-    def __init__(self, ground, uuid, entries=(), ledger=_UNKNOWN, end=0):
+    def __init__(self, ground, uuid, entries=(), ledger=UNKNOWN, end=0):
         self.ground, self.uuid, self.entries, self.ledger, self.end = ground, uuid, list(entries), ledger, end
         self.sessions = []
         self.silent_until_s, self.is_inactive_copy = 0.0, False
@@ -169,7 +169,7 @@ class Connection:
 
         return await self.ask(admit)
 
-    async def _follow(self, position, after, *, live, at):
+    async def _follow(self, position, after, *, live, at, is_whole):
         cluster = self.cluster
         while True:
             entries = await self.process.send(

@@ -30,7 +30,7 @@ async def play(cluster):
         for part in parts:
             group = reader_group(part.name)
             session = await desk.open_session(f"desk/{part.name}", group=group, idle_timeout_s=WAIT_S)
-            while (facts := await desk._facts().reader(part.name)).holder != session.id:  # noqa: ASYNC110
+            while (facts := await operator._facts().reader(part.name)).holder != session.id:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
             await declare(desk, part, group=group, role_epoch=facts.role_epoch)
 

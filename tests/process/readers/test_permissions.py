@@ -40,18 +40,31 @@ async def pay(cluster):
         await (await client.open_session("payer")).publish(Paid(1))
 
 
-async def read(cluster):
-    """Run the reader until it has got a message."""
+async def read(cluster, at="any", watch=lambda host: host.reader.got.wait()):
+    """Run the reader until it has got a message, or until `watch` returns."""
     settings = ReaderSettings(
         cluster=cluster.name,
         addresses=tuple(cluster.addresses.values()),
         name="receipts",
         instance="a",
+        read_at=at,
         tls=cluster.certificates.write("receipts"),
     )
-    reader = Receipts()
+    stopping, watching = asyncio.Event(), []
+
+    def on_start(host):
+        watching.append(asyncio.create_task(watch(host)))
+        watching[0].add_done_callback(lambda _: stopping.set())
+
     async with asyncio.timeout(WAIT_S):
-        await run_reader(settings, reader, reader.got)
+        await run_reader(settings, Receipts(), stopping, on_start=on_start)
+    watching[0].result()
+
+
+async def retries(host):
+    while host.turn is None or "A node hides the frame" not in host.turn.problem:  # noqa: ASYNC110
+        await asyncio.sleep(0.02)
+    assert (host.turn.state, host.turn.cursor) == ("retrying", 0)
 
 
 def test_a_reader_that_may_not_read_the_whole_log_ends_and_names_its_rules(tmp_path):
@@ -67,5 +80,9 @@ def test_a_reader_that_may_not_read_the_whole_log_ends_and_names_its_rules(tmp_p
         with pytest.raises(NotAuthorizedError, match=r'needs groups = \["receipts"\].*read = "all"'):
             asyncio.run(read(cluster))
         cluster.rules = cluster.rules.replace('read = ["billing"]', 'read = "all"')
-        cluster.renew()
-        asyncio.run(read(cluster))
+        # One member still has the old rules.
+        late = cluster.leader() % 3 + 1
+        cluster.renew(*(node for node in cluster.configs if node != late))
+        asyncio.run(read(cluster, cluster.addresses[late], retries))
+        cluster.renew(late)
+        asyncio.run(read(cluster, cluster.addresses[late]))

@@ -383,6 +383,7 @@ class Client:
         verify: bool = True,
         schemas: Sequence[int] | None = None,
         shortcut: "Shortcut | None" = None,
+        is_whole: bool = False,
     ) -> AsyncGenerator[Batch, None]:
         """As `subscribe_batches`, if the log has the frame `after` in front of `begin`. Gateways use this too."""
         last: Batch | None = None
@@ -393,7 +394,14 @@ class Client:
         while True:
             try:
                 reading = self._read(
-                    begin, anchor(), live=live, at=at, verify=verify, schemas=schemas, shortcut=shortcut
+                    begin,
+                    anchor(),
+                    live=live,
+                    at=at,
+                    verify=verify,
+                    schemas=schemas,
+                    shortcut=shortcut,
+                    is_whole=is_whole,
                 )
                 async with contextlib.aclosing(reading) as batches:
                     async for batch in batches:
@@ -425,6 +433,7 @@ class Client:
         verify: bool,
         schemas: Sequence[int] | None,
         shortcut: "Shortcut | None",
+        is_whole: bool,
     ) -> AsyncGenerator[Batch, None]:
         """Read the log from the nodes."""
         feed = Feed(
@@ -437,6 +446,7 @@ class Client:
             verify=verify,
             schemas=schemas,
             shortcut=shortcut,
+            is_whole=is_whole,
         )
         self._open.add(feed)
         try:

@@ -11,7 +11,7 @@ from sequencer.client._batch import Batch
 from sequencer.client._driver import Driver
 from sequencer.client.continuity import ContinuousSubscription
 from sequencer.client.refusals import CLUSTER_GONE, ConnectionErrors, no_frame_at, read_not_permitted
-from sequencer.errors import SequencerError, SubscriptionEndedError
+from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
 from sequencer.types import Position
 
 if TYPE_CHECKING:
@@ -39,6 +39,7 @@ class Feed:
         live: Follow the log without an end. Otherwise stop at the commit position of the first batch.
         at: `any` node, the `leader`, or the node at this address.
         schemas: Read only messages, sequenced queries and outputs with these schema ids; None for all frames.
+        is_whole: End with `UnavailableError` if the node leaves out a frame, because the identity may not read it.
     """
 
     def __init__(
@@ -53,6 +54,7 @@ class Feed:
         verify: bool,
         schemas: Sequence[int] | None = None,
         shortcut: "Shortcut | None" = None,
+        is_whole: bool = False,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._troubles = troubles
@@ -61,7 +63,7 @@ class Feed:
         self._waiter: asyncio.Future[None] | None = None
         self._end: SequencerError | None = None
         self._is_over = False
-        self._is_live = live
+        self._is_live, self._is_whole = live, is_whole
         self._has_read = False
         self._position = from_position
         self._until: Position | None = None
@@ -134,6 +136,12 @@ class Feed:
                 pass
 
     def _on_frames(self, batch: Batch) -> None:
+        if self._is_whole and self._position is not None and batch.position > self._position:
+            text = (
+                f'A node hides the frame at {self._position}. The identity needs read = "all" on each member.'
+            )
+            self._fail(UnavailableError(text, retry_after_s=1.0))
+            return
         self._position = batch.end
         self._has_read = True
         # A node without new frames sends an empty batch at once.

@@ -7,7 +7,6 @@ from typing import Final
 
 from sequencer._anchors import Anchor, anchor_before
 from sequencer.client import Batch
-from sequencer.reader import Retry
 from sequencer.state_machine import Input
 from sequencer.state_machine.decoders import Decoders
 
@@ -18,18 +17,12 @@ _AHEAD_BYTES: Final = 2 << 20
 class Backlog:
     """Reads batches in a task of its own; use it as `async with`.
 
-    Args:
-        begin: Position of the first batch.
-        floor: Trim floor. Below it, the log may have the gap of a restore.
-
     Attributes:
         inputs: The waiting messages, oldest first. The log has no other selected message up to `anchor`.
     """
 
-    def __init__(
-        self, batches: AsyncGenerator[Batch, None], decoders: Decoders, *, begin: int, floor: int
-    ) -> None:
-        self._batches, self._decoders, self._begin, self._floor = batches, decoders, begin, floor
+    def __init__(self, batches: AsyncGenerator[Batch, None], decoders: Decoders) -> None:
+        self._batches, self._decoders = batches, decoders
         self.inputs: list[Input] = []
         self._newest: Batch | None = None
         self._arrived, self._room = asyncio.Event(), asyncio.Event()
@@ -59,7 +52,6 @@ class Backlog:
 
         Raises:
             SequencerError: The subscription has ended, and no message from before its end is waiting.
-            Retry: Likewise, because a node has left out frames.
         """
         if not self.inputs and not self._task.done():
             self._arrived.clear()
@@ -78,11 +70,6 @@ class Backlog:
     async def _fill(self) -> None:
         async with contextlib.aclosing(self._batches) as batches:
             async for batch in batches:
-                # The leader checks the permission too, but another node may still have other rules.
-                if self._floor <= (due := self.end or self._begin) < batch.position:
-                    raise Retry(
-                        f'a node hides the frame at {due}; the reader needs read = "all" on each member'
-                    )
                 self.inputs += self._decoders.select_frames(batch.bytes, batch.position, batch.previous_term)
                 self._newest = batch
                 if self.inputs:

@@ -69,11 +69,8 @@ class Deliverer:
             StopReading: A person must act.
         """
         checkpoint = await self._claim(turn)
-        batches, decoders = _follow(turn, checkpoint), self.dispatcher.decoders
         try:
-            async with Backlog(
-                batches, decoders, begin=checkpoint.position, floor=turn.facts.floor
-            ) as backlog:
+            async with Backlog(_follow(turn, checkpoint), self.dispatcher.decoders) as backlog:
                 await self._drain(turn, checkpoint, backlog)
         except SubscriptionEndedError as error:
             raise self._unreadable(turn, error) from error
@@ -248,4 +245,5 @@ def _follow(turn: Turn, checkpoint: Checkpoint, *, live: bool = True) -> AsyncGe
     found = checkpoint.anchor
     after = None if found is None else Anchor(Position(found[0]), Position(found[1]), found[2])
     at = turn.settings.read_at if live else None
-    return turn.client._follow(Position(checkpoint.position), after, live=live, at=at)  # it checks the anchor
+    # The leader checks the permission to read too, but another node may have other rules.
+    return turn.client._follow(Position(checkpoint.position), after, live=live, at=at, is_whole=True)

@@ -88,15 +88,18 @@ def _check_effects(
     Raises:
         StopReading: It has such effects, or may have them, since it has begun in that log.
     """
+    is_ancestor = all(start <= shared for _, start in stored.restores)
     is_ahead = stored.last is not None and stored.last[1] > shared
     repeats = ": a source or a client may publish their commands again, which repeats them with new keys"
-    if stored.last is not None and is_ahead and all(start <= shared for _, start in stored.restores):
+    if stored.last is not None and is_ahead and is_ancestor:
         raise StopReading(
             f"The target is ahead of the restored cluster: it has the effects of a message at position "
             f"{stored.last[0]}, but the backup ended at {shared}. Check the effects of the lost "
             f"messages{'' if _can_clear(reader) else repeats}. Then {advice(reader, facts, go_on_at)}"
         )
-    if is_ahead or go_on_at < stored.since:
+    # A rebuild forgets the last effect, also if the target cannot remove it.
+    may_be_ahead = stored.since > shared and not (is_ancestor or _can_clear(reader))
+    if is_ahead or may_be_ahead or go_on_at < stored.since:
         again = "" if _can_clear(reader) else ", because some of them may be repeated"
         raise StopReading(
             f"The target has followed another restore, cluster {stored.cluster}, whose log differs from this one "

@@ -42,11 +42,15 @@ async def read_offsets(
         if restore.position <= begin <= restore.start:
             begin = restore.start
     try:
-        async with contextlib.aclosing(turn.client.subscribe(begin)) as frames:
-            async for frame in frames:
-                if frame.at >= end:
+        # A hidden mark would make the source publish its commands again.
+        reading = turn.client._follow(Position(begin), None, live=True, at=None, is_whole=True)
+        async with contextlib.aclosing(reading) as batches:
+            async for batch in batches:
+                for frame in batch.frames():
+                    if frame.at < end:
+                        fold.add(frame)
+                if batch.end > end:
                     break
-                fold.add(frame)
     except SubscriptionEndedError as error:
         raise StopReading(
             f"The offsets of {name} are in the log from position {cursor} on, which this source cannot read "
@@ -90,7 +94,7 @@ async def _log_of_the_nodes(turn: Turn, end: int) -> AsyncGenerator[Batch, None]
     begin = Position(0)
     while begin < end:
         reading = turn.client._read(
-            begin, None, live=False, at=None, verify=True, schemas=None, shortcut=None
+            begin, None, live=False, at=None, verify=True, schemas=None, shortcut=None, is_whole=True
         )
         try:
             async with contextlib.aclosing(reading) as batches:

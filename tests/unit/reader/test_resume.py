@@ -1,0 +1,40 @@
+"""Where a sink continues whose target has followed another restore of the same backup."""
+
+import msgspec
+import pytest
+from life.readers.cluster import UNKNOWN
+from life.readers.world import Table, Topic
+from sequencer.client._facts import Descent
+from sequencer.reader import Checkpoint, StopReading
+from sequencer.reading._resume import resume
+
+FIRST, SECOND = 1 << 20, 2 << 20
+"""Starts of the two restored clusters. The first one has the original log up to 500."""
+
+
+def continued(sink, restored_to, **stored):
+    restores = (Descent("original", restored_to, SECOND, "copy"),)
+    facts = msgspec.structs.replace(UNKNOWN, data=b"{}", end=SECOND + 100, restores=restores)
+    checkpoint = Checkpoint(
+        cluster="first", position=FIRST + 96, token=FIRST + 48, restores=((500, FIRST),), **stored
+    )
+    return resume(
+        sink(None), checkpoint, facts, cluster="second", token=SECOND + 48, cursor=0
+    ).checkpoint.position
+
+
+@pytest.mark.parametrize("sink", [Table, Topic])
+@pytest.mark.parametrize(("restored_to", "position"), [(300, SECOND), (500, SECOND), (900, 500)])
+def test_a_target_with_only_shared_effects_continues_where_the_logs_part(sink, restored_to, position):
+    assert continued(sink, restored_to, last=(100, 200, 1)) == position
+
+
+@pytest.mark.parametrize(("restored_to", "position"), [(300, SECOND), (900, 500)])
+@pytest.mark.parametrize(
+    "stored", [{"last": (FIRST, FIRST + 48, 1)}, {"since": FIRST}], ids=["effect", "rebuild"]
+)
+def test_a_topic_that_may_have_other_effects_stops_with_advice_that_misses_nothing(
+    stored, restored_to, position
+):
+    with pytest.raises(StopReading, match=f"another restore.*--from {position}`"):
+        continued(Topic, restored_to, **stored)
