@@ -1,8 +1,8 @@
 """Decides where a reader continues, from its stored checkpoint and from the facts in the log.
 
 Invariant: a reader continues only from a checkpoint whose effects all belong to the history that the cluster has now,
-and it leaves out no message of that history.
-In any other case it stops, and never takes "the first position that is available".
+and it leaves out no message of that history. In any other case it stops, and never takes "the first position that is
+available".
 """
 
 from collections.abc import Mapping, Sequence
@@ -35,10 +35,11 @@ def resume(
         StopReading: The checkpoint does not belong to this history, or is missing.
     """
     restores = tuple((one.position, one.start) for one in facts.restores)
-    own = Checkpoint(cluster=cluster, position=0, token=token, rewind=facts.rewind, restores=restores)
 
     def begin(at: int) -> Checkpoint:
-        return msgspec.structs.replace(own, position=at, since=at)
+        return Checkpoint(
+            cluster=cluster, position=at, token=token, rewind=facts.rewind, since=at, restores=restores
+        )
 
     if facts.rewind and not facts.data and (stored is None or not _includes_rewind(stored, facts)):
         return Resumption(_over_gaps(begin(facts.rewind_to), facts), clears=True)

@@ -15,7 +15,14 @@ from sequencer.state_machine._errors import MisuseError
 from sequencer.state_machine._exact_form import ExactForm
 from sequencer.state_machine._instance_check import misfit
 from sequencer.state_machine._machine import StateMachine
-from sequencer.state_machine._outline import UNDECLARED, compare_outlines, describe, message_versions, outline
+from sequencer.state_machine._outline import (
+    UNDECLARED,
+    compare_outlines,
+    describe,
+    message_versions,
+    outline,
+    versions_of,
+)
 from sequencer.state_machine._plain_form import UNSAVABLE, UNWRITABLE, encode_plain
 from sequencer.state_machine._round_trip import ATOMS, UNKNOWN, shapes_in
 from sequencer.state_machine._state import Kept, StateCodec, is_empty
@@ -23,7 +30,6 @@ from sequencer.state_machine._unions import is_blank
 from sequencer.state_machine.expiring import ExpiringMap
 from sequencer.state_machine.exports import AttributeFacts, ExportedAttribute, short_hash
 from sequencer.state_machine.instances import NoFormError, instances_in
-from sequencer.state_machine.messages import is_message, schema_of
 
 _ADAPTED = frozenset((defaultdict, OrderedDict, Counter, deque))
 """Containers whose form depends on what `__init__` assigns; see `_containers`."""
@@ -142,10 +148,14 @@ def untyped_attribute(found: object, path: str) -> SavedAttribute:
         data = encode_plain(found, has_sets=True)
     except (*UNSAVABLE, *UNWRITABLE) as error:
         raise MisuseError(f"it cannot be saved without a declared type: {error}", path=path) from error
-    classes = {type(one) for one in instances_in(found)}
-    versions = dict(sorted(schema_of(cls, path)[:2] for cls in classes if is_message(cls)))
+    versions = versions_of({type(one) for one in instances_in(found)})
     facts = ExportedAttribute(type="", hash=short_hash(data), is_initial=False, versions=versions)
     return SavedAttribute(facts, Kept(data, is_exact=False))
+
+
+def foreign_facts(attribute: Attribute, codec: StateCodec) -> ExportedAttribute | None:
+    """Return the description of an attribute; None if it comes from this codec, so that nothing needs a comparison."""
+    return None if isinstance(attribute, LiveAttribute) and attribute.codec is codec else attribute.facts
 
 
 def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: object) -> Decoded:
@@ -162,8 +172,7 @@ def decode_attribute(attribute: Attribute, codec: StateCodec, name: str, like: o
         MisuseError: The attribute is live, and cannot be saved.
     """
     shape, (data, is_exact) = codec.shape(name), attribute.kept
-    is_own = isinstance(attribute, LiveAttribute) and attribute.codec is codec
-    facts = None if is_own else attribute.facts
+    facts = foreign_facts(attribute, codec)
     why, lost = "", list[str]()
     if facts is not None and name not in codec.types:
         if not _SCALARS.issuperset(facts.type.split(" | ")):

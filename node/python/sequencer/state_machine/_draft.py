@@ -9,7 +9,13 @@ from contextlib import contextmanager
 from typing import Any
 
 from sequencer.state_machine._assignments import noting
-from sequencer.state_machine._attributes import Attribute, LiveAttribute, MisfitError, decode_attribute
+from sequencer.state_machine._attributes import (
+    Attribute,
+    LiveAttribute,
+    MisfitError,
+    decode_attribute,
+    foreign_facts,
+)
 from sequencer.state_machine._machine import StateMachine
 from sequencer.state_machine._outline import compare_versions, message_versions
 from sequencer.state_machine._state import SAVED, StateCodec, is_empty
@@ -89,8 +95,8 @@ class Draft:
         self._is_busy = True
         try:
             found, self.lost[name] = decode_attribute(attribute, self.codec, name, self._initial.get(name))
-            if not (isinstance(attribute, LiveAttribute) and attribute.codec is self.codec):
-                self._note_misread(name, found, attribute.facts.versions)
+            if (facts := foreign_facts(attribute, self.codec)) is not None:
+                self._note_misread(name, found, facts.versions)
             assign(self.codec, self.machine, name, found)
         except MisfitError as error:
             if not self.is_target:

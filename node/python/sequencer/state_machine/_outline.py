@@ -179,8 +179,12 @@ def compare_outlines(old: Iterable[Place], new: Iterable[Place], *, is_decoded: 
 
 def message_versions(shape: Shape) -> dict[int, int]:
     """Return the versions of the messages in a type, by schema id."""
-    classes = (cls for one in shapes_in(shape) for cls in one.classes if is_message(cls))
-    return dict(sorted(schema_of(cls, "")[:2] for cls in classes))
+    return versions_of(cls for one in shapes_in(shape) for cls in one.classes)
+
+
+def versions_of(classes: Iterable[type]) -> dict[int, int]:
+    """Return the versions of the messages among some classes, by schema id."""
+    return dict(sorted(schema_of(cls, "")[:2] for cls in classes if is_message(cls)))
 
 
 def compare_versions(old: Mapping[int, int], new: Mapping[int, int]) -> str:

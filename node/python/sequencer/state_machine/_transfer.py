@@ -282,9 +282,9 @@ def _continue_timers(
     running.check_timers()
     for timer in {(it.machine, it.name): it for it in timers}.values():
         owner = state.machines[timer.machine].name
-        payload = running.payloads[running.classes.index(successors[owner])][timer.name]
         held = state.timer_versions.get(timers_name(owner, timer.name), {})
-        if why := compare_versions(held, message_versions(shape_of(payload))):
+        declared = running.message_versions.get(timers_name(successors[owner]._spec.name, timer.name), {})
+        if why := compare_versions(held, declared):
             raise MisuseError(
                 f"{why}; keep the method and the old class for these timers, and give the new timers another name",
                 path=f"{successors[owner].__qualname__}: pending timer {timer.name!r}",

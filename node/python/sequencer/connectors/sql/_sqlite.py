@@ -70,8 +70,7 @@ class Sqlite:
     @contextlib.asynccontextmanager
     async def transaction(self, token: int) -> AsyncIterator[None]:
         """See `Database`."""
-        await self._call(self._check_file)
-        await self.fetch("BEGIN IMMEDIATE")
+        await self._call(self._begin)
         yield
         await self.fetch("COMMIT")
 
@@ -126,10 +125,11 @@ class Sqlite:
             )
             self._inode = 0 if self._path is None else self._path.stat().st_ino
 
-    def _check_file(self) -> None:
-        """End the attempt if the connection writes to a file that nobody else can open any more."""
+    def _begin(self) -> None:
+        """Begin a transaction, unless the connection writes to a file that nobody else can open any more."""
         if self._path is not None and not (self._path.exists() and self._path.stat().st_ino == self._inode):
             raise Retry(f"{self.place} was deleted or replaced, and is opened again")
+        self._connection.execute("BEGIN IMMEDIATE")
 
     def _close(self) -> None:
         if self._connection is not None and self._path is None:
