@@ -12,7 +12,7 @@ class Retry(SequencerError):
 
 
 class StopReading(SequencerError):
-    """The reader cannot go on until a person acts. The text says what is wrong and what to do.
+    """The reader cannot go on until a person acts. The text names the fault and the next step.
 
     Attributes:
         position: The message at which the reader stops, which `sequencer reader skip` accepts; 0 for none. Without a

@@ -77,7 +77,7 @@ class Reader:
 
     Class attributes:
         config_type: Struct with the fields of the configuration; None for no configuration.
-        start: Where a new reader begins: `now`, when it is first deployed, or at the `beginning` of the log.
+        start: Where a new reader begins: `now` means its first deployment, and `beginning` the start of the log.
         attempts: Number of failures of one message after which the reader stops.
         timeout_s: Longest time for a handler, or for a transaction of a sink.
 

@@ -226,7 +226,7 @@ def lower(
 ) -> tuple[MachineState, list[str]]:
     """Convert the state of this version for a lower one, as far as this version knows its attributes.
 
-    Attributes that `down` does not touch are passed on as they are: the lower version decodes them, or names them.
+    The lower version gets every attribute that `down` leaves untouched, and decodes it or reports its loss.
 
     Returns:
         The state, and the attributes that it has lost by rule 4.

@@ -44,8 +44,8 @@ class Kernel(Switching):
             multiple. 0 measures it only on request. Must be the same on every replica.
         guard: Whether to refuse clocks, randomness, files, sockets and the like while handlers run.
         skips: Known positions of inputs that the log skips; see `look_ahead`.
-        previous: State machines of previous versions, by version. If there are any, this version continues the state of
-            the version before it from its promotion on. Until then it runs that version's code, and sends nothing.
+        previous: State machines of previous versions, by version. With them, the replica runs the previous version's
+            code and sends nothing until its promotion. Then its own code continues that state.
 
     Raises:
         MisuseError: The state machines cannot run.

@@ -82,7 +82,7 @@ class Publisher:
         return self._turn is turn and self._is_sound
 
     async def begin(self, new: Offsets) -> None:
-        """Set the first offsets of new topics: these, or after an order those of a deleted source.
+        """Begin new topics at the given offsets, or at a deleted source's offsets if an administrator orders that.
 
         The claim enters the log before the search. So the later of two new sources finds the other.
 
