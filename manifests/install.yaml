@@ -2378,7 +2378,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2388,7 +2388,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2482,7 +2482,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2501,7 +2501,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2658,7 +2658,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 rules:
 - apiGroups:
@@ -2684,7 +2684,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -2703,7 +2703,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 spec:
   replicas: 2
@@ -2721,7 +2721,7 @@ spec:
       labels:
         app.kubernetes.io/name: sequencer-operator
         app.kubernetes.io/instance: sequencer
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/part-of: sequencer
     spec:
       serviceAccountName: sequencer-operator
@@ -2806,7 +2806,7 @@ metadata:
   labels:
     app.kubernetes.io/name: sequencer-operator
     app.kubernetes.io/instance: sequencer
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/part-of: sequencer
 roleRef:
   apiGroup: rbac.authorization.k8s.io
