@@ -293,13 +293,24 @@ class SteppedGround:
 
     def start(self, name, words, release, previous=()):
         """Run the command line of a replica in the image of a release; `previous` has the releases in `--previous`."""
-        started, surcharge = [], release.rules.surcharge
-        machines = machines_of(release)
+        surcharge = release.rules.surcharge
         # The old code runs with the packages of the new image, in a module with another name.
         older = {
             one.version: [_load(one.source, surcharge, f"bank_{one.digest[:8]}_{surcharge}").Bank]
             for one in previous
         }
+        digests = [one.digest for one in (release, *previous)]
+        return self.start_in(_load(release.source, surcharge), "Bank", name, words, digests, older, surcharge)
+
+    def start_in(self, module, machine, name, words, digests, older=None, packages=0):
+        """Run the command line of a replica with a state machine of a module.
+
+        Args:
+            digests: Those of its code, and of the code in `--previous`.
+            older: The state machines in `--previous`, by version.
+            packages: Stands for the installed packages.
+        """
+        started, machines = [], [getattr(module, machine)]
 
         def run_service(settings, machines, *, is_stopping, on_start, **options):
             started.append((settings, machines, options))
@@ -307,7 +318,7 @@ class SteppedGround:
         with mock.patch.multiple(
             "sequencer.service.program",
             load_machines=lambda _: machines,
-            load_previous=lambda *_: older,
+            load_previous=lambda *_: older or {},
             run_service=run_service,
             Stopping=lambda *_, **__: _NEVER,
         ):
@@ -317,15 +328,15 @@ class SteppedGround:
         if not started:
             raise Violation("advice works", f"{' '.join(words)} ends at once: {result.text}")
         self._replicas = [one for one in self._replicas if one.is_running]
-        code = " ".join(one.digest for one in (release, *previous))
+        code = " ".join(digests)
         with (
             mock.patch.multiple(
                 _identity,
-                environment_digest=lambda _: str(surcharge),
-                code_digest=lambda _: release.digest,
+                environment_digest=lambda _: str(packages),
+                code_digest=lambda _: digests[0],
                 _previous_digest=lambda: code,
             ),
             mock.patch.multiple(saved_state, code_identity=lambda _: code),
         ):
-            self._replicas.append(Replica(self, name, _load(release.source, surcharge), *started[0]))
+            self._replicas.append(Replica(self, name, module, *started[0]))
         return self._replicas[-1]

@@ -25,6 +25,7 @@ class Program(Runner):
         environment: For the code that this program runs.
         frames_per_event: Number of frames in each event of its subscriptions, as far as they have arrived. By default,
             the events are those of the node.
+        has_loop: Whether a `SteppedLoop` runs it. Its polls then return at once.
         clients: Its open clients. Invariant: only `kill` and `add_client` close them. If the last reference closed a
             client, the garbage collector would decide when, and the seed would not determine the run.
     """
@@ -35,6 +36,7 @@ class Program(Runner):
         self.clients: dict[int, _native.Client] = {}
         self._users: list[weakref.ref[_Client]] = []
         self.frames_per_event: int | None = None
+        self.has_loop = False
         self._addresses: list[str] = []
         self.environment = Environment(_Clock(scheduler), _Transport(self), self._new_executor, forks=False)
 
@@ -146,7 +148,12 @@ class _Client:
         assert self._number in self._program.clients, "a killed program uses its client"
         return getattr(self._program.clients[self._number], name)
 
+    def fileno(self) -> int:
+        return self._number
+
     def poll(self, timeout_s: float | None, *, idle: str = "wait") -> list[Any]:
+        if self._program.has_loop:
+            return self._regrouped(self.__getattr__("poll")(0))
         # No variable refers to the native client: a traceback could keep it, and so its connection, beyond `kill`.
         scheduler = self._program.scheduler
         limit_s = FOREVER_S if timeout_s is None else timeout_s
@@ -163,6 +170,9 @@ class _Client:
         elif not has_yielded and not events:
             scheduler.wait(limit_s, has_events, lambda: self.due_s())
             assert events or timeout_s is not None, "a poll without a timeout would wait for ever"
+        return self._regrouped(events)
+
+    def _regrouped(self, events: list[Any]) -> list[Any]:
         count = self._program.frames_per_event
         return events if count is None else _regroup(events, count)
 

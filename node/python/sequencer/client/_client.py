@@ -25,6 +25,7 @@ from sequencer.client._subscription import Feed, Shortcut
 from sequencer.client._typed import Received, Receiver
 from sequencer.client.messages import addressing, answer_classes, decode_answer, encode_message, schema_filter
 from sequencer.client.refusals import ConnectionErrors
+from sequencer.environment import SYSTEM, Environment
 from sequencer.errors import SequencerError, SubscriptionEndedError, UnavailableError
 from sequencer.types import FrameKind, Position, QueryAnswer
 
@@ -57,6 +58,7 @@ class Client:
             the variable SEQUENCER_TLS_DIR.
         stores: URLs of object stores with a copy of the log. Subscriptions read the part from there that the nodes have
             trimmed.
+        environment: Transport and executor, for tests. The clock is that of the event loop.
 
     Raises:
         ConfigError: A setting is out of bounds.
@@ -71,7 +73,9 @@ class Client:
         secret: bytes | None = None,
         stores: Sequence[str] = (),
         tls: str | Path | None = None,
+        environment: Environment = SYSTEM,
     ) -> None:
+        self._environment = environment
         self._stores = tuple(stores)
         self._addresses = list(addresses)
         self._cluster = str(cluster)
@@ -414,7 +418,7 @@ class Client:
                 # Import the backups only here: they load slowly, and few subscriptions need them.
                 from sequencer.client._stored_batches import StoredBatches
 
-                stored = StoredBatches(self._stores, self._cluster)
+                stored = StoredBatches(self._stores, self._cluster, self._environment)
                 if not await stored.open(begin, error.position, anchor()):
                     raise
             async for batch in stored:
@@ -480,7 +484,7 @@ class Client:
         await asyncio.sleep(0)
 
     def _native(self) -> NativeClient:
-        return NativeClient(
+        return self._environment.transport.connect(
             self._cluster, self._addresses, identity=self._identity, secret=self._secret, tls=self._tls
         )
 

@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 
 from sequencer._anchors import Anchor
-from sequencer._threads import DaemonThreads
 from sequencer.backup import ArchivedLog, LogArchive
 from sequencer.backup._log_archive import NoFrameError
 from sequencer.client._batch import Batch
 from sequencer.client.refusals import NotStoredError, no_frame_at
+from sequencer.environment import SYSTEM, Environment
 from sequencer.object_store import ObjectStore
 from sequencer.types import Position
 
@@ -24,10 +24,11 @@ class StoredBatches:
         end: Position from which the nodes have the log.
     """
 
-    def __init__(self, urls: Sequence[str], cluster: str) -> None:
-        self._log = ArchivedLog([LogArchive(ObjectStore(url), cluster=cluster) for url in urls])
+    def __init__(self, urls: Sequence[str], cluster: str, environment: Environment = SYSTEM) -> None:
+        stores = [ObjectStore(url, environment=environment) for url in urls]
+        self._log = ArchivedLog([LogArchive(store, cluster=cluster) for store in stores])
         # The end of an event loop waits for the threads of `asyncio.to_thread`, and so for a store that never answers.
-        self._reader = DaemonThreads("stored log", 1)
+        self._reader = environment.executor("stored log", 1)
         self.end = Position(0)
 
     async def open(self, begin: Position, end: Position, after: Anchor | None) -> bool:
